@@ -204,6 +204,7 @@ command = Command
 
 
 def _read_params(function: Callable[..., None]) -> list[Param]:
+    function = getattr(function, "__wrapped__", function)
     code = function.__code__
     names = code.co_varnames[1 : code.co_argcount + code.co_kwonlyargcount]
     positional = code.co_varnames[: code.co_argcount]

@@ -1,26 +1,39 @@
 """raftctl deploy: make the machines match the directory of a cluster file."""
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext
+from dataclasses import replace
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES
+from raftctl.deploy.adoption import Adoption
 from raftctl.deploy.backups import read_backup
 from raftctl.deploy.facts import Wishes
+from raftctl.deploy.machines import Machines
 from raftctl.deploy.records import is_own_context
-from raftctl.deploy.session import DeploySession, plan_lines
+from raftctl.deploy.session import DeploySession, confirm_plan, plan_lines
 from raftctl.deploy.site import Site
-from raftctl.deploy.state import RESCUE, load_state, only_run
-from raftctl.deploy.steps import DeployStep, Do, Plan
+from raftctl.deploy.state import RESCUE, only_run
+from raftctl.deploy.steps import Do, Plan
+from raftctl.local.atomic_write import cannot_write
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise, join
 from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError, UsageError
 from raftnode.cli_common.interrupts import Interrupted, tell_if_interrupted
 from raftnode.cli_common.text import printable
+
+TASKS: Final = ("remove", "restore", "recover", "upgrade", "restart", "gateway")
+EXCLUSIONS: Final = {
+    "adopt": (*TASKS, "retire", "forget"),
+    "retire": TASKS,
+    "restart": ("no_restart", "restore", "recover"),
+}
+"""The options that an option cannot be combined with."""
 
 
 @command("deploy", timed=True, timeout=300.0)
@@ -38,9 +51,13 @@ def deploy(
     again: Annotated[bool, Opt("--again", "Restore the same backup once more.")] = False,
     recover: Annotated[bool, Opt("--recover", "Form a new cluster from the best survivor.")] = False,
     forget: Annotated[tuple[str, ...], Opt("--forget", "Stop looking for a lost node.", "NODE")] = (),
-    upgrade: Annotated[bool, Opt("--upgrade", "Install the package, and restart in turn.")] = False,
+    upgrade: Annotated[bool, Opt("--upgrade", "Install and restart, one machine at a time.")] = False,
     package: Annotated[str | None, Opt("--package", "A result of packaging/build.sh, or a checkout.", "FILE")] = None,
     no_restart: Annotated[bool, Opt("--no-restart", "Restart no running node or gateway.")] = False,
+    restart: Annotated[bool, Opt("--restart", "Restart the nodes and gateways in turn.")] = False,
+    retire: Annotated[bool, Opt("--retire", "Stop the cluster for good, and keep its data.")] = False,
+    stop: Annotated[tuple[str, ...], Opt("--stop", "Allow stopping a machine outside the file.", "HOST")] = (),
+    adopt: Annotated[str | None, Opt("--adopt", "Rebuild the directory from this machine.", "HOST", once=True)] = None,
     user: Annotated[str | None, Opt("--user", "The ssh login on the machines.", "LOGIN")] = None,
     yes: Annotated[bool, YES] = False,
     dry_run: Annotated[bool, Opt("--dry-run", "Show the steps, and change nothing.")] = False,
@@ -56,20 +73,25 @@ def deploy(
     _check_options(ctx)
     # The cluster and the credentials come from the directory alone.
     os.environ.pop("RAFTCTL_TOKEN_FILE", None)
-    site = Site(file, user or "", ctx.timeout, package, upgrade=upgrade)
+    machines = Machines(user or "", ctx.timeout)
     backup = None if restore is None else read_backup(Path(restore))
     source = backup.sha256 if backup else RESCUE if recover else ""
-    wishes = Wishes(remove, forget, source, again, upgrade, not no_restart, gateway)
-    session = DeploySession(ctx, site, wishes, backup, yes=yes)
-    ctx.note(f"checking {', '.join(node.name for node in site.file.nodes)}")
-    if dry_run:
-        _, plan = session.plan()
-    else:
-        with only_run(site.path):
-            site.state = load_state(site.path)
-            plan = _run(ctx, session)
+    wishes = Wishes(remove, forget, source, again, upgrade, not no_restart, gateway, restart, retire, bool(adopt), stop)
+    with nullcontext() if dry_run else _locked(Path(file), machines, creates=bool(adopt)):
+        adopted = _adopt(ctx, Path(file), adopt, machines) if adopt is not None else None
+        if adopted and dry_run:
+            ctx.output.emit(_report(ctx, adopted, [p.address for p in adopted.state.members], is_changed=False))
+            return
+        site = Site(file, machines, package)
+        session = DeploySession(ctx, site, wishes, backup, yes=yes)
+        if adopted:
+            session.done, session.notes, session.is_changed = adopted.steps, adopted.notes, bool(adopted.steps)
+        ctx.note(f"checking {', '.join(node.name for node in site.file.nodes)}")
+        plan = session.plan()[1] if dry_run else _run(ctx, session)
+    if not dry_run:
         _warn_of_context(ctx, site)
-    ctx.output.emit(_report(ctx, site, session, plan, plan.steps if dry_run else session.done))
+        plan = replace(plan, steps=session.done, notes=session.notes)
+    ctx.output.emit(_report(ctx, plan, site.endpoints, is_changed=session.is_changed))
     if plan.left:
         kind = UnknownOutcomeError if session.is_changed else RefusedError
         code = session.failure.code if session.failure else "E_INCOMPLETE"
@@ -80,7 +102,42 @@ def deploy(
         raise error
 
 
+@contextmanager
+def _locked(path: Path, machines: Machines, *, creates: bool) -> Iterator[None]:
+    """Lock the directory, and the machines as they are asked. `creates`: the directory may be missing."""
+    if creates:
+        try:
+            path.parent.mkdir(0o700, parents=True, exist_ok=True)
+        except OSError as error:
+            raise cannot_write(str(path), error) from error
+    # Without a directory, reading the cluster file gives the better error.
+    with only_run(path) if path.parent.is_dir() else nullcontext(), machines.locking():
+        yield
+
+
+def _adopt(ctx: CommandContext, path: Path, host: str, machines: Machines) -> Plan:
+    """Make the directory match the machines, unless this is a dry run. Return that as a plan."""
+    adoption = Adoption(path, host, machines)
+    plan = adoption.plan()
+    if not ctx.option("dry_run"):
+        ctx.note(*plan_lines(plan))
+        if plan.question and not ctx.option("yes"):
+            confirm_plan(ctx, plan)
+        if plan.steps and (aside := adoption.write()):
+            plan.notes.append(f"your former files are in {aside}; copy any edits from there, and deploy")
+            ctx.note(plan.notes[-1])
+    return plan
+
+
 def _check_options(ctx: CommandContext) -> None:
+    for name, others in EXCLUSIONS.items():
+        for other in others:
+            is_given = ctx.option(other) is not None if other == "gateway" else ctx.option(other)
+            if ctx.option(name) and is_given:
+                what = f"--{name} and --{other.replace('_', '-')} cannot be used together"
+                raise UsageError(what, "they are different tasks", "use only one of them")
+    if ctx.option("stop") and not (ctx.option("restore") or ctx.option("retire")):
+        raise UsageError("--stop needs --restore or --retire", "nothing else stops a working cluster", "leave it out")
     given = [f"--{name}" for name in ("remove", "restore", "recover") if ctx.option(name)]
     if len(given) > 1:
         why = "a new cluster has exactly the nodes of the file, and one source"
@@ -118,6 +175,10 @@ def _run(ctx: CommandContext, session: DeploySession) -> Plan:
     except OSError as error:
         kind = UnknownOutcomeError if session.is_changed else UsageError
         raise kind(str(error), progress(), _repeat(ctx, session), code="E_FILE") from error
+    finally:
+        for text in session.closing_notes():
+            session.notes.append(text)
+            ctx.note(text)
 
 
 def _warn_of_context(ctx: CommandContext, site: Site) -> None:
@@ -129,17 +190,26 @@ def _warn_of_context(ctx: CommandContext, site: Site) -> None:
         )
 
 
-def _report(ctx: CommandContext, site: Site, session: DeploySession, plan: Plan, steps: Sequence[DeployStep]) -> Report:
-    dry_run = ctx.option("dry_run")
+def _report(ctx: CommandContext, plan: Plan, endpoints: list[str], *, is_changed: bool) -> Report:
+    dry_run, steps, name = ctx.option("dry_run"), plan.steps, plan.state.name
     matches = not plan.left and not (dry_run and steps)
+    outcome = f"{'matches' if matches else 'does not match'} {Path(ctx.option('file'))}"
     record, line = ctx.changed(
-        bool(steps) if dry_run else session.is_changed,
-        f"cluster {site.file.name} {'matches' if matches else 'does not match'} {site.path}",
-        cluster={"id": plan.state.cluster_id or None, "name": site.file.name},
-        endpoints=site.endpoints,
-        steps=[{"action": s.action.name.lower(), "nodes": [p.name for p in s.places], "text": s.text} for s in steps],
+        bool(steps) if dry_run else is_changed,
+        f"cluster {name} {'is retired' if matches and ctx.option('retire') else outcome}",
+        cluster={"id": plan.state.cluster_id or None, "name": name},
+        endpoints=endpoints,
+        steps=[
+            {
+                "action": step.action.name.lower(),
+                "nodes": [place.name for place in step.places],
+                "addresses": [place.address for place in step.places],
+                "text": step.text,
+            }
+            for step in steps
+        ],
         left=plan.left,
-        notes=session.notes,
+        notes=plan.notes,
     )
     text = "\n".join(map(printable, [*(plan_lines(plan) if dry_run else []), line]))
     return Report("deploy", record, text, items="steps", item_schema="deploy.step", names=list(map(str, steps)))

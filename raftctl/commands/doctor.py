@@ -7,12 +7,14 @@ connections, certificates, versions, settings, backups and etcd gateways.
 import os
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Annotated, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CHECK
 from raftctl.cluster import Cluster
+from raftctl.deploy.state import load_state
 from raftctl.diagnosis.diagnose import ask_cluster, diagnose, run_check
 from raftctl.diagnosis.directories import diagnose_directories
 from raftctl.diagnosis.findings import Facts, Finding, Severity, count_findings, findings_report, worst
@@ -79,7 +81,7 @@ def doctor(
         return
 
     def ask(cluster: Cluster) -> Facts:
-        return gather(cluster, file, present_access(ctx.authority))
+        return gather(cluster, file, present_access(ctx.authority), _unstopped(ctx, cluster_file))
 
     if check:
         run_check(ctx, ask)
@@ -95,6 +97,16 @@ def doctor(
     found, view = diagnose(facts), facts.view
     _emit(ctx, view, found)
     _end(ctx, found, headline(view), view)
+
+
+def _unstopped(ctx: CommandContext, cluster_file: str | None) -> list[str]:
+    """Return the addresses of replaced nodes, from the deployment beside the cluster file or the CA."""
+    beside = cluster_file or ctx.authority
+    try:
+        return [place.address for place in load_state(Path(beside)).unstopped] if beside else []
+    except UsageError as error:
+        ctx.note(f"warning: {error.what}: {error.why}")
+        return []
 
 
 def _emit(ctx: CommandContext, view: View | None, findings: Sequence[Finding]) -> None:

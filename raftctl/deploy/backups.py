@@ -1,13 +1,14 @@
 """The data of a restored cluster: a backup, or the best directory that has survived."""
 
+import hashlib
 import json
 import math
-import subprocess
 import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -17,11 +18,12 @@ from raftctl.deploy.site import Site, run_quietly
 from raftctl.deploy.state import Placement
 from raftctl.offline.data_dir import chunks_of, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import read_ttls
+from raftctl.output.text import human_duration
 from raftctl.recovery.dated_id import INDEXES_PER_S
 from raftctl.recovery.survivors import DAMAGED, Survivor, mark_reformatted, rank, read_survivor, remarks
-from raftctl.remote.ssh import MachineError
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import NotFound, RefusedError, Unreachable
+from raftnode.cli_common.errors import CommandError, NotFound, RefusedError, Unreachable
+from raftnode.wire.counted import counted
 from raftnode.wire.kv import SHORT_TTL_MS_MAX
 
 UNKNOWN_TTL_MS: Final = 60_000
@@ -36,20 +38,23 @@ class Backup(NamedTuple):
     cluster_id: str
     last_index: int
     longest_ttl_ms: int
+    level: int
+    keys: int
+    created_at: str
 
 
 def read_backup(path: Path) -> Backup:
     """Verify a whole backup. Raises CommandError."""
-    run_quietly("snapshot verify", str(path.absolute()))
+    keys = run_quietly("snapshot verify", str(path.absolute()))["keys"]
     with opened(str(path)) as (stored, _):
-        level_of(stored)
+        level = level_of(stored)
         if machine := machine_of(stored):
             why = f"it belongs to the embedded machine {machine}"
             advice = "see RESTORE A BACKUP in raftnode-embedded(7)"
             raise RefusedError(f"cannot deploy {path}", why, advice, code="E_MACHINE")
         longest = max((ttl for _, ttl in read_ttls(chunks_of(stored)) if ttl <= SHORT_TTL_MS_MAX), default=0)
     check_clock(stored.index)
-    return Backup(path, sha256_of(str(path)), stored.cluster_id, stored.index, longest)
+    return Backup(path, sha256_of(str(path)), stored.cluster_id, stored.index, longest, level, keys, stored.created_at)
 
 
 def check_clock(index: int) -> None:
@@ -87,10 +92,7 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
         def copy(place: Placement) -> str:
             target = Path(folder, str(place))
             target.mkdir()
-            with site.machines.output_of(place, site.files_for(place), "copy") as archive:
-                done = subprocess.run(["tar", "-C", target, "-xof", "-"], stdin=archive, capture_output=True, text=True)
-            if done.returncode:
-                raise MachineError(done.stderr.strip())
+            site.machines.unpack(place, site.files_for(place), "copy", target)
             return str(target)
 
         copies, failures = site.machines.each(_holders(facts), copy)
@@ -120,8 +122,45 @@ def possible_losses(ranked: list[Survivor]) -> list[str]:
     return [f"{named[0].data_dir} has the best directory; all its entries are kept", *said]
 
 
-def rescue(site: Site, facts: Facts) -> None:
+def rescue(site: Site, facts: Facts, target: Path) -> None:
     """Save the whole log of the best directory. The nodes are stopped, so none can acknowledge a later write."""
     with survivors(site, facts) as (best, *_):
+        if target != site.rescue_file and target.exists() and read_backup(target).last_index >= best.last_index:
+            return
         options = ["--entries", "all", "--force", *(["--accept-damage"] if best.state == DAMAGED else [])]
-        run_quietly("snapshot save", str(site.rescue_file), "--data-dir", best.data_dir, *options)
+        run_quietly("snapshot save", str(target), "--data-dir", best.data_dir, *options)
+
+
+def undo_file(site: Site, replaced_id: str, source: str) -> Path:
+    """Return where a restore saves the cluster that it replaces. A repeated run finds the same name."""
+    return site.own_directory / f"before-restore-{hashlib.sha256((replaced_id + source).encode()).hexdigest()[:8]}.snap"
+
+
+def undo_advice(site: Site, path: Path) -> str:
+    login = ("--user", site.machines.user) if site.machines.user else ()
+    return advise("to return to the data before this restore", "deploy", site.path, *login, "--restore", path)
+
+
+def comparison(site: Site, facts: Facts, backup: Backup) -> list[str]:
+    """Return lines that show a backup beside the cluster that it would replace."""
+    age = human_duration(max(0.0, time.time() - datetime.fromisoformat(backup.created_at).timestamp()))
+    lines = [
+        f"backup: cluster {backup.cluster_id or '-'}, {counted(backup.keys, 'key')}, entry {backup.last_index}, "
+        f"taken {age} ago at {backup.created_at}"
+    ]
+    if facts.view:
+        check_clock(facts.view.commit_index)
+        lines.append(f"live:   cluster {facts.cluster_id}, {_live_keys(site, facts)}, entry {facts.view.commit_index}")
+    elif facts.cluster_id:
+        lines.append(f"live:   cluster {facts.cluster_id}, which does not answer")
+    if facts.cluster_id and backup.cluster_id not in ("", facts.cluster_id, *facts.state.old_ids):
+        lines.append(f"warning: the backup is from another cluster, with the id {backup.cluster_id}")
+    return lines
+
+
+def _live_keys(site: Site, facts: Facts) -> str:
+    stale = () if facts.has_leader else ("--consistency", "local")
+    try:
+        return counted(site.ask("kv list", "--count", *stale, cluster_id=facts.cluster_id)["count"], "key")
+    except CommandError as error:
+        return f"an unknown number of keys ({error.what})"

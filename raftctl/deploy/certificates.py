@@ -4,16 +4,23 @@ import hashlib
 import os
 import time
 from collections.abc import Collection, Mapping
+from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
-from raftctl.deploy.facts import IssuedFiles, MachineReport, place_of
+from raftctl.deploy.facts import Facts, IssuedFiles, MachineReport, place_of
+from raftctl.deploy.machines import Machines
+from raftctl.deploy.state import State
 from raftctl.deploy.steps import ADMIN
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, is_due, lifetime_days
+from raftctl.remote.ssh import MachineError
+from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import UsageError
 from raftnode.config.access_file import render_revoked
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import CLIENT, NODE, Identity
+from raftnode.wire.tls import Certificate, TlsError
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
@@ -24,35 +31,125 @@ def files_of(pki: "Pki", name: str) -> dict[str, bytes]:
     return {file: pki.read(path) for file, path in pki.files_of(name).items()}
 
 
-def issued_files(pki: "Pki") -> dict[str, IssuedFiles]:
-    """Return the current certificates of nodes, gateways and the administrator, by name."""
+def with_certificates(pki: "Pki", facts: Facts) -> Facts:
+    """Return the facts with what pki/ has, and how the machines differ from it."""
     if not pki.exists:
-        return {}
-    issued, gateways, authorities = pki.issued, pki.gateways, pki.authorities
-    return {
+        return facts
+    own, reports = _authorities(pki), facts.own_reports
+    services = {
+        place.name + suffix: (place, service.certificate)
+        for place in (*facts.members, *facts.places)
+        if (report := reports.get(place.host)) and report.identity and report.identity.node_name == place.name
+        for suffix, service in (("", report.node), (GATEWAY_SUFFIX, report.gateway))
+    }
+    return replace(
+        facts,
+        certificates=issued_files(pki, facts.state.lost_authorities),
+        revoked=pki.access.revoked_serials,
+        newer={name: place for name, (place, pem) in services.items() if _is_newer(pki, name, pem)},
+        distrusting=tuple(host for host, report in reports.items() if own - _blocks(report.authorities)),
+    )
+
+
+def _is_newer(pki: "Pki", name: str, pem: str) -> bool:
+    """Return whether a machine's certificate comes from another copy of the directory, which has renewed it."""
+    from raftctl.pki.certificates import read_certificates
+
+    try:
+        found = read_certificates(pem.encode())[0]
+        if found.identity.name != name or pki.is_revoked(found) or found.issuer not in pki.authority_names:
+            return False
+    except (ValueError, TlsError):
+        return False
+    if (own := pki.current.get(name)) is None:
+        return not (pki.directory / name).exists()
+    return found.not_before > own.not_before or pki.is_revoked(own)
+
+
+def fetch(pki: "Pki", machines: Machines, facts: Facts) -> list[str]:
+    """Copy the newer certificates and their keys from the machines. Return warnings about those that are unusable."""
+    warnings = []
+    for name, place in facts.newer.items():
+        report = facts.reports[place.host]
+        kind, service = (NODE, report.node) if name == place.name else (CLIENT, report.gateway)
+        try:
+            key = machines.run(place, {}, "key", kind)
+            with pki.changing():
+                pki.store(Identity(pki.cluster, kind, name), service.certificate.encode(), key)
+                pki.spread(pki.authorities_file, pki.authorities_file.name)
+        except (MachineError, ValueError) as error:
+            warnings.append(f"warning: cannot use the certificate of {name} on {place.host}: {error}")
+    return warnings
+
+
+def rotation_advice(pki: "Pki", state: State, path: Path) -> list[str]:
+    """Return how to finish the rotation after the loss of a CA's key; nothing once that CA is no longer trusted."""
+    if not pki.exists or set(state.lost_authorities).isdisjoint(pki.authority_names):
+        return []
+    clients = [client for client in pki.absent_clients(state.lost_authorities) if client.name != ADMIN]
+    return [
+        "warning: the nodes still trust a CA whose key is lost; to finish the rotation:",
+        f"  1. give each client the new {pki.authorities_file}, and a new certificate if it uses one",
+        *(f"       {pki.client_command(client)}" for client in clients),
+        f"  2. {raftctl('tls renew --all --install -f', path)}",
+        f"  3. {raftctl('tls init --rotate forget --install -f', path)}",
+    ]
+
+
+def issued_files(pki: "Pki", lost_authorities: Collection[str] = ()) -> dict[str, IssuedFiles]:
+    """Return the current certificates of nodes, gateways and the administrator, by name."""
+
+    def needs_renewal(found: Certificate) -> bool:
+        if found.identity.name == ADMIN:
+            # A colleague may have rotated the CA.
+            if found.issuer not in pki.authority_names and found in issued:
+                return True
+        elif found.issuer in lost_authorities:
+            # The clients may not trust the new CA yet.
+            return found.not_after < time.time()
+        return is_due(found, authorities, time.time())
+
+    def valid_serials(name: str) -> tuple[str, ...]:
+        own = (found for found in (*issued, *current.values()) if found.identity.name == name)
+        return tuple(sorted({found.serial for found in own if not pki.is_revoked(found)}))
+
+    issued, current, gateways, authorities = pki.issued, pki.current, pki.gateways, pki.authorities
+    # A clone or an adopted directory lacks the files of a dead machine, and must still revoke its certificates.
+    elsewhere = {
+        name: IssuedFiles(found.serial, {}, valid_serials(name), is_due=True)
+        for found in issued
+        if (name := found.identity.name) not in current and not pki.is_revoked(found)
+        if found.identity.kind == NODE or name.endswith(GATEWAY_SUFFIX)
+    }
+    return elsewhere | {
         name: IssuedFiles(
-            current.serial,
+            found.serial,
             {file: hashlib.sha256(data).hexdigest() for file, data in files_of(pki, name).items()},
-            tuple(sorted({c.serial for c in (*issued, current) if c.identity.name == name and not pki.is_revoked(c)})),
-            is_due(current, authorities, time.time()),
+            valid_serials(name),
+            needs_renewal(found),
         )
-        for name, current in pki.current.items()
-        if current.identity.kind == NODE or name == ADMIN or name in gateways
+        for name, found in current.items()
+        if found.identity.kind == NODE or name == ADMIN or name in gateways
     }
 
 
-def check_authority(pki: "Pki", file: ClusterFile, reports: Collection[MachineReport]) -> None:
+def check_authority(pki: "Pki", file: ClusterFile, reports: Mapping[str, MachineReport]) -> None:
     """Raise UsageError unless this is the CA of the machines' nodes. Files of another CA would lock them out."""
-    own = _blocks(pki.read(pki.authorities_file).decode(errors="replace")) if pki.exists else set()
-    trusted = [_blocks(report.authorities) for report in reports if report.identity]
+    own = _authorities(pki)
+    trusted = {host: _blocks(report.authorities) for host, report in reports.items() if report.identity}
+    advice = "name the cluster file that has the cluster's pki/ beside it"
     if pki.exists and pki.cluster != file.name:
         why = f"it is the CA of {pki.cluster}"
-    elif trusted and not any(own & blocks for blocks in trusted):
+    elif trusted and not any(own & blocks for blocks in trusted.values()):
         why = "the nodes trust another CA" if pki.exists else "the cluster exists, and that directory has no CA"
+        advice += advise("; if that is lost", "deploy", file.path, "--adopt", next(iter(trusted)))
     else:
         return
-    advice = "name the cluster file that has the cluster's pki/ beside it"
     raise UsageError(f"{pki.directory} does not belong to cluster {file.name}", why, advice, code="E_TLS_FILES")
+
+
+def _authorities(pki: "Pki") -> set[str]:
+    return _blocks(pki.read(pki.authorities_file).decode(errors="replace")) if pki.exists else set()
 
 
 def _blocks(pem: str) -> set[str]:
@@ -61,9 +158,13 @@ def _blocks(pem: str) -> set[str]:
 
 def admin_credentials(pki: "Pki") -> str:
     """Return a directory with valid credentials that have every right; "" if there is none."""
-    owners = [found.identity for found in pki.current.values() if pki.is_valid(found)]
-    able = [(o.name != ADMIN, o.kind == NODE, o.name) for o in owners if o.kind == NODE or "admin" in o.roles]
-    return os.path.abspath(pki.directory / min(able)[2]) if able else ""
+    trusted = pki.authority_names if pki.exists else []
+    able = [
+        (found.issuer not in trusted, name != ADMIN, found.identity.kind == NODE, name)
+        for name, found in pki.current.items()
+        if pki.is_valid(found) and (found.identity.kind == NODE or "admin" in found.identity.roles)
+    ]
+    return os.path.abspath(pki.directory / min(able)[-1]) if able else ""
 
 
 def issue(pki: "Pki", file: ClusterFile, names: Collection[str]) -> None:

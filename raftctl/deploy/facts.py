@@ -2,11 +2,12 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import NamedTuple
 
 import msgspec
 
-from raftctl.deploy.state import Placement, State
+from raftctl.deploy.state import Deployment, Placement, State
 from raftctl.view.cluster_view import View
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
@@ -23,6 +24,11 @@ class Wishes:
     upgrade: bool = False
     may_restart: bool = True
     gateways: bool | None = None
+    restart: bool = False
+    retire: bool = False
+    adopt: bool = False
+    stop: tuple[str, ...] = ()
+    """The hosts outside the file whose working cluster may be stopped."""
 
 
 class Platform(NamedTuple):
@@ -51,11 +57,17 @@ class ServiceReport(msgspec.Struct, frozen=True):
     """Whether it runs other programs than the installed ones."""
     tls: dict[str, str] = {}
     """The SHA-256 of each of its TLS files."""
+    certificate: str = ""
 
     @property
     def is_on(self) -> bool:
         """Whether it runs now, or after a reboot."""
         return self.is_enabled or self.is_running
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether it should run the installed programs, and does not."""
+        return self.is_on and (self.is_outdated or not self.is_running)
 
 
 class MachineReport(msgspec.Struct, frozen=True):
@@ -74,6 +86,32 @@ class MachineReport(msgspec.Struct, frozen=True):
     authorities: str = ""
     node: ServiceReport = ServiceReport()
     gateway: ServiceReport = ServiceReport()
+    access: str = ""
+    record: str = ""
+    """The text of `deployment`."""
+    data_dir: str = ""
+    level: int = 1
+    """The feature level of the data."""
+    can_export: bool = False
+    """Whether it can give a copy of its package."""
+
+    @property
+    def deployment(self) -> Deployment | None:
+        """None: the record is missing or damaged, so the next run replaces it."""
+        try:
+            return msgspec.json.decode(self.record, type=Deployment)
+        except msgspec.DecodeError:
+            return None
+
+    @property
+    def runs_package(self) -> bool:
+        return bool(self.package) and self.node.is_running and not self.node.is_outdated
+
+    @property
+    def cluster_name(self) -> str:
+        if self.identity:
+            return self.identity.cluster_name
+        return found.state.name if (found := self.deployment) else ""
 
     @property
     def cluster_id(self) -> str:
@@ -115,6 +153,39 @@ class Facts:
     """The records on this machine that are out of date."""
     revoked: frozenset[str] = frozenset()
     """The serial numbers in access.toml."""
+    asked: Mapping[str, Placement] = field(default_factory=dict)
+    """By host: the node for which a machine was asked."""
+    newer: Mapping[str, Placement] = field(default_factory=dict)
+    """By name: the nodes and gateways whose machines have a newer certificate than pki/."""
+    distrusting: tuple[str, ...] = ()
+    """The hosts that do not trust all CAs in pki/."""
+    backup_level: int = 0
+    """The feature level of the backup to restore."""
+
+    @cached_property
+    def own_reports(self) -> dict[str, MachineReport]:
+        """The machines of this deployment, by host. A former one may serve another cluster by now."""
+        hosts, state = {place.host for place in self.places}, self.state
+
+        def is_known(report: MachineReport) -> bool:
+            if report.identity and report.cluster_id in (self.cluster_id, state.cluster_id, *state.old_ids):
+                return True
+            return (found := report.deployment) is not None and found.state.stamp.lineage == state.stamp.lineage
+
+        return {
+            h: r for h, r in self.reports.items() if r.cluster_name == self.file.name and (h in hosts or is_known(r))
+        }
+
+    @cached_property
+    def deployments(self) -> dict[str, Deployment]:
+        """The records on those machines, by host."""
+        return {host: found for host, report in self.own_reports.items() if (found := report.deployment)}
+
+    @property
+    def level(self) -> int:
+        """The cluster's feature level, which the data directories show even if no node runs."""
+        stored = [report.level for report in self.reports.values() if report.cluster_id == self.cluster_id]
+        return max([*stored, self.view.leader.level if self.view and self.view.leader else 1])
 
     @property
     def places(self) -> list[Placement]:

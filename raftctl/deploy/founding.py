@@ -6,12 +6,14 @@ discards a write of the new cluster.
 """
 
 from collections.abc import Collection
+from statistics import mode
 
 from msgspec.structs import replace
 
 from raftctl.deploy.facts import Facts, Wishes, place_of
 from raftctl.deploy.state import RESCUE, Founding, Placement, State
 from raftctl.deploy.steps import Do, Plan, Planner
+from raftctl.deploy.versions import programs_of
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterFile, derived_id
@@ -51,7 +53,7 @@ class FoundingPlanner(Planner):
         may_have_existed = not begun and any(place.name in facts.certificates for place in facts.places)
         if may_have_existed and plan.left:
             raise self._refusal("a machine that cannot be used may have the cluster's data", "bring it back")
-        self.install(self.founders, self.founders)
+        self.install(self.founders, self.founders, "")
         self.stop(self.founders)
         if may_have_existed and not facts.file.given_id:
             plan.add(Do.NEW_ID)
@@ -70,11 +72,17 @@ class FoundingPlanner(Planner):
         missing = [place for place in self.founders if self.report(place).cluster_id != kept_id]
         needs_rescue = source == RESCUE and not begun
         old = self._old_nodes()
+        if source != RESCUE:
+            self.check_named()
 
-        self.install(self.founders, self.founders)
+        self.install(self.founders, self.founders, self._version())
         if not needs_rescue:
             plan.on(missing, Do.SEND_BACKUP)
+        if facts.has_leader:
+            plan.add(Do.SAVE_LIVE)
         plan.on(old, Do.STOP)
+        if source != RESCUE and not facts.state.founding and any(self.report(place).identity for place in old):
+            plan.add(Do.SAVE_STOPPED)
         if needs_rescue:
             plan.add(Do.RESCUE)
             plan.on(missing, Do.SEND_BACKUP)
@@ -86,8 +94,16 @@ class FoundingPlanner(Planner):
         self._create(missing, Do.RESTORE)
         plan.add(Do.OUTWAIT_LOCKS)
         origin = "the best surviving directory" if source == RESCUE else "the backup"
-        plan.question = f"replace cluster {facts.file.name} with a new one from {origin}, without any later write"
+        where = f" on {', '.join(place.host for place in facts.members)}" if facts.members else ""
+        plan.question = (
+            f"replace cluster {facts.file.name}{where} with a new one from {origin}, without any later write"
+        )
         return self._start()
+
+    def _version(self) -> str:
+        """Return the version of the machines that stay; "" if all are new."""
+        used = {place.host for place in self.facts.members}
+        return mode([programs_of(v) for p in self.founders if p.host in used and (v := self.report(p).package)] or [""])
 
     def _old_nodes(self) -> list[Placement]:
         """Return the nodes to stop, and remember those that cannot be stopped. Refuse if such a node runs."""
@@ -111,10 +127,8 @@ class FoundingPlanner(Planner):
                 f"warning: cannot stop {', '.join(map(str, unstopped))}. Make sure that these machines stay off: a "
                 "majority of the old voters would work as a second cluster. Each later run tries to stop them"
             )
-        ours = (facts.cluster_id, *facts.state.old_ids)
         nodes |= {place.host: place for place in self.reachable}
-        found = [(place, facts.reports[host]) for host, place in nodes.items() if host in facts.reports]
-        return [p for p, report in found if p in self.reachable or (report.identity and report.cluster_id in ours)]
+        return [place for place in nodes.values() if place in self.reachable or place.host in facts.own_reports]
 
     def _create(self, places: list[Placement], action: Do) -> None:
         self.issue(self.reachable, self.reachable)
@@ -143,6 +157,7 @@ def committed(state: State, file: ClusterFile, founders: Collection[str]) -> Sta
         old_ids=tuple(old for old in (*state.old_ids, state.cluster_id) if old not in ("", state.founding.cluster_id)),
         members=tuple(sorted(map(place_of, file.voters))),
         founding=None,
+        is_retired=False,
         absent={node.name: node.id for node in file.voters if node.name not in founders},
         removals=(),
         removed=tuple(dict.fromkeys((*gone, *state.removed))),

@@ -1,27 +1,42 @@
-"""Finds or builds the package for a machine. A copy is kept, so that a later node gets the same version."""
+"""Finds or builds the package for a machine. Copies are kept, for new machines and to undo a failed upgrade."""
 
+import glob
 import os
+import re
 import shutil
 import subprocess
+import tempfile
+from collections.abc import Collection
+from functools import cached_property
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
-from raftctl.deploy.facts import Platform
-from raftnode.cli_common.errors import UsageError
+from raftctl.deploy.facts import Facts, Platform
+from raftctl.deploy.machines import Machines
+from raftctl.deploy.state import Placement
+from raftctl.deploy.versions import fits, programs_of, release_of
+from raftctl.remote.ssh import MachineError
+from raftnode.cli_common.errors import Unreachable, UsageError
 
 BUILD: Final = "packaging/build.sh"
 ADVICE: Final = f"run this in a checkout, or pass --package with a checkout or with a result of its {BUILD}"
 
 
-class Packages:
-    """The source of packages: --package, else the kept copies unless this is an upgrade, else a checkout.
+class Wanted(NamedTuple):
+    """A package that a plan needs. The version "" stands for any."""
 
-    The methods raise UsageError.
+    platform: Platform
+    version: str
+
+
+class Packages:
+    """The sources of packages: --package or else a checkout, the kept copies, and the members' machines.
+
+    The methods raise CommandError.
     """
 
-    def __init__(self, given: str | None, kept: Path, *, upgrade: bool) -> None:
-        self._kept = kept
-        self._prefers_kept = given is None and not upgrade
+    def __init__(self, given: str | None, kept: Path) -> None:
+        self._kept, self._is_given = kept, given is not None
         checkouts = filter(_is_checkout, (Path(__file__).parents[2], Path.cwd()))
         self._source = next(checkouts, None) if given is None else Path(given).absolute()
         if given is not None and not os.path.exists(given):
@@ -33,24 +48,51 @@ class Packages:
             raise UsageError("there is no package to install", "there is no checkout to build it from", ADVICE)
         return self._source
 
-    def version(self) -> str:
-        """Return the version to upgrade to. Nothing is built."""
+    @cached_property
+    def _source_version(self) -> str:
         return _output(self.source / BUILD, "--print-version") if _is_checkout(self.source) else _version(self.source)
 
-    def origin(self, platform: Platform) -> Path:
-        """Return the package for a platform, or the checkout to build it from."""
-        if self._prefers_kept and (kept := next(self._kept.glob(f"*/{'-'.join(platform)}/raftctl*"), None)):
+    def version(self) -> str:
+        """Return the version to upgrade to. Nothing is built."""
+        return programs_of(self._source_version)
+
+    def origin(self, wanted: Wanted, facts: Facts) -> Path | Placement | None:
+        """Return a package, the checkout to build it from, or the machine that has it; None if there is none."""
+        platform, version = wanted
+        if not version:
+            kept = None if self._is_given else self._kept_copy(platform, facts.state.package)
+            return kept or self._fitting_source(platform)
+        if version == facts.package:
+            return self._fitting_source(platform)
+        if kept := self._kept_copy(platform, version):
             return kept
-        if not _is_checkout(self.source):
-            _version(self.source)
+        for host, report in facts.own_reports.items():
+            is_same = programs_of(report.package) == version and fits(report.package, platform)
+            is_usable = report.platform in (platform, platform._replace(format="wheels"))
+            if report.can_export and is_same and is_usable:
+                return facts.asked[host]
+        if self._source and version in (self.version(), release_of(self.version())):
+            return self._fitting_source(platform)
+        return None
+
+    def _kept_copy(self, platform: Platform, version: str) -> Path | None:
+        found = self._kept.glob(f"{glob.escape(version) or '*'}/*-{platform.python}-{platform.machine}/raftctl*")
+        return max((path for path in found if path.is_dir() or platform.format == "deb"), default=None)
+
+    def _fitting_source(self, platform: Platform) -> Path:
+        if not _is_checkout(self.source) and not fits(self._source_version, platform):
+            why = f"it was built for another Python than {platform.python}"
+            advice = f"pass a checkout, or the result of {BUILD} --python-version {platform.python}"
+            raise UsageError(f"a machine cannot install {self.source}", why, advice)
         if self.source.is_file() and platform.format != "deb":
             why = "it has no dpkg or another Python, or its programs came from wheels"
             raise UsageError("a machine cannot install a Debian package", why, f"pass the result of {BUILD} --wheels")
         return self.source
 
-    def get(self, platform: Platform) -> Path:
-        """Return the package for a platform, and build it if necessary."""
-        origin = self.origin(platform)
+    def get(self, platform: Platform, origin: Path | Placement, machines: Machines) -> Path:
+        """Return the package of an origin, and build or fetch it if necessary."""
+        if isinstance(origin, Placement):
+            return self._fetch(platform, origin, machines)
         if not _is_checkout(origin):
             return origin
         output = (origin if os.access(origin, os.W_OK) else self._kept.parent) / "dist"
@@ -59,9 +101,24 @@ class Packages:
             options.append("--wheels")
         return Path(_output(origin / BUILD, *options))
 
-    def keep(self, platform: Platform, package: Path) -> None:
-        """Keep a copy of an installed package, in place of all other versions."""
-        target = self._kept / _version(package) / "-".join(platform)
+    def _fetch(self, platform: Platform, place: Placement, machines: Machines) -> Path:
+        with tempfile.TemporaryDirectory() as folder:
+            try:
+                machines.unpack(place, {}, "package", Path(folder))
+                # Following a link would send a file of this machine to the others.
+                if any(
+                    path.is_symlink() and not path.resolve().is_relative_to(Path(folder).resolve())
+                    for path in Path(folder).rglob("*")
+                ):
+                    raise MachineError("it has a link to a file outside the package")
+            except MachineError as error:
+                raise Unreachable(f"cannot fetch the package of {place}", str(error), "correct that") from error
+            return self.keep(platform, next(Path(folder).glob("*.deb"), Path(folder)))
+
+    def keep(self, platform: Platform, package: Path) -> Path:
+        """Keep a copy of a package, and return it."""
+        version = _version(package)
+        target = self._kept / programs_of(version) / "-".join(platform)
         if not target.exists():
             part = target.with_name("part")
             if part.exists():
@@ -70,11 +127,14 @@ class Packages:
             if package.is_dir():
                 shutil.copytree(package, part / "raftctl_wheels")
             else:
-                shutil.copy(package, part / f"raftctl_{target.parent.name}_{platform.machine}.deb")
+                shutil.copy(package, part / f"raftctl_{version}_{platform.machine}.deb")
             part.rename(target)
-        for other in self._kept.iterdir():
-            if other != target.parent and other.is_dir():
-                shutil.rmtree(other)
+        return next(target.glob("raftctl*"))
+
+    def keep_only(self, versions: Collection[str]) -> None:
+        for folder in self._kept.glob("*"):
+            if folder.is_dir() and folder.name not in map(programs_of, versions):
+                shutil.rmtree(folder)
 
 
 def _is_checkout(path: Path) -> bool:
@@ -83,12 +143,12 @@ def _is_checkout(path: Path) -> bool:
 
 def _version(package: Path) -> str:
     if os.path.isfile(package / "VERSION"):
-        return (package / "VERSION").read_text().partition(" ")[0]
-    if package.is_file() and shutil.which("dpkg-deb"):
+        name, version = "raftctl", (package / "VERSION").read_text().partition(" ")[0].strip()
+    elif package.is_file() and shutil.which("dpkg-deb"):
         name, _, version = _output("dpkg-deb", "--show", package).partition("\t")
     else:
-        name, _, version = package.name.rpartition("_")[0].partition("_")
-    if name != "raftctl" or not version or not package.is_file():
+        name, _, version = (package.name if package.is_file() else "").rpartition("_")[0].partition("_")
+    if name != "raftctl" or not re.fullmatch(r"\w[\w.+~:-]*", version):
         raise UsageError(f"cannot install {package}", "it is not a package of raftctl", ADVICE)
     return version
 

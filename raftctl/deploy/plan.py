@@ -2,14 +2,18 @@
 
 from collections.abc import Collection, Mapping
 
+from msgspec.structs import replace
+
 from raftctl.deploy.facts import Facts, MachineReport, Wishes, place_of
 from raftctl.deploy.founding import FoundingPlanner
 from raftctl.deploy.state import RESCUE, State
-from raftctl.deploy.steps import Plan
+from raftctl.deploy.steps import DeployStep, Do, Plan, Planner
 from raftctl.deploy.upkeep import UpkeepPlanner
+from raftctl.deploy.versions import check_level
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConflictError, NotFound, RefusedError, Unreachable
 from raftnode.config.cluster_file import ClusterFile
+from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 
 def existing_cluster(
@@ -61,8 +65,18 @@ def make_plan(facts: Facts, wishes: Wishes) -> Plan:
             "; ".join(f"{place}: {facts.failures[place.host]}" for place in facts.places),
             "correct that; this must work without a question: ssh HOST sudo -n true",
         )
+    if facts.newer:
+        # The nodes may not answer until the directory has these.
+        return Plan(replace(state, name=file.name), [DeployStep(Do.FETCH, (), tuple(facts.newer))], continues=True)
     _check_names(facts, wishes)
-    if wishes.source and not _is_restored(facts, wishes):
+    if wishes.adopt:
+        return plan_adoption(facts, wishes)
+    if wishes.retire:
+        return _plan_retirement(facts, wishes)
+    restores = wishes.source and not _is_restored(facts, wishes)
+    if wishes.upgrade:
+        check_level(facts.package, facts.backup_level if restores and facts.backup_level else facts.level)
+    if restores:
         return FoundingPlanner(facts, wishes).restore()
     if state.founding and state.founding.source and state.founding.cluster_id != facts.cluster_id:
         option = ["--recover"] if state.founding.source == RESCUE else ["--restore", "BACKUP"]
@@ -75,12 +89,50 @@ def make_plan(facts: Facts, wishes: Wishes) -> Plan:
     if not facts.cluster_id:
         return FoundingPlanner(facts, wishes).form()
     _check_data_exists(facts)
+    if state.is_retired and not wishes.restart:
+        advice = advise("to start it again", "deploy", file.path, "--restart")
+        raise RefusedError(f"cluster {file.name} is retired", f"it has {state.stamp}", advice)
     if file.given_id not in ("", facts.cluster_id):
         why = f"their cluster has the id {facts.cluster_id}, not {file.given_id}"
         raise _wrong_cluster(file, why, f'write id = "{facts.cluster_id}" under [cluster]')
     plan = UpkeepPlanner(facts, wishes).build()
     if wishes.source:
         plan.notes.append("the cluster was already restored from this backup; to go back to it once more, add --again")
+    return plan
+
+
+def plan_adoption(facts: Facts, wishes: Wishes) -> Plan:
+    """Plan what an adopted directory still lacks. The machines change only if they must trust a new CA."""
+    planner = Planner(facts, wishes)
+    plan = planner.plan = Plan(facts.state)
+    held = {name for name, issued in facts.certificates.items() if issued.files}
+    members = [p for p in facts.members if p.host in facts.own_reports and p.name in held]
+    if facts.state.lost_authorities and any(place.host in facts.distrusting for place in members):
+        gateways = [place for place in members if place.name + GATEWAY_SUFFIX in held]
+        planner.send_certificates(gateways, GATEWAY_SUFFIX)
+        planner.send_to_members(members, [place.name for place in facts.members])
+    if facts.certificates:
+        planner.issue((), ())
+    if facts.unrecorded:
+        plan.add(Do.RECORD, *facts.unrecorded)
+    return plan
+
+
+def _plan_retirement(facts: Facts, wishes: Wishes) -> Plan:
+    """Plan to stop all nodes and gateways. The record comes first, so that no plain deployment starts them again."""
+    if not facts.cluster_id:
+        raise NotFound(f"there is no cluster {facts.file.name}", "it has not been formed", "check the cluster file")
+    planner, members = Planner(facts, wishes), tuple(sorted(facts.members or facts.places))
+    planner.check_named()
+    plan = planner.plan
+    plan.state = replace(plan.state, cluster_id=facts.cluster_id, members=members)
+    places = {place.host: place for place in (*plan.state.unstopped, *facts.places, *members)}
+    plan.left = [f"{place}: {facts.failures[host]}" for host, place in places.items() if host in facts.failures]
+    if not facts.state.is_retired:
+        plan.add(Do.RETIRE)
+        plan.question = f"stop cluster {facts.file.name} on {', '.join(place.host for place in members)} for good"
+    planner.stop(place for host, place in places.items() if host in facts.own_reports)
+    plan.notes.append("the data stays on the machines")
     return plan
 
 

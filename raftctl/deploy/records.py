@@ -13,7 +13,9 @@ from raftctl.deploy.settings import values_in
 from raftctl.deploy.steps import ADMIN
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
+from raftctl.local.credentials import load_credentials
 from raftctl.local.toml_edit import change_toml
+from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.address import parse_address
 from raftnode.wire.files import decode_text, expand_home
@@ -63,16 +65,28 @@ def is_own_context(context: EndpointSource, file: ClusterFile) -> bool:
     return Path(expand_home(context.credentials or "/")).resolve().parent == (file.path.parent / "pki").resolve()
 
 
+def _may_be_for(context: EndpointSource, file: ClusterFile) -> bool:
+    """Return False if the certificate of a context is for a cluster with another name."""
+    try:
+        own = load_credentials(context.credentials, context.token_file).credentials
+    except CommandError:
+        return True
+    return own.owner is None or own.owner.cluster == file.name
+
+
 def update_contexts(facts: Facts, *, dry_run: bool) -> bool:
     """Save a context with the cluster's name, and give the contexts of a replaced cluster the new id."""
     file, endpoints = facts.file, tuple(place.address for place in facts.members)
     with changing_contexts(config_path(), dry_run=dry_run) as contexts:
         before = dict(contexts.saved)
         for name, context in before.items():
-            if context.cluster_id in facts.state.old_ids:
+            if context.cluster_id in facts.state.old_ids and _may_be_for(context, file):
                 contexts.saved[name] = context._replace(cluster_id=facts.cluster_id)
         own = contexts.saved.get(file.name)
-        if own is None:
+        # The credentials may have been lost with their directory.
+        if own is None or (
+            own.cluster_id == facts.cluster_id and own.credentials and not os.path.isdir(expand_home(own.credentials))
+        ):
             own = EndpointSource((), credentials=os.path.abspath(file.path.parent / "pki" / ADMIN))
             contexts.current = file.name
         if is_own_context(own, file) or own.cluster_id == facts.cluster_id:

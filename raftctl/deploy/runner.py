@@ -7,20 +7,29 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from raftctl.deploy import backups, certificates
-from raftctl.deploy.facts import Facts, Platform, Wishes
+from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.founding import committed, voters_digest
+from raftctl.deploy.machines import LockedOut
+from raftctl.deploy.packages import Wanted
 from raftctl.deploy.records import update_records, write_ids
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import Founding, Placement
-from raftctl.deploy.steps import DeployStep, Do
+from raftctl.deploy.steps import UNCHECKED, DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
 from raftctl.deploy.upkeep import settled
+from raftctl.deploy.versions import programs_of
 from raftctl.recovery.dated_id import dated_id
 from raftctl.recovery.rescue import DEPLOYED_FROM
-from raftctl.remote.ssh import Files
+from raftctl.remote.ssh import Files, MachineError
+from raftctl.view.cluster_view import View
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
+from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, RefusedError, UnknownOutcomeError
+from raftnode.cli_common.interrupts import Interrupted
+from raftnode.client.deadline import Deadline
+from raftnode.wire.client import NodeStatus
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 PLAIN: Final = {
@@ -34,6 +43,9 @@ PLAIN: Final = {
     Do.STOP_GATEWAY: "stop_gateway",
 }
 """The steps of machine/steps.sh that need no files or arguments."""
+STEADY_MS: Final = 3000
+"""How long the node of a new package must run before the next machine gets it."""
+STEADY_POLL_S: Final = 0.5
 
 
 class StepFailed(UnknownOutcomeError):
@@ -53,11 +65,55 @@ class Runner:
     facts: Facts
     wishes: Wishes
     backup: Path
-    packages: Mapping[Platform, Path]
+    packages: Mapping[Wanted, Path]
     say: Callable[[str], None]
 
     def take(self, step: DeployStep) -> None:
-        """Take one step. Raises CommandError."""
+        """Take one step. If it fails, put any former version back. Raises CommandError."""
+        try:
+            self._take(step)
+        except (Interrupted, LockedOut):
+            raise
+        except CommandError as error:
+            if step.former:
+                error.details = (*error.details, self._go_back(step))
+            raise
+
+    def _go_back(self, failed: DeployStep) -> str:
+        """Give a machine its former package and settings, restart what has run the new ones, and return the outcome."""
+        site, (place,) = self.site, failed.places
+        before = self.facts.reports[place.host]
+        if Wanted(before.platform, failed.former) not in self.packages:
+            return f"{place} keeps the new package, because there is no copy of {failed.former}"
+        self.say(f"{place.name}: going back to {failed.former}")
+        try:
+            self._take(DeployStep(Do.INSTALL, (place,), (failed.former,)))
+            if self.facts.settings.get(place.name):
+                site.run(place, "settings", "", files={"node.toml": before.settings.encode()})
+            if failed.action not in (Do.INSTALL, Do.SEND_SETTINGS) and (launch := self._relaunch(place)):
+                self._take(launch)
+                if self.facts.has_leader:
+                    self._take(DeployStep(Do.AWAIT_UP, (place,)))
+            if failed.action in (Do.START_GATEWAY, Do.RESTART_GATEWAY):
+                self._take(DeployStep(Do.RESTART_GATEWAY, (place,)))
+        except Interrupted:
+            raise
+        except (CommandError, MachineError) as error:
+            why = f"{error.what}: {error.why}" if isinstance(error, CommandError) else error
+            return f"going back to {failed.former} failed too: {why}"
+        return f"{place} is back at {failed.former}, and the machines after it were not upgraded"
+
+    def _relaunch(self, place: Placement) -> DeployStep | None:
+        """Return the restart that ends the trial of a package; None if the node's former process still runs."""
+        before, now = (_status(view, place) for view in (self.facts.view, find_view(self.site, self.facts.cluster_id)))
+        report = self.facts.reports[place.host]
+        had_new = report.runs_package and programs_of(report.package) == self.facts.package
+        if before and now and before.started_at == now.started_at and not had_new:
+            return None
+        is_small = self.wishes.restart and self.facts.view is not None and self.facts.view.voters <= 2
+        return DeployStep(Do.RESTART, (place,), (UNCHECKED,) if now is None or is_small else ())
+
+    def _take(self, step: DeployStep) -> None:
         site = self.site
         match step:
             case DeployStep(Do.ISSUE, _, names):
@@ -65,13 +121,23 @@ class Runner:
             case DeployStep(Do.REVOKE, _, serials):
                 certificates.revoke(site.pki, serials)
             case DeployStep(Do.RESCUE):
-                backups.rescue(site, self.facts)
+                backups.rescue(site, self.facts, site.rescue_file)
+            case DeployStep(Do.SAVE_LIVE | Do.SAVE_STOPPED):
+                self._save_for_undo(is_live=step.action is Do.SAVE_LIVE)
+            case DeployStep(Do.FETCH):
+                for warning in certificates.fetch(site.pki, site.machines, self.facts):
+                    self.say(warning)
+            case DeployStep(Do.RETIRE):
+                site.save(replace(site.state, is_retired=True))
             case DeployStep(Do.NEW_ID):
                 self._new_id()
             case DeployStep(Do.OUTWAIT_LOCKS):
                 self._outwait_locks()
             case DeployStep(Do.COMMIT, _, founders):
                 site.save(committed(site.state, site.file, founders))
+            case DeployStep(Do.RECORD) if self.wishes.adopt:
+                update_records(self.facts, dry_run=False)
+                site.read_file()
             case DeployStep(Do.RECORD):
                 self._record()
             case DeployStep(Do.AWAIT_LEADER):
@@ -86,7 +152,7 @@ class Runner:
                 site.ask("member transfer", place.name)
             case DeployStep(Do.REMOVE, [place]):
                 site.ask("member remove", place.name, "--yes")
-            case DeployStep(Do.RESTART, [place]):
+            case DeployStep(Do.RESTART, [place], []):
                 site.ask("member can-stop", place.name)
                 self._on_machines(step)
             case _:
@@ -101,7 +167,7 @@ class Runner:
         done, failures = self.site.machines.each(step.places, work)
         if step.action is Do.INSTALL:
             for platform in {self.facts.reports[host].platform for host in done}:
-                self.site.packages.keep(platform, self.packages[platform])
+                self.site.packages.keep(platform, self.packages[Wanted(platform, *step.arguments)])
         if failures:
             raise StepFailed(step, failures)
 
@@ -109,7 +175,7 @@ class Runner:
         site = self.site
         match step.action:
             case Do.INSTALL:
-                package = self.packages[self.facts.reports[place.host].platform]
+                package = self.packages[Wanted(self.facts.reports[place.host].platform, *step.arguments)]
                 name = "wheels" if package.is_dir() else "raftctl.deb"
                 site.run(place, "install", name, files={name: package})
             case Do.SEND_CERTIFICATE:
@@ -142,9 +208,48 @@ class Runner:
     def _await_up(self, step: DeployStep) -> None:
         for place in step.places:
             try:
-                self.site.ask("wait", "--up", place.name)
+                if step.former:
+                    self._await_steady(place)
+                else:
+                    self.site.ask("wait", "--up", place.name)
             except CommandError as error:
                 raise StepFailed(step, {place.host: f"{error.what}: {error.why}"}, error.code) from error
+
+    def _await_steady(self, place: Placement) -> None:
+        """Wait until a node is up, has caught up, and has run for STEADY_MS. Raises ConditionFalse."""
+        site, deadline, goal = self.site, Deadline(self.site.timeout), 0
+        starts: set[str] = set()
+        while True:
+            view = find_view(site, site.state.cluster_id)
+            if view and (status := _status(view, place)):
+                goal = goal or view.commit_index
+                starts.add(status.started_at)
+                is_up = view.leader and any(member.up for member in view.members if member.name == place.name)
+                if is_up and len(starts) == 1 and status.applied_index >= goal and status.uptime_ms >= STEADY_MS:
+                    return
+                has_exited = len(starts) > 1
+            else:
+                has_exited = any(not r.node.is_running for r in site.machines.reports([place])[0].values())
+            if has_exited or not deadline.pause(STEADY_POLL_S):
+                why = "it has exited since its start" if has_exited else f"it has not caught up in {site.timeout:g} s"
+                raise ConditionFalse("the node is not healthy", f"{why}; see there: journalctl -u raftnode", "")
+
+    def _save_for_undo(self, *, is_live: bool) -> None:
+        """Save the cluster that a restore replaces. Damaged data must not prevent the restore of a stopped one."""
+        site = self.site
+        path = backups.undo_file(site, site.state.cluster_id, self.wishes.source)
+        try:
+            if is_live:
+                site.ask("snapshot save", str(path), "--force")
+            else:
+                backups.rescue(site, self.facts, path)
+        except (Interrupted, LockedOut):
+            raise
+        except CommandError as error:
+            if is_live:
+                error.next_step = advise("correct that, or first stop the cluster", "deploy", site.path, "--retire")
+                raise
+            self.say(f"warning: the last writes are only in the old data directories: {error.what}: {error.why}")
 
     def _new_id(self) -> None:
         """Begin the new cluster. The state is saved first, because a new id in the file alone allows an empty one."""
@@ -188,3 +293,10 @@ class Runner:
         update_records(facts, dry_run=False)
         site.read_file()
         site.save(settled(facts, self.facts.reports))
+        if self.wishes.upgrade and self.packages:
+            installed = [report.package for report in (*self.facts.reports.values(), *facts.reports.values())]
+            site.packages.keep_only([self.facts.state.package, site.state.package, *installed])
+
+
+def _status(view: View | None, place: Placement) -> NodeStatus | None:
+    return next((member.status for member in view.members if member.name == place.name), None) if view else None

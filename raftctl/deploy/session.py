@@ -2,15 +2,19 @@
 
 import threading
 from dataclasses import replace
+from pathlib import Path
 from typing import Final
 
 import msgspec
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
-from raftctl.deploy.backups import Backup, check_clock, possible_losses, survivors
-from raftctl.deploy.facts import Facts, Platform, Wishes
+from raftctl.deploy.backups import Backup, comparison, possible_losses, survivors, undo_advice, undo_file
+from raftctl.deploy.certificates import rotation_advice
+from raftctl.deploy.facts import Facts, Wishes
+from raftctl.deploy.packages import Wanted
 from raftctl.deploy.plan import make_plan
+from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.runner import Runner, StepFailed
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import RESCUE, Placement
@@ -24,6 +28,8 @@ from raftnode.cli_common.errors import NoLeaderError, RefusedError
 
 IN_TURN: Final = (Do.RELOAD_SETTINGS, Do.RESTART, Do.RESTART_GATEWAY)
 """After a failure, these steps are not tried on other nodes, because the cause may break them too."""
+HARMLESS: Final = (Do.AWAIT_LEADER, Do.AWAIT_UP, Do.FETCH)
+"""The steps that change neither a machine nor the deployment."""
 ELECTIONS_MAX: Final = 3
 
 
@@ -45,10 +51,13 @@ class DeploySession:
         self._failed |= facts.failures
         if self.failure:
             facts = replace(facts, settings={n: keys for n, keys in facts.settings.items() if not _runs(facts, n)})
+        fetched = {name for step in self.done if step.action is Do.FETCH for name in step.arguments}
+        newer = {name: place for name, place in facts.newer.items() if name not in fetched}
+        facts = replace(facts, newer=newer, backup_level=self._backup.level if self._backup else 0)
         begun = facts.state.founding
-        if self._wishes.source == RESCUE and not (begun and begun.source):
+        if self._wishes.source == RESCUE and not (begun and begun.source) and not newer:
             facts, notes = self._compare_survivors(facts)
-        elif self._wishes.source == RESCUE and begun and begun.source != RESCUE:
+        elif self._wishes.source == RESCUE and begun and begun.source not in ("", RESCUE):
             # Some directories may be set aside already, so only the interrupted restore can go on.
             self._wishes = replace(self._wishes, source="")
         plan = make_plan(facts, self._wishes)
@@ -56,13 +65,47 @@ class DeploySession:
             # The machines would refuse a file with flaws, but only after the old cluster has been stopped.
             load_cluster_file(str(self._site.path), data_dirs=False)
         if self._backup and plan.question:
-            notes = _compare_backup(self._backup, facts)
-        origins = {self._site.packages.origin(platform) for platform in _platforms(facts, plan)}
-        package = f"version {facts.package}" if facts.package else "the package"
-        plan.notes[:0] = [*self._site.flaws, *(f"{package} comes from {origin}" for origin in sorted(origins)), *notes]
+            notes = comparison(self._site, facts, self._backup)
+        if self._site.pki.exists and any(step.action is Do.ISSUE for step in plan.steps):
+            self._site.pki.check_can_sign()
+        plan.notes[:0] = [*self._site.flaws, *self._package_notes(facts, plan), *notes]
         plan.notes = [text for text in plan.notes if text not in self.notes]
         self.notes += plan.notes
         return facts, plan
+
+    def _origins(self, facts: Facts, plan: Plan) -> dict[Wanted, Path | Placement | None]:
+        """Return where the packages of a plan come from. Only one to go back to may be missing."""
+        steps = [(s, facts.reports[p.host].platform) for s in plan.steps for p in s.places if p.host in facts.reports]
+        needed = {Wanted(platform, *step.arguments) for step, platform in steps if step.action is Do.INSTALL}
+        former = {Wanted(platform, step.former) for step, platform in steps if step.former}
+        origins = {wanted: self._site.packages.origin(wanted, facts) for wanted in sorted(needed | former)}
+        for platform, version in (wanted for wanted in needed if origins[wanted] is None):
+            raise RefusedError(
+                f"a machine needs version {version}, which the cluster runs",
+                f"there is no such package for Python {platform.python} on {platform.machine}",
+                "pass it with --package, or add --upgrade to give all machines another version",
+            )
+        return origins
+
+    def _package_notes(self, facts: Facts, plan: Plan) -> list[str]:
+        notes = [
+            f"{f'version {version}' if version else 'the package'} comes from {origin}"
+            if origin
+            else f"warning: there is no copy of version {version}, so a machine that fails cannot go back to it"
+            for (_, version), origin in self._origins(facts, plan).items()
+        ]
+        if former := sorted({step.former for step in plan.steps} - {""}):
+            notes.append(f"the first machine that fails ends the run, and gets {' or '.join(former)} again")
+        return list(dict.fromkeys(notes))
+
+    def closing_notes(self) -> list[str]:
+        """Return what the operator may do next."""
+        site, state = self._site, self._site.state
+        notes = rotation_advice(site.pki, state, site.path)
+        if self._backup:
+            saved = (undo_file(site, old, self._backup.sha256) for old in reversed((*state.old_ids, state.cluster_id)))
+            notes += [undo_advice(site, path) for path in saved if path.exists()][:1]
+        return notes
 
     def _compare_survivors(self, facts: Facts) -> tuple[Facts, list[str]]:
         """Return the facts with the voters that the survivors know, and what a recovery may lose."""
@@ -93,7 +136,9 @@ class DeploySession:
             try:
                 self._carry_out(facts, plan)
             except StepFailed as error:
-                if self._site.state.founding or self._wishes.source or error.step.action in IN_TURN:
+                wishes = self._wishes
+                is_risky = wishes.source or wishes.upgrade or wishes.restart or wishes.adopt
+                if is_risky or self._site.state.founding or error.step.action in IN_TURN:
                     raise
                 self._ctx.note(f"{error.what}: {error.why}", "continuing with the other machines")
                 self.failure = error
@@ -104,62 +149,71 @@ class DeploySession:
             else:
                 if not plan.continues:
                     return plan
+                if facts.state.is_retired and not facts.newer:
+                    # The nodes have just been started.
+                    self._wishes = replace(self._wishes, restart=False)
         raise NoLeaderError("the cluster keeps losing its leader", "the steps need one", advise("see why", "doctor"))
 
     def _confirm(self, plan: Plan) -> None:
         if plan.question and not self._yes:
-            require_yes(False, f"--yes is required to {plan.question}", "see the steps with --dry-run; then pass --yes")
-            if self._ctx.output.structured:
-                note(*plan_lines(plan))
-            confirm(f"{plan.question}?")
+            confirm_plan(self._ctx, plan)
             self._yes = True
 
     def _carry_out(self, facts: Facts, plan: Plan) -> None:
         site = self._site
         if not plan.steps:
             return
-        if platforms := _platforms(facts, plan):
+        if origins := self._origins(facts, plan):
             self._ctx.note("preparing the package")
-        packages = {platform: site.packages.get(platform) for platform in platforms}
+        packages = {w: site.packages.get(w.platform, origin, site.machines) for w, origin in origins.items() if origin}
         backup = self._backup.path if self._backup else site.rescue_file
         runner = Runner(site, facts, self._wishes, backup, packages, self._say)
+        publisher = Publisher(site, facts, plan.places(Do.SEND_CERTIFICATE))
+        # A mere refresh must not make the colleagues' directories stale.
+        publishes = not self._wishes.adopt or bool(plan.places(Do.SEND_CERTIFICATE))
+
+        def publish(step: DeployStep) -> None:
+            if step.action not in HARMLESS:
+                self.is_changed = True
+                for warning in publisher.publish() if publishes else ():
+                    self._say(warning)
+
         site.save(plan.state)
         total = len(self.done) + len(plan.steps)
         for step in plan.steps:
             self._ctx.note(f"[{len(self.done) + 1}/{total}] {step}")
-            self.is_changed |= step.action not in (Do.AWAIT_LEADER, Do.AWAIT_UP)
+            publish(step)
             runner.take(step)
             self.done.append(step)
             if step.action is Do.COMMIT:
                 self._wishes = replace(self._wishes, source="")
+            publish(step)
 
     def _say(self, text: str) -> None:
         with self._printing:
             self._ctx.note(f"  {text}")
+            self.notes += [text] if text.startswith("warning: ") else []
+
+
+def confirm_plan(ctx: CommandContext, plan: Plan) -> None:
+    """Ask the question of a plan. Raises UsageError unless the answer is yes."""
+    require_yes(False, f"--yes is required to {plan.question}", "see the steps with --dry-run; then pass --yes")
+    if ctx.output.structured:
+        note(*plan_lines(plan))
+    confirm(f"{plan.question}?")
 
 
 def plan_lines(plan: Plan, done: int = 0) -> list[str]:
     """Return a plan for people. `done` steps came before it."""
-    lines = [f"{number:3}. {step}" for number, step in enumerate(plan.steps, done + 1)]
+    lines = [
+        f"{number:3}. " + ": ".join(filter(None, (", ".join(map(str, step.places)), step.text)))
+        for number, step in enumerate(plan.steps, done + 1)
+    ]
     if plan.continues:
-        lines.append("     then plan the rest: other members, gateways, and the context")
+        lines.append("     then plan the rest")
     left = [f"not possible now: {text}" for text in plan.left]
     return [*(["plan:", *lines, *left] if lines else []), *plan.notes]
 
 
-def _platforms(facts: Facts, plan: Plan) -> set[Platform]:
-    return {facts.reports[place.host].platform for place in plan.places(Do.INSTALL)}
-
-
 def _runs(facts: Facts, name: str) -> bool:
     return any(place.name == name and facts.reports[place.host].node.is_running for place in facts.places)
-
-
-def _compare_backup(backup: Backup, facts: Facts) -> list[str]:
-    notes = [f"{backup.path} is intact, and ends at entry {backup.last_index}"]
-    if facts.view:
-        check_clock(facts.view.commit_index)
-        notes[0] += f"; the cluster is at entry {facts.view.commit_index}"
-    if facts.cluster_id and backup.cluster_id not in ("", facts.cluster_id, *facts.state.old_ids):
-        notes.append(f"warning: the backup is from another cluster, with the id {backup.cluster_id}")
-    return notes

@@ -1,5 +1,6 @@
 """The settings beside the cluster file: node.toml for all nodes, and node.NAME.toml for the exceptions of one."""
 
+import re
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final, NamedTuple
@@ -17,6 +18,14 @@ class SettingsFile(NamedTuple):
 
     text: str
     values: Mapping[str, Any]
+
+
+def is_settings_file(name: str) -> bool:
+    return re.fullmatch(r"node(\.[\w.-]+)?\.toml", name) is not None
+
+
+def settings_files(directory: Path) -> list[Path]:
+    return sorted(path for path in directory.glob("node*") if is_settings_file(path.name) and path.is_file())
 
 
 def wanted_settings(directory: Path, place: Placement) -> SettingsFile | None:

@@ -1,4 +1,4 @@
-"""deployed/state.json beside the cluster file: what a deployment remembers between runs."""
+"""deployed/state.json beside the cluster file: the working copy of what the machines know of a deployment."""
 
 import fcntl
 import os
@@ -10,11 +10,24 @@ from typing import Final
 import msgspec
 
 from raftctl.local.atomic_write import cannot_read, cannot_write, whole_file
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConflictError, UsageError
 from raftnode.wire.address import parse_address
 from raftnode.wire.files import decode_text
 
 DIRECTORY: Final = "deployed"
+CLUSTER_FILE: Final = "cluster.toml"
+"""The name of the cluster file on the machines."""
+GITIGNORE: Final = b"""\
+# raftctl deploy: keys, packages and backups stay out of git.
+/pki/*
+!/pki/ca.crt
+!/pki/access.toml
+!/pki/issued/
+/deployed/*
+!/deployed/state.json
+/.deploy.lock
+"""
 RESCUE: Final = "rescue"
 """The source of a cluster that is formed from the best surviving directory."""
 
@@ -53,6 +66,24 @@ class Removal(msgspec.Struct, frozen=True):
     serials: tuple[str, ...]
 
 
+class Stamp(msgspec.Struct, frozen=True):
+    """One version of a deployment: see lineage.py."""
+
+    lineage: str = ""
+    serial: int = 0
+    id: str = ""
+    """Random, because two copies of a directory may reach the same serial."""
+    by: str = ""
+    at: str = ""
+    digest: str = ""
+    """The SHA-256 of the rest of its `Deployment`."""
+    ancestors: dict[str, int] = {}
+    """The serials of the earlier stamps, by id."""
+
+    def __str__(self) -> str:
+        return f"serial {self.serial}, deployed by {self.by} at {self.at}"
+
+
 class State(msgspec.Struct, frozen=True, omit_defaults=True):
     """The content of the file."""
 
@@ -73,11 +104,31 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     removed: tuple[Placement, ...] = ()
     unstopped: tuple[Placement, ...] = ()
     """The nodes of a replaced cluster whose machines were off. Every run tries to stop them."""
+    name: str = ""
+    """The cluster's name."""
+    package: str = ""
+    """The version that all members last ran together."""
+    is_retired: bool = False
+    lost_authorities: tuple[str, ...] = ()
+    """The names of the CAs whose keys are lost."""
+    stamp: Stamp = Stamp()
 
     def with_founding(self, founding: Founding) -> "State":
         """Return the state with this new cluster, which replaces an unfinished one."""
         dropped = {self.founding.cluster_id} - {founding.cluster_id} if self.founding else set()
         return msgspec.structs.replace(self, founding=founding, old_ids=(*self.old_ids, *dropped))
+
+
+class Deployment(msgspec.Struct, frozen=True):
+    """The record on each machine: a directory without its keys and packages."""
+
+    state: State
+    files: dict[str, str]
+    """The cluster file and the settings, by name."""
+    authorities: str
+    access: str
+    issued: dict[str, str]
+    """The certificates, by serial number."""
 
 
 def state_path(cluster_file: Path) -> Path:
@@ -94,7 +145,7 @@ def load_state(cluster_file: Path) -> State:
     except OSError as error:
         raise cannot_read(str(path), error) from error
     except (ValueError, msgspec.DecodeError) as error:
-        advice = "restore it from a copy; if the cluster is healthy, you can delete it instead"
+        advice = advise("get it from a machine", "deploy", cluster_file, "--adopt", "HOST")
         raise UsageError(f"cannot use {path}", str(error), advice, code="E_FILE") from error
 
 
@@ -104,6 +155,17 @@ def save_state(cluster_file: Path, state: State) -> None:
     path.parent.mkdir(0o700, exist_ok=True)
     with whole_file(str(path), replace=True, shared=True) as write:
         write(msgspec.json.format(msgspec.json.encode(state)) + b"\n")
+
+
+def write_gitignore(cluster_file: Path) -> None:
+    """Add GITIGNORE to a directory that has no state yet. Raises CommandError."""
+    if state_path(cluster_file).exists():
+        return
+    path = cluster_file.with_name(".gitignore")
+    before = path.read_bytes() if path.exists() else b""
+    if GITIGNORE.splitlines()[0] not in before:
+        with whole_file(str(path), replace=True, mode=0o644, keep_access=True) as write:
+            write(b"\n".join(filter(None, (before, GITIGNORE))))
 
 
 @contextmanager

@@ -1,7 +1,8 @@
 """The output of the planner, and the parts that all plans share."""
 
 import enum
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
@@ -9,17 +10,24 @@ from msgspec.structs import replace
 
 from raftctl.deploy.facts import Facts, MachineReport, Wishes
 from raftctl.deploy.state import Placement, State
+from raftctl.deploy.versions import fits, programs_of, running_version
 from raftctl.pki.rules import check_no_lockout
 from raftctl.recovery.rescue import DEPLOYED_FROM
+from raftnode.cli_common.errors import RefusedError
+from raftnode.cli_common.text import quote
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 ADMIN: Final = "admin"
+UNCHECKED: Final = "unchecked"
+"""The argument of a restart without `member can-stop`: the node is down, or the operator has confirmed a pause."""
 
 
 class Do(enum.Enum):
     """The kinds of steps, with their texts. {} stands for the step's arguments."""
 
     INSTALL = "install the package"
+    ADOPT = "write {}"
+    FETCH = "fetch the certificates of {} from their machines"
     ISSUE = "issue certificates for {}"
     REVOKE = "revoke its certificates"
     SEND_CERTIFICATE = "send the node's TLS files"
@@ -27,6 +35,9 @@ class Do(enum.Enum):
     SEND_SETTINGS = "send node.toml ({})"
     RELOAD_SETTINGS = "send and reload node.toml ({})"
     SEND_BACKUP = "send and verify the backup"
+    SAVE_LIVE = "save a backup of the live cluster"
+    SAVE_STOPPED = "save a backup of the stopped cluster, with its last writes"
+    RETIRE = "record that the cluster is retired"
     STOP = "stop and disable the services"
     RESCUE = "save the best surviving directory as a backup"
     NEW_ID = "write a new cluster id into the cluster file"
@@ -56,6 +67,8 @@ class DeployStep(NamedTuple):
     action: Do
     places: tuple[Placement, ...] = ()
     arguments: tuple[str, ...] = ()
+    former: str = ""
+    """The version that its one machine gets back if the step fails."""
 
     @property
     def text(self) -> str:
@@ -103,7 +116,15 @@ class Planner:
         found = any(self.report(place).gateway.is_enabled for place in self.reachable) or None
         gateways = next((on for on in (wishes.gateways, facts.state.has_gateways) if on is not None), found)
         unstopped = tuple(place for place in facts.state.unstopped if place.name not in wishes.forget)
-        self.plan = Plan(replace(facts.state, has_gateways=gateways, unstopped=unstopped))
+        self.plan = Plan(
+            replace(
+                facts.state,
+                name=facts.file.name,
+                package=running_version(facts),
+                has_gateways=gateways,
+                unstopped=unstopped,
+            )
+        )
         self.plan.left += [f"{p}: {facts.failures[p.host]}" for p in facts.places if p not in self.reachable]
         self._revoked: set[str] = set()
         self._issued: set[str] = set()
@@ -111,20 +132,70 @@ class Planner:
     def report(self, place: Placement) -> MachineReport:
         return self.facts.reports[place.host]
 
-    def install(self, places: Iterable[Placement], new: Collection[Placement]) -> None:
-        """Install the package where it is needed. `new` are the nodes that will get a new data directory."""
+    def install(self, places: Iterable[Placement], new: Collection[Placement], version: str) -> None:
+        """Give a version, or with --upgrade the new one, to the machines that need programs; "": any version will do.
+
+        `new` are the nodes that will get a new data directory. The members' machines are left to `upgrade()`.
+        """
+        version = self.facts.package if self.wishes.upgrade else version
+        used = {place.host for place in self.facts.members}
 
         def needs_package(place: Placement) -> bool:
             report = self.report(place)
-            if self.wishes.upgrade:
-                return report.package != self.facts.package
-            return not (report.package if place in new else report.has_programs)
+            if place not in new:
+                return not report.has_programs
+            return not report.package or (place.host not in used and version not in ("", programs_of(report.package)))
 
-        self.plan.on(filter(needs_package, places), Do.INSTALL)
+        self.plan.on(filter(needs_package, places), Do.INSTALL, version)
+        for place in new:
+            with self.trial(place):
+                self.upgrade(place)
+
+    def needs_upgrade(self, place: Placement) -> bool:
+        """Return whether a machine lacks the package of --upgrade after the steps so far."""
+        report = self.report(place)
+        is_current = programs_of(report.package) == self.facts.package and fits(report.package, report.platform)
+        return self.wishes.upgrade and not is_current and place not in self.plan.places(Do.INSTALL)
+
+    def upgrade(self, place: Placement) -> None:
+        self.plan.on(filter(self.needs_upgrade, [place]), Do.INSTALL, self.facts.package)
+
+    def former_version(self, place: Placement) -> str:
+        """Return the version to go back to if the one that a machine is about to run fails; "" if there is none."""
+        report, wishes = self.report(place), self.wishes
+        if not (wishes.upgrade or wishes.restart) or not fits(report.package, report.platform):
+            return ""
+        installed = programs_of(report.package)
+        coming = self.facts.package if wishes.upgrade else installed
+        known = (installed if report.runs_package else "", self.plan.state.package)
+        return next((version for version in known if version not in ("", coming)), "")
+
+    @contextmanager
+    def trial(self, place: Placement) -> Iterator[None]:
+        """Let a machine go back to its former version if one of the steps that the block adds fails."""
+        steps, first = self.plan.steps, len(self.plan.steps)
+        yield
+        steps[first:] = [step._replace(former=self.former_version(place)) for step in steps[first:]]
 
     def stop(self, places: Iterable[Placement]) -> None:
-        """Stop the services on those of the machines that have any."""
-        self.plan.on((p for p in places if self.report(p).node.is_on or self.report(p).gateway.is_on), Do.STOP)
+        """Stop the services on those of the machines that have any, unless they belong to another cluster."""
+        own = (place for place in places if self.report(place).cluster_name in ("", self.facts.file.name))
+        self.plan.on((p for p in own if self.report(p).node.is_on or self.report(p).gateway.is_on), Do.STOP)
+
+    def check_named(self) -> None:
+        """Refuse to stop a working cluster of which the file has no machine, unless --stop names its machines."""
+        facts = self.facts
+        on = [p for p in facts.members if p.host in facts.own_reports and self.report(p).node.is_on]
+        is_listed = any(place.host == listed.host for place in facts.members for listed in facts.places)
+        is_working = facts.has_leader or 2 * len(on) > len(facts.members)
+        if is_working and not is_listed and not all({p.host, p.address} & {*self.wishes.stop} for p in on):
+            raise RefusedError(
+                f"this would stop a working cluster {facts.file.name} whose machines are not in {facts.file.path}",
+                f"its nodes are {', '.join(map(str, on))}",
+                "for a second cluster, use a new directory and another name; to stop this one, add "
+                + " ".join(f"--stop {quote(place.host)}" for place in on),
+                code="E_STILL_RUNS",
+            )
 
     def serials_of(self, name: str) -> tuple[str, ...]:
         """Return the valid certificates of a node and of its gateway."""

@@ -5,17 +5,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
-import msgspec
-
-from raftctl.deploy.certificates import admin_credentials, check_authority, issued_files
+from raftctl.deploy.certificates import admin_credentials, check_authority, with_certificates
 from raftctl.deploy.facts import Facts, MachineReport, Wishes
+from raftctl.deploy.lineage import check_current
 from raftctl.deploy.plan import existing_cluster
+from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.records import is_own_context, update_records
 from raftctl.deploy.settings import changed_keys
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import Placement
 from raftctl.local.contexts import config_path, load_contexts
-from raftctl.remote.ssh import MachineError
 from raftctl.view.cluster_view import View
 from raftctl.view.fetch import POLL_S, ROUND_S, ask_details, view_when_led
 from raftnode.cli_common.advice import advise
@@ -34,33 +33,32 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str]) -> Facts:
         *(place for place in state.removed if place.name in wishes.remove),
     ]
     facts = with_reports(site, facts, [*others, *facts.places])
-    own = [facts.reports[place.host] for place in facts.places if place.host in facts.reports]
-    cluster_id = existing_cluster(site.file, state, facts.reports, list(_traces(site, own)))
-    check_authority(site.pki, site.file, own)
-    facts = replace(
-        facts, cluster_id=cluster_id, certificates=issued_files(site.pki), revoked=site.pki.access.revoked_serials
-    )
-    facts = replace(facts, view=find_view(site, cluster_id))
-    facts = with_reports(site, facts, facts.members)
+    listed = {place.host: facts.reports[place.host] for place in facts.places if place.host in facts.reports}
+    cluster_id = existing_cluster(site.file, state, facts.reports, list(_traces(site, listed.values())))
+    # A restore on other machines may have another CA.
+    check_authority(site.pki, site.file, listed if wishes.source else facts.own_reports)
+    facts = replace(facts, cluster_id=cluster_id, view=find_view(site, cluster_id))
+    facts = with_certificates(site.pki, with_reports(site, facts, facts.members))
     unrecorded = update_records(facts, dry_run=True) if facts.has_leader else ()
+    if not wishes.adopt and Publisher(site, facts).is_needed:
+        unrecorded += ("the record on the machines",)
     return replace(facts, settings=_pending_settings(site, facts), unrecorded=unrecorded)
 
 
-def with_reports(site: Site, facts: Facts, places: Iterable[Placement]) -> Facts:
-    """Add the reports of the machines that have not been asked. The last place of a host counts."""
+def with_reports(site: Site, facts: Facts, places: Iterable[Placement], *, probes: bool = True) -> Facts:
+    """Add the reports of the machines that have not been asked. The last place of a host counts.
 
-    def report(place: Placement) -> MachineReport:
-        wanted = site.settings.get(place.name)
-        # With this setting, a node may listen elsewhere, for example behind NAT.
-        output = site.run(place, "report", "" if wanted and wanted.values.get("node.listen") else "probe")
-        try:
-            return msgspec.json.decode(output, type=MachineReport)
-        except msgspec.DecodeError as error:
-            raise MachineError(f"its report cannot be read: {error}") from error
-
+    Raises ConflictError if another run holds a machine, or if a report shows that the directory is stale.
+    """
+    # With this setting, a node may listen elsewhere, for example behind NAT.
+    probed = [n for n, own in site.settings.items() if not (own and own.values.get("node.listen"))] if probes else []
     new = {place.host: place for place in places if place.host not in (*facts.reports, *facts.failures)}
-    reports, failures = site.machines.each(list(new.values()), report)
-    return replace(facts, reports={**facts.reports, **reports}, failures={**facts.failures, **failures})
+    reports, failures = site.machines.reports(
+        list(new.values()), lambda place: (site.files_for(place), "probe" if place.name in probed else "")
+    )
+    facts = replace(facts, reports={**facts.reports, **reports}, failures={**facts.failures, **failures})
+    check_current(facts, site.pki.access)
+    return replace(facts, asked={**facts.asked, **new})
 
 
 def _traces(site: Site, reports: Iterable[MachineReport]) -> Iterator[str]:

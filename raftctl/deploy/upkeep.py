@@ -1,4 +1,4 @@
-"""Plans the changes of a cluster that exists: starts, joins, removals, certificates, settings and upgrades."""
+"""Plans the changes of a cluster that exists: joins, removals and certificates. rollout.py adds the restarts."""
 
 from collections.abc import Collection
 from typing import Final
@@ -6,40 +6,34 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftctl.deploy.facts import Facts, Wishes
+from raftctl.deploy.rollout import RolloutPlanner
 from raftctl.deploy.state import Placement, Removal, State
-from raftctl.deploy.steps import Do, Plan, Planner
+from raftctl.deploy.steps import Do, Plan
+from raftctl.deploy.versions import programs_of, running_version
 from raftctl.view.cluster_view import Member
 from raftctl.view.plan import Action, plan_steps
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterNode
-from raftnode.config.settings import SETTINGS
 from raftnode.wire.address import same_address
-from raftnode.wire.gateway import GATEWAY_SUFFIX
-from raftnode.wire.leases import LEASE_LEVEL
 from raftnode.wire.tolerance import MemberState
 
-LIVE: Final = frozenset(setting.key for setting in SETTINGS if setting.live)
 MEMBER_STEPS: Final = {Action.PROMOTE: Do.PROMOTE, Action.TRANSFER: Do.TRANSFER, Action.REMOVE: Do.REMOVE}
 
 
-class UpkeepPlanner(Planner):
+class UpkeepPlanner(RolloutPlanner):
     """Plans what is safe with the machines that answer, and names the rest."""
 
     def __init__(self, facts: Facts, wishes: Wishes) -> None:
         super().__init__(facts, wishes)
         self.kinds = {node.name: node.kind for node in facts.file.nodes}
-        self.members = {member.name: member for member in facts.view.members} if facts.view else {}
-        """The members after the steps so far."""
         self.removals: dict[str, Removal] = {}
-        self.kept: list[Placement] = []
-        """The reachable members that keep their data."""
         self.joining: list[Placement] = []
         state = self.plan.state
         if state.cluster_id not in ("", facts.cluster_id):
             state = replace(state, old_ids=(*state.old_ids, state.cluster_id), source="", absent={}, removals=())
         members = tuple(sorted(facts.members or facts.places))
-        self.plan.state = replace(state, cluster_id=facts.cluster_id, founding=None, members=members)
+        self.plan.state = replace(state, cluster_id=facts.cluster_id, founding=None, members=members, is_retired=False)
 
     def build(self) -> Plan:
         self._stop_old_clusters()
@@ -51,7 +45,7 @@ class UpkeepPlanner(Planner):
         self._postpone_removals()
         self._stop_namesakes()
         places = [*self.kept, *self.joining]
-        self.install(places, self.joining)
+        self.install(places, self.joining, self._version())
         # A node that needs the name or the machine of a member has to wait for its removal.
         first = [removal for removal in self.removals.values() if self._successor(removal.place)]
         for removal in first:
@@ -61,7 +55,7 @@ class UpkeepPlanner(Planner):
             self._retire(removal)
         self.issue(places, self.joining)
         self.send_to_members(self.kept, self._needed_members())
-        self._await(self._start(self.kept))
+        self.start(self.kept)
         self._join()
         self._change_votes()
         revoked = self.plan.places(Do.REVOKE)
@@ -70,8 +64,7 @@ class UpkeepPlanner(Planner):
                 self._retire(removal)
         if self.plan.places(Do.REVOKE) != revoked:
             self.send_certificates(places)
-        self._update_in_turn()
-        self._gateways(places)
+        self.update_in_turn(places)
         return self._finish()
 
     def _stop_old_clusters(self) -> None:
@@ -98,10 +91,10 @@ class UpkeepPlanner(Planner):
         # A node that is to be removed may have lost entries, and then must not vote.
         barred = {*moved, *self.wishes.remove}
         places = [p for p in self.reachable if self._node_id(p) is not None and p.name not in barred]
-        self.install((place for place in places if not self.report(place).node.is_running), ())
+        self.install((place for place in places if not self.report(place).node.is_running), (), self._version())
         self.issue(places, ())
         self.send_to_members(places, [p.name for p in plan.state.members if p.name not in self.wishes.remove])
-        self._start(places)
+        self.start(places)
         voters = {name for name, member in self.members.items() if member.kind == "voter"}
         voters = voters or {node.name for node in facts.file.voters}
         running = {place.name for place in places} | {name for name, m in self.members.items() if m.status}
@@ -116,6 +109,11 @@ class UpkeepPlanner(Planner):
                 + raftctl("deploy", facts.file.path, "--recover")
             )
         return plan
+
+    def _version(self) -> str:
+        """Return the version for a new machine. If the members have no package, this is only their release."""
+        leader = self.facts.view.leader if self.facts.view else None
+        return self.plan.state.package or (leader.version if leader else "")
 
     def _needed_members(self) -> list[str]:
         """Return the members that must not be locked out: those that stay, and those that their quorum still needs."""
@@ -240,18 +238,6 @@ class UpkeepPlanner(Planner):
             self.stop([place])
         self.revoke(place, removal.serials)
 
-    def _start(self, places: list[Placement]) -> list[Placement]:
-        """Start the nodes that do not run, and return them."""
-        stopped = [place for place in places if not self.report(place).node.is_running]
-        self.send_settings(stopped)
-        self.plan.on((p for p in places if p in stopped or not self.report(p).node.is_enabled), Do.START)
-        return stopped
-
-    def _await(self, places: list[Placement]) -> None:
-        self.plan.on(places, Do.AWAIT_UP)
-        for place in places:
-            self.members[place.name] = self.members[place.name]._replace(up=True)
-
     def _join(self) -> None:
         stopped = {place.host for place in self.plan.places(Do.STOP)}
         self.stop(place for place in self.joining if place.host not in stopped)
@@ -264,7 +250,7 @@ class UpkeepPlanner(Planner):
             self.plan.on([place], Do.JOIN, kind)
             self.members[place.name] = _newcomer(place, kind)
         self.plan.on(self.joining, Do.START)
-        self._await(self.joining)
+        self.await_up(self.joining)
 
     def _change_votes(self) -> None:
         """Exchange old voters for new ones. The planner of `cluster apply` orders the other changes."""
@@ -292,72 +278,6 @@ class UpkeepPlanner(Planner):
             elif step.action is Action.PROMOTE:
                 self.members[step.member] = self.members[step.member]._replace(kind="voter", up=True)
 
-    def _update_in_turn(self) -> None:
-        """Reload or restart the running nodes. A node that does not work comes first, and the leader last."""
-        running = [place for place in self.kept if self.report(place).node.is_running]
-        for place in sorted(running, key=lambda p: (self.members[p.name].up, self.members[p.name].role == "leader")):
-            keys = self.facts.settings.get(place.name, ())
-            is_outdated = self._is_outdated(place, self.report(place).node.is_outdated)
-            needs_restart = is_outdated or not LIVE.issuperset(keys)
-            if keys:
-                # The old programs may not know a new setting.
-                self.plan.on([place], Do.SEND_SETTINGS if is_outdated else Do.RELOAD_SETTINGS, *keys)
-            if needs_restart and not self.wishes.may_restart:
-                self.plan.notes.append(f"{place.name} keeps its old programs or settings until it restarts")
-            elif needs_restart and (obstacle := self._obstacle(self.members[place.name])):
-                self.plan.left.append(f"{place} needs a restart, but {obstacle}")
-            elif needs_restart:
-                self.plan.on([place], Do.RESTART)
-                self._await([place])
-            if not self.members[place.name].up:
-                self._await([place])
-
-    def _is_outdated(self, place: Placement, runs_old_programs: bool) -> bool:
-        return self.wishes.upgrade and (runs_old_programs or place in self.plan.places(Do.INSTALL))
-
-    def _obstacle(self, member: Member) -> str:
-        """Return why a member must not be restarted; "" if it may."""
-        voters = [m for m in self.members.values() if m.kind == "voter"]
-        others = [m for m in voters if m is not member and m.up and not m.drained]
-        if member.kind != "voter" or 2 * len(others) > len(voters):
-            return ""
-        if len(voters) <= 2:
-            return "the cluster stops without it; at a suitable time, run there: sudo systemctl restart raftnode"
-        return "the other voters are not a quorum now"
-
-    def _gateways(self, places: list[Placement]) -> None:
-        if self.plan.state.has_gateways is False:
-            self.plan.on((place for place in places if self.report(place).gateway.is_on), Do.STOP_GATEWAY)
-        if not self.plan.state.has_gateways:
-            return
-        for place in places:
-            if self.is_revoked(place.name + GATEWAY_SUFFIX):
-                renew = raftctl("tls gateway", place.name, "-f", self.facts.file.path)
-                self.plan.left.append(f"the certificate of the gateway of {place} is revoked; for a new one: {renew}")
-        places = [place for place in places if not self.is_revoked(place.name + GATEWAY_SUFFIX)]
-        self.send_certificates(places, GATEWAY_SUFFIX)
-        running = [place for place in places if place in self.kept and self.report(place).gateway.is_running]
-        self.plan.on((place for place in places if place not in running), Do.START_GATEWAY)
-        outdated = [place for place in running if self._is_outdated(place, self.report(place).gateway.is_outdated)]
-        if outdated and self.wishes.may_restart:
-            self._restart_gateways(outdated)
-
-    def _restart_gateways(self, places: list[Placement]) -> None:
-        """Restart them in turn. Below LEASE_LEVEL, a new gateway waits for old members, then fences old gateways."""
-        if self.facts.view and self.facts.view.leader and self.facts.view.leader.level >= LEASE_LEVEL:
-            for place in places:
-                self.plan.on([place], Do.RESTART_GATEWAY)
-            return
-        current = [place for place in self.kept if not self._is_outdated(place, self.report(place).node.is_outdated)]
-        upgraded = {place.name for place in (*current, *self.plan.places(Do.RESTART), *self.plan.places(Do.START))}
-        if old := sorted(self.members.keys() - upgraded):
-            self.plan.left.append(f"the gateways need a restart, but only after the upgrade of {', '.join(old)}")
-        else:
-            self.plan.on(places, Do.RESTART_GATEWAY)
-            self.plan.notes.append(
-                f"the new gateways raise the feature level to {LEASE_LEVEL}, which prevents a downgrade"
-            )
-
     def _finish(self) -> Plan:
         facts, plan = self.facts, self.plan
         for name, member in self.members.items():
@@ -366,13 +286,20 @@ class UpkeepPlanner(Planner):
             elif self.kinds.get(name, member.kind) != member.kind and member.kind != "learner":
                 apply = raftctl("cluster apply -f", facts.file.path)
                 plan.notes.append(f"the kind of {name} is {member.kind}, not {self.kinds[name]}; to change it: {apply}")
+        versions = {place.name: programs_of(self.report(place).package) or "no package" for place in self.kept}
+        if len(set(versions.values())) > 1 and not self.wishes.upgrade:
+            each = ", ".join(f"{name} has {version}" for name, version in versions.items())
+            plan.notes.append(f"warning: {each}; to give all the same version, pass --upgrade")
         if plan.steps:
             plan.state = replace(plan.state, removals=tuple(self.removals.values()))
             asked = [r for name, r in self.removals.items() if name in self.wishes.remove]
             if names := ", ".join(str(removal.place) for removal in asked):
-                plan.question = f"remove {names} from cluster {facts.file.name}"
-        if plan.steps or facts.unrecorded or plan.state != facts.state or plan.state.removals:
-            plan.add(Do.RECORD, *(facts.unrecorded if facts.unrecorded and not plan.steps else ["the local records"]))
+                plan.question = ", and ".join(
+                    filter(None, (f"remove {names} from cluster {facts.file.name}", plan.question))
+                )
+        # A file without any of the members is probably a copy for other machines, and must not become their record.
+        if plan.steps or (self.kept and (facts.unrecorded or plan.state != facts.state or plan.state.removals)):
+            plan.add(Do.RECORD, *(facts.unrecorded if facts.unrecorded and not plan.steps else ["the records"]))
         return plan
 
 
@@ -390,6 +317,7 @@ def settled(facts: Facts, reached: Collection[str]) -> State:
         state,
         members=tuple(sorted(facts.members)),
         absent={name: node for name, node in state.absent.items() if node in members and not members[node].up},
+        package=running_version(facts),
         removals=(),
         removed=tuple(dict.fromkeys((*(removal.place for removal in gone), *state.removed))),
         unstopped=tuple(place for place in state.unstopped if place.host not in reached),

@@ -40,6 +40,7 @@ HEALTH: Final[tuple[Check, ...]] = (
 """The checks of `cluster health`."""
 
 CHECKS: Final[tuple[Check, ...]] = (
+    votes.find_replaced_cluster,
     votes.find_twins,
     members.find_moved_members,
     nodes.find_slow_disks,

@@ -115,6 +115,8 @@ class Facts:
     access: str = ""
     """The SHA-256 of the authority's access.toml; empty: not known."""
     gateways: Sequence["Gateway"] = ()
+    replaced: Mapping[str, NodeStatus] = field(default_factory=dict)
+    """The running nodes of a cluster that this one has replaced, by their addresses."""
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name."""

@@ -32,10 +32,12 @@ DATES: Final = (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET)
 """The codes for refusing a certificate because of its dates."""
 
 
-def gather(cluster: Cluster, cluster_file: ClusterFile | None = None, access: str = "") -> Facts:
+def gather(
+    cluster: Cluster, cluster_file: ClusterFile | None = None, access: str = "", unstopped: Iterable[str] = ()
+) -> Facts:
     """Ask every node for its status, its details and its events. Raises Unreachable if none answers.
 
-    `access` is that of `Facts`.
+    `access` is that of `Facts`. `unstopped` adds to `NodeDetails.unstopped`, which nodes of 0.4.0 lack.
     """
     begun = cluster.now
     statuses, asked = cluster.statuses(ROUND_S)
@@ -86,7 +88,17 @@ def gather(cluster: Cluster, cluster_file: ClusterFile | None = None, access: st
         cluster_file=cluster_file,
         access=access,
         gateways=() if cluster.is_recorded else ask_gateways(view, cluster.authorities),
+        replaced=_ask_replaced(cluster, view, {*unstopped, *(a for n in nodes.values() for a in n.details.unstopped)}),
     )
+
+
+def _ask_replaced(cluster: Cluster, view: View, addresses: Iterable[str]) -> dict[str, NodeStatus]:
+    """Return the nodes at these addresses whose cluster has this one's name, but another id."""
+    if cluster.is_recorded:
+        return {}
+    found = cluster.ask(sorted(addresses), GetStatus(0), cluster.deadline.capped(DETAILS_S), any_cluster=True)
+    statuses = {address: answer.status for address, answer in sorted(found.answers.items())}
+    return {a: s for a, s in statuses.items() if s.cluster_name == view.name and s.cluster_id != view.cluster_id}
 
 
 def _time_of_answer(view: View, begun: float, ended: float) -> float:

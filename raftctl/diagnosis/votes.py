@@ -95,6 +95,23 @@ def find_twins(facts: Facts) -> Iterator[Finding]:
         )
 
 
+def find_replaced_cluster(facts: Facts) -> Iterator[Finding]:
+    """Nodes that were off during a restore or a recovery, and have come back with the old cluster."""
+    if not facts.replaced:
+        return
+    nodes = ", ".join(f"{status.node_name} ({address})" for address, status in facts.replaced.items())
+    has_leader = any(status.leader_id is not None for status in facts.replaced.values())
+    danger = "it has a leader, so two clusters take writes" if has_leader else "with a majority, it will take writes"
+    yield Finding(
+        Severity.CRITICAL if has_leader else Severity.WARNING,
+        "cluster.replaced-runs",
+        "",
+        f"the cluster that this one replaced runs again on {nodes}: {danger}",
+        raftctl("deploy", facts.cluster_file.path if facts.cluster_file else "cluster.toml"),
+        evidence=("run the next command in the deployment's directory; it stops these nodes, and keeps their data",),
+    )
+
+
 def find_removed_nodes(facts: Facts) -> Iterator[Finding]:
     """Nodes that still run after their removal: the others refuse them."""
     for address, (status, described) in facts.removed.items():

@@ -122,6 +122,11 @@ def cluster_of(file: bytes) -> str:
     return str(names[0].value) if names else ""
 
 
+def subjects_of(file: bytes) -> list[str]:
+    """Return the names of the authorities in a file, in the form of `Certificate.issuer`."""
+    return [", ".join(str(part.value) for part in certificate.subject) for certificate in _load(file)]
+
+
 def _load(file: bytes) -> list[x509.Certificate]:
     """Return the certificates in a file. Raises ValueError if it has none, or a broken one."""
     return x509.load_pem_x509_certificates("".join(pem.certificates(file.decode("ascii", "replace"))).encode())

@@ -15,7 +15,7 @@ load it with `open_pki()`.
 import os
 import time
 import tomllib
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
@@ -30,7 +30,7 @@ from raftnode.cli_common.errors import CommandError, ConditionFalse, RefusedErro
 from raftnode.config import paths
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.wire.files import decode_text, open_regular, read_limited
-from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import CLIENT, NODE, Caller, Identity
 from raftnode.wire.tls import CA_FILE, Certificate, Credentials, CredentialsError, TlsError
 
@@ -91,6 +91,35 @@ class Pki:
     def authorities(self) -> list[Certificate]:
         """The authorities that are trusted."""
         return self._certificates_in(self.authorities_file)
+
+    @property
+    def authority_names(self) -> list[str]:
+        """The issuers whose certificates are trusted."""
+        return certificates.subjects_of(self.read(self.authorities_file))
+
+    def signer_of(self, key_file: Path, authorities: bytes) -> Signer | None:
+        """Return the signer with this key; None if the key is missing, or belongs to none of the authorities."""
+        if not paths.exists(key_file):
+            return None
+        try:
+            return certificates.Signer(authorities, self.read(key_file))
+        except ValueError:
+            return None
+        except TypeError as error:
+            # The key has a passphrase.
+            raise _unusable(key_file, str(error)) from error
+
+    def public_texts(self) -> tuple[str, str, dict[str, str]]:
+        """Return ca.crt, access.toml, and the issued certificates by serial number. None of them has a secret."""
+
+        def text(path: Path) -> str:
+            return self.read(path).decode(errors="replace") if paths.exists(path) else ""
+
+        issued = {found.serial: text(self.record_of(found.serial)) for found in self.issued}
+        return text(self.authorities_file), text(self.access_file), issued
+
+    def record_of(self, serial: str) -> Path:
+        return self.directory / ISSUED / f"{serial}.crt"
 
     @property
     def issued(self) -> list[Certificate]:
@@ -166,6 +195,23 @@ class Pki:
             if found.identity.kind == CLIENT and name.endswith(GATEWAY_SUFFIX) and self.hosts_of(name)
         }
 
+    def absent_clients(self, issuers: Collection[str]) -> list[Identity]:
+        """Return the clients without a directory here whose valid certificates are all from these issuers."""
+        valid = [found for found in self.issued if found.identity.kind == CLIENT and self.is_valid(found)]
+        served = {*self.current, *(found.identity.name for found in valid if found.issuer not in issuers)}
+        return list({c.identity.name: c.identity for c in valid if c.identity.name not in served}.values())
+
+    def client_command(self, client: Identity) -> str:
+        """Return the command that issues a certificate with a client's name and rights."""
+        node = client.name.removesuffix(GATEWAY_SUFFIX)
+        if client == gateway_identity(self.cluster, node):
+            return raftctl("tls gateway", node, *self.option)
+        rights = [
+            *(f"--role={role}" for role in client.roles),
+            *(f"--prefix={os.fsdecode(p)}" for p in client.prefixes),
+        ]
+        return raftctl("tls client", client.name, *rights, *self.option)
+
     def files_of(self, name: str) -> dict[str, Path]:
         """Return the files for the machine of a node or gateway. Its copies of the common ones may be out of date."""
         own = [path for path in (self.directory / name).iterdir() if path.suffix in (".crt", ".key")]
@@ -203,28 +249,39 @@ class Pki:
         self.write(self.key_file, pair.key)
         self.write(self.authorities_file, pair.certificate, replace=False)
 
+    def replace_lost_key(self) -> None:
+        """Sign with a new authority, which is trusted beside the old ones, as after the second step of a rotation."""
+        pair = certificates.make_authority(self.cluster)
+        self.write(self.key_file, pair.key)
+        self.write(self.authorities_file, self.read(self.authorities_file).rstrip() + b"\n" + pair.certificate)
+
     def issue(self, identity: Identity, days: int, signer: Signer, *hosts: str) -> Certificate:
         """Issue a certificate, with a new key, and put it into the directory NAME, replacing its files."""
-        pair = signer.issue(identity, days, *hosts)
+        try:
+            return self.store(identity, *signer.issue(identity, days, *hosts))
+        except ValueError as error:
+            raise UsageError(
+                f"cannot issue a certificate for {identity}", str(error), "give fewer or shorter prefixes"
+            ) from error
+
+    def store(self, identity: Identity, pem: bytes, key: bytes) -> Certificate:
+        """Make a certificate the current one of NAME. Raises ValueError if it does not work with this CA."""
         target, record = self.directory / identity.name, self.directory / ISSUED
         record.mkdir(0o700, exist_ok=True)
         with whole_directory(str(target), replace=True) as part:
             self.write(Path(part, CA_FILE), self.read(self.authorities_file))
-            self.write(Path(part, f"{identity.kind}.crt"), pair.certificate)
-            self.write(Path(part, f"{identity.kind}.key"), pair.key)
-            if (identity.kind == NODE or hosts) and self.access.digest:
+            self.write(Path(part, f"{identity.kind}.crt"), pem)
+            self.write(Path(part, f"{identity.kind}.key"), key)
+            if (identity.kind == NODE or certificates.hosts_of(pem)) and self.access.digest:
                 # A node without this file would admit clients that the others refuse.
                 self.write(Path(part, ACCESS_FILE), self.read(self.access_file))
             try:
                 # Test the certificate with a handshake before anybody gets it.
                 certificate = Credentials(part).certificate
             except CredentialsError as error:
-                reason = str(error).replace(part, str(target))
-                raise UsageError(
-                    f"cannot issue a certificate for {identity}", reason, "give fewer or shorter prefixes"
-                ) from error
+                raise ValueError(str(error).replace(part, str(target))) from error
             # Write the record first. Without it, the certificate could not be revoked by its owner's name.
-            self.write(record / f"{certificate.serial}.crt", pair.certificate)
+            self.write(self.record_of(certificate.serial), pem)
         return certificate
 
     def install(self, name: str, target: Path) -> None:
@@ -278,6 +335,10 @@ class Pki:
                 failures.append(error)
         if failures:
             raise failures[0]
+
+    def check_can_sign(self) -> None:
+        """Raise CommandError if no certificate could be issued."""
+        _ = self.signer
 
     def check_exists(self) -> None:
         """Raise UsageError if the authority was not made."""
@@ -336,82 +397,3 @@ def _unusable(path: Path, reason: str) -> UsageError:
         "put the right file there, or name another directory with --pki",
         code="E_TLS_FILES",
     )
-
-
-# The steps that replace the authority, in their order. Each may be repeated. They raise CommandError.
-
-
-def trust(pki: Pki, *, dry_run: bool) -> bool:
-    """Make the authority that will sign next, and trust both. Return whether this changed anything."""
-    bundle = pki.read(pki.authorities_file)
-    changed = _next_signer(pki) is None
-    if changed and len(pki.authorities) > 1:
-        raise RefusedError(
-            "the last CA rotation is not finished",
-            f"{pki.authorities_file} still has the old CA",
-            advise("finish it", "tls init --rotate forget", *pki.option),
-        )
-    if dry_run:
-        return changed
-    if changed:
-        pair = certificates.make_authority(pki.cluster)
-        pki.write(pki.next_key_file, pair.key)
-        pki.write(pki.authorities_file, bundle.rstrip() + b"\n" + pair.certificate)
-    pki.spread(pki.authorities_file, CA_FILE)
-    return changed
-
-
-def sign(pki: Pki, *, dry_run: bool) -> bool:
-    """Sign with the next authority from now on. Return whether this changed anything."""
-    if _next_signer(pki) is None:
-        if len(pki.authorities) > 1:
-            return False
-        raise UsageError(
-            "there is no new CA to sign with",
-            f"{pki.authorities_file} has one certificate",
-            advise("create it first", "tls init --rotate trust", *pki.option),
-        )
-    if not dry_run:
-        os.replace(pki.next_key_file, pki.key_file)
-    return True
-
-
-def forget(pki: Pki, *, dry_run: bool) -> bool:
-    """Trust only the authority that signs now. Return whether this changed anything."""
-    signer = pki.signer
-    if _next_signer(pki) is not None:
-        raise RefusedError(
-            "the new CA does not sign yet",
-            "this step would keep the old CA and discard the new one",
-            advise("switch to it", "tls init --rotate sign", *pki.option),
-        )
-    own = signer.certificate.issuer
-    late = [name for name, found in pki.current.items() if found.issuer != own and pki.is_valid(found)]
-    if damage := pki.damage():
-        raise damage
-    if late:
-        # `renew --all` would leave out nodes that are not members.
-        raise RefusedError(
-            "the old CA is still needed",
-            f"it signed the certificates of {', '.join(late)}",
-            advise("renew them", "tls renew", *late, *pki.option)
-            + "; if one of them is gone for good, revoke it instead: "
-            + raftctl("tls revoke", late[0] if len(late) == 1 else "NAME", *pki.option),
-        )
-    changed = len(pki.authorities) > 1
-    if dry_run:
-        return changed
-    if changed:
-        pki.write(pki.authorities_file, signer.pem)
-    pki.spread(pki.authorities_file, CA_FILE)
-    return changed
-
-
-def _next_signer(pki: Pki) -> Signer | None:
-    """Return the authority that will sign next. Ignore a key without a certificate: a killed command left it."""
-    if not paths.exists(pki.next_key_file):
-        return None
-    try:
-        return certificates.Signer(pki.read(pki.authorities_file), pki.read(pki.next_key_file))
-    except ValueError:
-        return None

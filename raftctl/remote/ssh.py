@@ -1,7 +1,9 @@
 """Runs a script as root on a machine, for a login with sudo. Its files arrive as a tar archive on standard input."""
 
 import io
+import os
 import re
+import select
 import subprocess
 import tarfile
 import tempfile
@@ -11,6 +13,7 @@ from pathlib import Path
 from typing import IO
 
 from raftnode.cli_common.text import quote, quote_path
+from raftnode.client.deadline import Deadline
 
 Files = Mapping[str, Path | bytes]
 
@@ -58,6 +61,8 @@ class Ssh:
                 process.kill()
                 with suppress(BrokenPipeError):
                     call.input.close()
+                if process.stdout:
+                    process.stdout.close()
                 process.wait()
                 self._processes.discard(process)
 
@@ -74,6 +79,21 @@ class SshCall:
     def __init__(self, process: "subprocess.Popen[bytes]", errors: IO[bytes]) -> None:
         assert process.stdin is not None, "it is a pipe"
         self.process, self.input, self._errors = process, process.stdin, errors
+
+    def exchange(self, data: bytes, end: bytes, timeout: float) -> bytes:
+        """Send data, and return the output before `end`. The script may keep running. Raises MachineError."""
+        assert self.process.stdout is not None, "it was started with a pipe"
+        with suppress(BrokenPipeError):
+            self.input.write(data)
+            self.input.flush()
+        deadline, output = Deadline(timeout), b""
+        while end not in output:
+            is_ready = select.select([self.process.stdout], [], [], deadline.remaining())[0]
+            if not (is_ready and (more := os.read(self.process.stdout.fileno(), 1 << 16))):
+                self.wait(deadline.remaining())
+                raise MachineError("the machine reported nothing")
+            output += more
+        return output.partition(end)[0]
 
     def wait(self, timeout: float) -> None:
         """Wait for its end. Raises MachineError unless it succeeds."""

@@ -20,6 +20,14 @@ def enter_data_dir(candidates: Sequence[str], cluster: str, node: str) -> str:
     return f'for d in {each}; do {owns} && break; d=; done; [ "$d" ] || {{ echo {missing} >&2; exit 1; }}; cd "$d"'
 
 
+def check_stamp(data_dir: str, stamp: str) -> str:
+    """Return a script that fails if the node belongs to a deployment whose stamp does not have this id."""
+    record = shlex.quote(f"{data_dir}/{data_files.TLS}/{data_files.DEPLOYMENT}")
+    field = shlex.quote(f'"id":"{stamp}"')
+    reason = shlex.quote("raftctl deploy manages it, so name the cluster file of a current directory with -f")
+    return f"[ ! -e {record} ] || grep -qF {field} {record} || {{ echo {reason} >&2; exit 1; }}"
+
+
 def enter_gateway_dir(directory: str) -> str:
     """Return a script that changes to the directory of the gateway's service, or else fails."""
     missing = shlex.quote(f"{directory} is missing: install the package, which makes it")

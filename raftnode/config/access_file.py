@@ -77,7 +77,11 @@ class AccessList:
     @classmethod
     def load(cls, path: Path) -> "AccessList":
         """Read the file; without one, the list is empty. Raises SettingsError."""
-        data = read_file(path, missing_ok=True, opener=open_regular)
+        return cls.parse(path, read_file(path, missing_ok=True, opener=open_regular))
+
+    @classmethod
+    def parse(cls, path: Path, data: bytes | None) -> "AccessList":
+        """Parse the content of the file at `path`; None: it is missing. Raises SettingsError."""
         document = parse_toml(path, data or b"")
         for section, entries in document.items():
             if section not in _KEYS:
@@ -125,6 +129,11 @@ class AccessList:
     def revokes_name_of(self, identity: Identity) -> bool:
         """Return whether all certificates and tokens with this name are revoked; False for a node."""
         return identity.kind == CLIENT and self.names(identity.name)
+
+    @property
+    def revocations(self) -> set[tuple[str, str]]:
+        """The key and the value of each [[revoked]] section that has an effect."""
+        return {("serial", serial) for serial in self.revoked_serials} | {("name", name) for name in self.revoked_names}
 
     @property
     def warning(self) -> str:

@@ -9,13 +9,16 @@ import time
 from pathlib import Path
 
 from raftnode.cli_common.text import printable
-from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError
+from raftnode.config import data_files
+from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_file
 from raftnode.config.system import machine_id
 from raftnode.daemon.host import Host, SettingsSource
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
 from raftnode.replica.replica import Replica
+from raftnode.wire.address import parse_address
 from raftnode.wire.details import NodeDetails
+from raftnode.wire.files import open_regular
 
 
 class SelfDescription:
@@ -85,6 +88,7 @@ class SelfDescription:
             peer_tls_dirs=self._runtime.peer_tls_directories(),
             backup_at="" if backup is None else backup.ts,
             machine_warnings=self._host.machine_warnings(),
+            unstopped=_unstopped(self._data_dir),
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:
@@ -100,6 +104,15 @@ class SelfDescription:
 def encodable(path: str) -> str:
     """Return `path`; empty if it is not valid UTF-8, because a message cannot contain it."""
     return "" if any("\ud800" <= character <= "\udfff" for character in path) else path
+
+
+def _unstopped(data_dir: str) -> list[str]:
+    """Return the addresses that a deployment has left for `doctor`; none if they cannot be read."""
+    try:
+        content = read_file(Path(data_dir, data_files.TLS, data_files.UNSTOPPED), missing_ok=True, opener=open_regular)
+        return [address for address in (content or b"").decode().split() if parse_address(address)]
+    except (SettingsError, ValueError):
+        return []
 
 
 def _memory() -> int | None:

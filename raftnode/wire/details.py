@@ -114,6 +114,8 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """When a client last saved a backup from this node (RFC 3339, UTC); empty: its events record none."""
     machine_warnings: list[str] = []
     """The warnings about an embedded machine, such as a field that a snapshot does not keep exactly."""
+    unstopped: list[str] = []
+    """The addresses of the nodes of a replaced cluster that `raftctl deploy` could not stop."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

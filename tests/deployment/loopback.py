@@ -103,5 +103,12 @@ class Loopback:
     def deploy(self, options: str = "", code: int = 0, directory: str = "prod") -> dict[str, Any]:
         return self.raftctl(f"deploy {directory}/cluster.toml {options}", code)
 
+    def follow(self, advice: str, code: int = 0) -> dict[str, Any]:
+        """Run the command at the end of a message."""
+        return self.raftctl(advice.rpartition("raftctl ")[2], code)
+
+    def await_unlocked(self, number: int) -> None:
+        subprocess.run(["flock", self.root(number) / "run/raftctl-deploy.run", "true"], check=True)
+
     def client(self, number: int = 1, credentials: str = "prod/pki/admin") -> Client:
         return Client(f"127.0.0.{number}:{self.port}", credentials=credentials, timeout=120)

@@ -52,7 +52,7 @@ def install_program(folder: Path, name: str, lines: str) -> Path:
 def test_deploy_changes_nothing_if_a_check_fails(tmp_path: Path, text: str, answer: str, reason: str) -> None:
     """In particular, it makes no second CA for a cluster that exists."""
     (tmp_path / "cluster.toml").write_text(text, encoding="utf-8-sig", newline="\r\n")
-    install_program(tmp_path, "ssh", f'cat >/dev/null; echo "$*" | tail -n 2 >>"$0.log"; {answer}')
+    install_program(tmp_path, "ssh", f'echo "$*" | tail -n 2 >>"$0.log"; {answer}')
     done = run(tmp_path, CLUSTERS / "deploy.sh", "cluster.toml")
     assert (done.returncode, reason in done.stderr) == (2, True), done.stderr
     assert sorted(path.name for path in tmp_path.iterdir()) == ["bin", "cluster.toml"]

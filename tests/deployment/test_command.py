@@ -35,6 +35,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         return msgspec.json.encode(EMPTY)
 
     monkeypatch.setattr(Machines, "run", answer)
+    monkeypatch.setattr(Machines, "_run_and_lock", answer)
     monkeypatch.setenv("RAFTCTL_CONFIG", str(tmp_path / "contexts.toml"))
     monkeypatch.chdir(tmp_path)
     FILE.write_text(TEXT, encoding="utf-8-sig", newline="\r\n")
@@ -84,6 +85,14 @@ def test_two_deployments_do_not_run_at_once(capsys: pytest.CaptureFixture[str]) 
         ("a.snap", "no snapshot", "--restore a.snap --yes", 3),
         ("a.snap", "", "--restore a.snap --recover", 2),
         ("a.snap", "", "--again", 2),
+        ("a.snap", "", "--restart --no-restart", 2),
+        ("a.snap", "", "--retire --upgrade", 2),
+        ("a.snap", "", "--retire --yes", 3),
+        ("a.snap", "", "--stop m1", 2),
+        ("a.snap", "", "--adopt m1:7001", 2),
+        ("a.snap", "", "--adopt=", 2),
+        ("a.snap", "", "--adopt m1", 3),
+        ("deployed/state.json", '{"name": "staging"}', "", 8),
     ],
 )
 def test_bad_input_changes_nothing(

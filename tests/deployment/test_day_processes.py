@@ -61,6 +61,13 @@ while not any(isinstance(event, h2.events.StreamEnded) for event in events) and 
     events += http.receive_data(data)
 print([getattr(event, "data", event) for event in events])
 """
+DUE_CERTIFICATES = """
+from raftctl.pki import open_pki
+pki = open_pki("prod/pki")
+for name in ("n1", "n2", "n2-gateway"):
+    # They are backdated by an hour, so 20 minutes are less than a third of their life.
+    pki.issue(pki.current[name].identity, 20 / 60 / 24, pki.signer, *pki.hosts_of(name))
+"""
 WRITER = """
 import time
 from pathlib import Path
@@ -228,7 +235,8 @@ def test_the_days_on_which_the_cluster_stays_up(boot: Boot, ops: Machine) -> Non
 
 
 def renew_certificates(ops: Machine, n2: Machine) -> None:
-    ops.type("cd prod; raftctl tls renew n1 n2 n2-gateway --days 20 --install")
+    ops.type(f"/usr/lib/raftctl/current/bin/python -c {shlex.quote(DUE_CERTIFICATES)}")
+    ops.type("cd prod; raftctl tls node n1 n2 --install; raftctl tls gateway n2 --install")
     certificates = "sudo sha256sum /var/lib/raftnode/tls/node.crt /etc/raftnode-gateway/tls/client.crt"
     old = set(n2.type(certificates).splitlines())
     row("renew certificates", ops, "", "TLS files")

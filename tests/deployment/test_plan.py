@@ -108,7 +108,7 @@ def restore(world: World) -> Options:
 
 def restore_elsewhere(world: World) -> Options:
     world.nodes = [node(1, on=4), node(5), node(6)]
-    return {"source": "backup"}
+    return {"source": "backup", "stop": ("m1", "m2", "m3")}
 
 
 def restore_on_empty_machines(world: World) -> Options:
@@ -282,7 +282,7 @@ def test_a_vote_moves_in_one_change_when_the_new_machine_is_ready(world: World) 
     assert (world.did(Do.REPLACE), world.did(Do.REMOVE), world.did(Do.PROMOTE)) == (["n4"], [], [])
 
 
-def test_an_upgrade_restarts_the_leader_last_and_then_the_gateways(world: World) -> None:
+def test_an_upgrade_restarts_the_leader_last(world: World) -> None:
     options = upgrade(world)
     world.deploy(**options, may_restart=False)
     world.deploy()
@@ -311,6 +311,81 @@ def test_old_gateways_keep_running_until_every_member_is_upgraded(world: World, 
     getattr(world, fault).clear()
     assert not world.deploy(upgrade=True).left
     assert world.did(Do.RESTART_GATEWAY) == ["n1", "n2", "n3"]
+
+
+def test_an_upgrade_can_go_back_after_an_interruption_at_any_step(world: World) -> None:
+    """At most one machine has a package that it has not run."""
+    options = upgrade(world)
+    whole = copy.deepcopy(world).deploy(**options).steps
+    assert [step.action for step in whole[:-1]] == [Do.INSTALL, Do.RESTART, Do.AWAIT_UP, Do.RESTART_GATEWAY] * 3
+    for count in range(len(whole) - 1):
+        trial = copy.deepcopy(world)
+        with pytest.raises(Killed):
+            trial.deploy(count, **options)
+        assert {step.former for step in trial.deploy(**options).steps[:-1]} == {"1"}, count
+
+
+def test_an_upgrade_installs_nothing_where_it_cannot_restart(world: World) -> None:
+    world.off.add("m3")
+    assert (len(world.deploy(**upgrade(world)).left), world.did(Do.INSTALL)) == (3, [])
+
+
+def test_a_stopped_cluster_is_upgraded_in_turn(world: World) -> None:
+    for machine in ("m1", "m2", "m3"):
+        world.change(machine, "node", is_running=False)
+    world.deploy(**upgrade(world))
+    assert [action for action, _ in world.log[:6]] == [Do.INSTALL, Do.START] * 3
+
+
+@pytest.mark.parametrize("version", ["0.3.0+1", "0.5.0+1.level3.1a2b"])
+def test_a_package_below_the_feature_level_is_refused(world: World, version: str) -> None:
+    world.version = version
+    assert refusal(world, upgrade=True) == "E_REFUSED"
+
+
+def test_a_package_for_another_python_is_installed_again(world: World) -> None:
+    world.change("m2", package="1+py3.11")
+    world.change("m3", package="1+py3.10")
+    world.deploy(upgrade=True)
+    assert world.did(Do.INSTALL) == ["n3"]
+
+
+def test_a_new_machine_gets_the_version_that_runs(world: World) -> None:
+    world.deploy(**upgrade(world), may_restart=False)
+    world.change("m4", has_programs=True, package="0")
+    world.deploy(**add(world))
+    assert (world.machines["m4"].package, world.machines["m5"].package) == ("1", "1")
+
+
+def test_a_restart_goes_in_turn(world: World) -> None:
+    assert not world.deploy(restart=True).question
+    assert world.did(Do.RESTART) == world.did(Do.RESTART_GATEWAY) == ["n2", "n3", "n1"]
+
+
+def test_a_retirement_continues_when_a_machine_is_back(world: World) -> None:
+    world.off.add("m3")
+    assert world.deploy(retire=True).left
+    world.off.clear()
+    assert refusal(world) == "E_REFUSED"
+    world.deploy(retire=True)
+    assert (world.did(Do.STOP), world.deploy(retire=True).steps) == (["n1", "n2", "n3"], [])
+
+
+@pytest.mark.parametrize("options", [{"source": "backup"}, {"retire": True}, {"source": "backup", "stop": ("m1",)}])
+def test_a_working_cluster_outside_the_file_must_be_named(world: World, options: Options) -> None:
+    world.nodes = [node(1, on=4)]
+    assert refusal(world, **options) == "E_STILL_RUNS"
+
+
+@pytest.mark.parametrize("options", [{}, {"source": "other"}, {"retire": True}, {"remove": ("n3",)}])
+def test_a_node_with_another_cluster_name_is_never_stopped(world: World, options: Options) -> None:
+    """Its cluster file was copied with the id."""
+    replace_dead(world)
+    world.deploy(source="backup")
+    world.change("m3", identity=DataOwner(world.state.old_ids[0], "staging", 3, "n3"))
+    world.off.clear()
+    world.deploy(**options)
+    assert world.machines["m3"].node.is_running
 
 
 def test_only_a_setting_that_needs_it_causes_a_restart(world: World) -> None:

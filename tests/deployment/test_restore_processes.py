@@ -1,11 +1,14 @@
 """`raftctl deploy --restore` and `--recover` on the machines of loopback.py."""
 
+import shutil
 import time
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from raftctl.deploy import runner
+from raftctl.deploy.steps import DeployStep, Do
 from raftctl.recovery.dated_id import INDEXES_PER_S
 from tests.deployment.loopback import Loopback
 
@@ -41,3 +44,47 @@ def test_a_lost_majority_is_recovered_from_the_best_survivor(site: Loopback, wai
     (aside,) = site.data(2).parent.glob("raftnode.old-*")
     site.raftctl(f"snapshot save old.snap --data-dir {aside} --entries all")
     assert site.raftctl("snapshot inspect old.snap")["keys"] == 2
+
+
+def test_a_restore_is_undone_with_the_command_that_it_prints(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
+    """That includes a write between the backup of the live cluster and its stop."""
+    site.form(1)
+    site.raftctl("snapshot save empty.snap")
+    site.raftctl("kv put early write")
+    take = runner.Runner.take
+
+    def write_before_the_stop(self: runner.Runner, step: DeployStep) -> None:
+        if step.action is Do.STOP:
+            assert list(Path("prod/deployed").glob("before-restore-*.snap"))
+            with site.client() as client:
+                client.put("late", "write")
+        take(self, step)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(runner.Runner, "take", write_before_the_stop)
+        backup, live, undo = site.deploy("--restore empty.snap --yes")["notes"]
+    assert (", 0 keys," in backup, ", 1 key," in live) == (True, True)
+    assert site.raftctl("kv list --count")["count"] == 0
+    site.follow(f"{undo} --yes")
+    assert site.raftctl("kv list --count")["count"] == 2
+
+
+def test_an_old_majority_that_comes_back_is_reported_and_stopped(site: Loopback) -> None:
+    """The doctor needs no directory for that. A stale copy cannot start the old cluster again."""
+    site.form(1)
+    site.raftctl("snapshot save backup.snap")
+    shutil.copytree("prod", "stale")
+    site.power_off(1)
+    site.write_file(2)
+    site.deploy("--restore backup.snap --yes")
+    shutil.copytree("prod/pki/admin", "monitor")
+    site.boot(1)
+    with site.client(1) as client:
+        client.put("second", "cluster")
+    for credentials in ("monitor", "prod/pki/admin"):
+        first = site.raftctl(f"doctor --credentials {credentials}", 3)["findings"][0]
+        assert (first["code"], first["severity"]) == ("cluster.replaced-runs", "critical")
+        # A node of 0.4.0 does not read this file.
+        (site.data(2) / "tls/unstopped").write_text("")
+    site.deploy()
+    assert (site.deploy(code=8, directory="stale")["code"], site.process(1)) == ("E_STALE", 0)

@@ -121,7 +121,7 @@ class World:
                 for name in step.arguments:
                     own = self.serials.setdefault(name, [])
                     own.append(f"{name}/{len(own)}")
-            case Do.RESCUE | Do.OUTWAIT_LOCKS:
+            case Do.RESCUE | Do.SAVE_STOPPED | Do.OUTWAIT_LOCKS:
                 assert self.view(self.state.cluster_id) is None
             case Do.NEW_ID:
                 assert self.view(self.state.cluster_id) is None
@@ -133,7 +133,9 @@ class World:
                 self.state = committed(self.state, self.file, step.arguments)
                 assert self.state.cluster_id not in self.clusters, "a twin"
                 self.clusters[self.state.cluster_id] = {one.name: one for one in self.file.voters}
-            case Do.AWAIT_LEADER:
+            case Do.RETIRE:
+                self.state = replace(self.state, is_retired=True)
+            case Do.AWAIT_LEADER | Do.SAVE_LIVE:
                 assert self.facts().has_leader
             case Do.RECORD:
                 self.state = settled(self.facts(), self.facts().reports)
@@ -159,7 +161,7 @@ class World:
         at, name, machine = place.host, place.name, self.machines[place.host]
         match step.action:
             case Do.INSTALL:
-                self.change(at, has_programs=True, package=self.version)
+                self.change(at, has_programs=True, package=step.arguments[0] or self.version)
                 self.change(at, "node", is_outdated=machine.node.is_running)
                 self.change(at, "gateway", is_outdated=machine.gateway.is_running)
             case Do.SEND_CERTIFICATE:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.install import INSTALL, USER, install, install_options
+from raftctl.commands.tls.install import INSTALL, USER, install, install_options, installing
 from raftctl.commands.tls.issued import (
     DIRECTORY,
     DRY_RUN,
@@ -48,6 +48,7 @@ if TYPE_CHECKING:
 
 
 @command("tls node", connects=True)
+@installing
 def node(
     ctx: CommandContext,
     names: Annotated[tuple[str, ...], Arg("NODE", "The nodes' names, as in the cluster file or in raftnode join.")],
@@ -82,6 +83,7 @@ def _check_names(names: Sequence[str]) -> None:
 
 
 @command("tls gateway", connects=True)
+@installing
 def gateway(
     ctx: CommandContext,
     names: Annotated[tuple[str, ...], Arg("NODE", "The nodes beside which the gateways run.")],
@@ -162,6 +164,7 @@ def client(
 
 
 @command("tls token", connects=True)
+@installing
 def token(
     ctx: CommandContext,
     name: Annotated[str, Arg("NAME", "The program's name, as the nodes' events show it.")],
@@ -229,6 +232,7 @@ def token(
 
 
 @command("tls renew", connects=True)
+@installing
 def renew(
     ctx: CommandContext,
     names: Annotated[tuple[str, ...], Arg("HOLDER", "The nodes, gateways and clients.")] = (),
@@ -319,6 +323,7 @@ TLS_POLL_S: Final = 0.5
 
 
 @command("tls revoke", connects=True, from_file=True, timeout=15.0)
+@installing
 def revoke(
     ctx: CommandContext,
     which: Annotated[str, Arg("HOLDER|SERIAL", "A client or node, or the serial number of one certificate.")],

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.install import INSTALL, USER, install, install_options
+from raftctl.commands.tls.install import INSTALL, USER, install, install_options, installing
 from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN, find_pki
 from raftctl.commands.tls.places import find_cluster_file, find_places, own_cluster_file
 from raftctl.local.cluster_files import CLUSTER_FILE
@@ -22,6 +22,7 @@ STEPS = ("trust", "sign", "forget")
 
 
 @command("tls init", connects=True)
+@installing
 def init(
     ctx: CommandContext,
     *,
@@ -91,7 +92,7 @@ def _rotate(
     ctx: CommandContext, authority: "Pki", step: str, cluster_file: str, *, installs: bool, dry_run: bool
 ) -> None:
     # This import needs the package `cryptography`, which is there if the authority was found.
-    from raftctl.pki.directory import forget, sign, trust
+    from raftctl.pki.rotation import forget, sign, trust
 
     authority.check_exists()
     option = install_options(ctx, authority) if installs else authority.option

@@ -1,28 +1,40 @@
 """--install: copies TLS files to the nodes and gateways over ssh, and waits until they use them."""
 
+import os
 import subprocess
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from functools import wraps
+from pathlib import Path
+from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.places import NodeMachine, NodeMachines, find_places, own_cluster_file, status_credentials
+from raftctl.deploy.machines import Machines
+from raftctl.deploy.state import CLUSTER_FILE, state_path
+from raftctl.deploy.tls_session import tls_session
 from raftctl.pki.rules import check_no_lockout
 from raftctl.recovery.rescue import HOST
 from raftctl.remote.ssh import MachineError, Ssh
+from raftctl.remote.tls_files import check_stamp
 from raftctl.view.fetch import UNKNOWN_TLS_DIR
 from raftnode.cli_common.advice import advise, join, raftctl
 from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
+from raftnode.config.paths import exists
 from raftnode.config.values import rfc3339
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import NODE
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
+
+P = ParamSpec("P")
 
 INSTALL: Final = Opt("--install", "Install on the nodes over ssh, and check.")
 USER: Final = Opt("--user", "The ssh login on the nodes' machines.", "LOGIN", default_text="as in ~/.ssh/config")
@@ -46,6 +58,35 @@ class _Reload:
     """By name: why the new files may not be in use."""
 
 
+_publish: Final[ContextVar[Callable[[], str] | None]] = ContextVar("publish", default=None)
+
+
+def installing(
+    command: Callable[Concatenate[CommandContext, P], None],
+) -> Callable[Concatenate[CommandContext, P], None]:
+    """Decorate a command with --install. In the directory of a deployment, it then runs in a `tls_session()`."""
+
+    @wraps(command)
+    def run(ctx: CommandContext, /, *arguments: P.args, **options: P.kwargs) -> None:
+        with ExitStack() as session:
+            if ctx.option("install_") and not ctx.option("dry_run") and (path := _deployed_file(ctx)):
+                publish = session.enter_context(tls_session(path, Machines(ctx.option("user") or "", COPY_S), ctx.note))
+                session.callback(_publish.reset, _publish.set(publish))
+            command(ctx, *arguments, **options)
+
+    return run
+
+
+def _deployed_file(ctx: CommandContext) -> Path | None:
+    """Return the cluster file beside the CA, if `raftctl deploy` has used that directory."""
+    given = Path(ctx.option("cluster_file"))
+    pki = Path(ctx.option("pki") or given.parent / "pki")
+    for path in (given, Path(os.path.abspath(pki)).parent / CLUSTER_FILE):
+        if exists(path) and exists(state_path(path)) and path.with_name("pki").resolve() == pki.resolve():
+            return path
+    return None
+
+
 def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[str] = (), files: str = "*") -> None:
     """Install `files`, a name or a pattern, on these nodes and gateways or else on all, and wait until they are in use.
 
@@ -62,8 +103,9 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
         places = find_places(ctx, pki, file)
     targets = [places.place(name) for name in names or places.servers]
     _check_members(ctx, pki, places, targets, files)
+    stamp = publish() if (publish := _publish.get()) else ""
     with ThreadPoolExecutor() as pool:
-        reasons = list(pool.map(lambda place: _copy(pki, place, files, places.user), targets))
+        reasons = list(pool.map(lambda place: _copy(pki, place, files, places.user, stamp), targets))
     failed = {place.name: reason for place, reason in zip(targets, reasons, strict=True) if reason}
     if copied := [place.name for place in targets if place.name not in failed]:
         ctx.note(f"installed on {', '.join(copied)}; waiting for the reload")
@@ -88,7 +130,9 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
 def install_options(ctx: CommandContext, pki: "Pki") -> tuple[object, ...]:
     """Return the options with which an advised command installs files as this one does."""
     user = ctx.option("user")
-    return "--install", *(("--user", user) if user else ()), *pki.option
+    path = _deployed_file(ctx)
+    file = ("-f", path) if path and path.name != CLUSTER_FILE else ()
+    return "--install", *(("--user", user) if user else ()), *file, *pki.option
 
 
 def _check_members(
@@ -117,7 +161,7 @@ def _next_step(places: NodeMachines, failed: Collection[str], options: Sequence[
     return join("; ", [*steps, "fix that, then install them: " + join("; ", again)] if again else steps)
 
 
-def _copy(pki: "Pki", place: NodeMachine, files: str, user: str) -> str:
+def _copy(pki: "Pki", place: NodeMachine, files: str, user: str, stamp: str) -> str:
     """Copy the files to a node. Return why that failed; "" if it did not."""
     if place.node is not None and place.host == HOST:
         return f"{place.node.name} is not a known member"
@@ -126,10 +170,11 @@ def _copy(pki: "Pki", place: NodeMachine, files: str, user: str) -> str:
     if files == "*" and place.name not in pki.current:
         return f"it has no certificate in {pki.directory}"
     if place.is_here:
-        return _copy_here(place.copy(str(pki.directory / place.name if files == "*" else pki.directory), files))
+        copy = place.copy(str(pki.directory / place.name if files == "*" else pki.directory), files)
+        return _copy_here(f"{check_stamp((place.node or place).data_dir, stamp)}; {copy}")
     sent = pki.files_of(place.name) if files == "*" else {files: pki.directory / files}
     try:
-        Ssh(user, COPY_S).run(place.host, place.receiver(pki.cluster), sent)
+        Ssh(user, COPY_S).run(place.host, place.receiver(pki.cluster, stamp), sent)
     except MachineError as error:
         return str(error)
     return ""

@@ -195,7 +195,8 @@ def check_new_client(pki: "Pki", name: str, *, needs_directory: bool = True) -> 
         raise RefusedError(
             f"{name} was revoked",
             f"{pki.access_file} refuses every client of this name",
-            "somebody did that on purpose: ask why; then give another name, or remove its [[revoked]] section there",
+            "somebody did that on purpose: ask why; then give another name, or remove its [[revoked]] section there "
+            "and on every node",
             code="E_REVOKED",
         )
     if needs_directory:

@@ -110,12 +110,12 @@ class NodeMachine:
         script = f"{enter}; {tls_files.extract('' if is_default else target)}"
         return f"tar -C {quote_path(directory)} -cf - {names} | {ssh.as_root(self.host, user, script)}"
 
-    def receiver(self, cluster: str) -> str:
+    def receiver(self, cluster: str, stamp: str) -> str:
         """Return the script of --install. It first looks for the node's data directory on its machine."""
         node = self.node or self
         known = [] if node.data_dir == UNKNOWN_DIR else [node.data_dir]
         candidates = list(dict.fromkeys((*known, DATA_DIR, f"{OPT_DATA_DIRS}/{node.name}")))
-        lines = [tls_files.enter_data_dir(candidates, cluster, node.name)]
+        lines = [tls_files.enter_data_dir(candidates, cluster, node.name), tls_files.check_stamp(".", stamp)]
         if self.node is not None:
             lines.append(tls_files.enter_gateway_dir(self.data_dir))
         return "; ".join((*lines, tls_files.extract("" if self.target == self.default_tls_dir else self.target)))

@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 ROOT = os.environ.get("RAFT_ROOT", "")
+WHEELS = Path(f"{ROOT}/usr/local/lib/raftctl")
 NODE_FILES = {"identity.json", "instances.json", "boots.json", "watermark-boot.json", "LOCK", "wal", "snapshots"}
 NOT_DATA = ("tls", "node.toml", "lost+found", "restore-")
 
@@ -19,24 +20,33 @@ def output(*command: str) -> str:
 
 def text(path: Path) -> str:
     try:
-        return path.read_text("utf-8-sig", errors="replace")
+        return path.read_bytes().decode(errors="replace")
     except (FileNotFoundError, ProcessLookupError):
         return ""
 
 
-def identity(data: Path) -> dict[str, object] | None:
-    """Return whose data this is; None if identity.json is missing or damaged."""
+def identity(data: Path) -> dict[str, object]:
+    """Return whose data this is, and its feature level; nothing if identity.json is missing or damaged."""
     try:
         content = json.loads(text(data / "identity.json"))["content"]
-        return {key: content[key] for key in ("cluster_id", "cluster_name", "node_id", "node_name")}
+        owner = {key: content[key] for key in ("cluster_id", "cluster_name", "node_id", "node_name")}
     except (ValueError, KeyError, TypeError):
-        return None
+        return {}
+    return {"identity": owner, "level": content.get("level", 1)}
+
+
+def can_export(python: str) -> bool:
+    """Return whether the step `package` has something to print."""
+    return (
+        python.startswith(f"{ROOT}/usr/lib/raftctl/")
+        or text(WHEELS / "VERSION") == text(WHEELS / "source/VERSION") != ""
+    )
 
 
 def package_version(python: str) -> str:
     """Return the version of the package that has this Python; "" if its installation did not finish."""
-    if python.startswith(f"{ROOT}/usr/local/lib/raftctl/"):
-        return text(Path(f"{ROOT}/usr/local/lib/raftctl/VERSION")).partition(" ")[0]
+    if python.startswith(f"{WHEELS}/"):
+        return text(WHEELS / "VERSION").partition(" ")[0]
     if python.startswith(f"{ROOT}/usr/lib/raftctl/"):
         return output("dpkg-query", "-W", "-f", "${Status} ${Version}", "raftctl").partition(" ok installed ")[2]
     return ""
@@ -50,6 +60,7 @@ def service(unit: str, python: str, tls: Path) -> dict[str, object]:
         "is_enabled": found.get("UnitFileState") == "enabled",
         "is_running": found["ActiveState"] in ("active", "reloading"),
         "is_outdated": bool(command) and not command.startswith(os.path.realpath(os.path.dirname(python))),
+        "certificate": text(tls / "node.crt") or text(tls / "client.crt"),
         "tls": {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in tls.glob("*") if path.is_file()},
     }
 
@@ -65,8 +76,12 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
         "package": package_version(python),
         "has_data": has_data,
         "has_run": "boots.json" in names,
-        "identity": identity(data),
-        "cluster_file": text(prefix / "cluster.toml"),
+        **identity(data),
+        "data_dir": str(data),
+        "can_export": can_export(python),
+        "access": text(data / "tls" / "access.toml"),
+        "record": text(data / "tls" / "deployment.json"),
+        "cluster_file": text(prefix / "cluster.toml").removeprefix("\ufeff"),
         "settings": text(data / "node.toml"),
         "authorities": text(data / "tls" / "ca.crt"),
         "node": service("raftnode", python, data / "tls"),

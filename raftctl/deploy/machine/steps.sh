@@ -4,6 +4,9 @@
 #
 # common.bash and machine.bash are shared with scripted-bootstrap.sh, so that both set up a machine in the same way.
 #
+# A run that changes anything sends the file `run`, which names it. Its first step also has the file `hold`: that step
+# takes the machine's lock, and keeps it for as long as lines arrive on standard input. See machines.py.
+#
 # usage: steps.sh NAME TIMEOUT STEP [ARGUMENT...]
 set -euo pipefail
 umask 022
@@ -17,6 +20,7 @@ shift 3
 
 gateway_dir=$sysroot/etc/raftnode-gateway
 gateway_options=$sysroot/etc/default/raftnode-gateway
+run_lock=$sysroot/run/raftctl-deploy.run
 backup=$sysroot/var/lib/raftctl-backup.snap
 
 raftnode() { "$python" -P -m raftnode "$@"; }
@@ -42,6 +46,18 @@ put_settings() { # the file
   mv "$data/node.toml.part" "$data/node.toml"
 }
 
+is_our_lock() { cmp -s run "$run_lock" && ! flock --nonblock "$run_lock" true; }
+locked_out() { say "$1" && exit 75; }
+take_lock() {
+  # Two host names may lead to this machine.
+  if is_our_lock; then return; fi
+  (umask 077 && touch "$run_lock")
+  exec 8<"$run_lock"
+  # A run that has just ended may not have released it yet.
+  flock --timeout 3 8 || locked_out "it is locked by $(head -n 1 "$run_lock")"
+  cat run >"$run_lock"
+}
+
 step_report() { # "probe" to check that a new node could listen at its address
   local mount
   if [ ! -e "$data/identity.json" ] && [ -n "$address" ]; then
@@ -57,8 +73,36 @@ step_report() { # "probe" to check that a new node could listen at its address
 step_install() {
   install_package "$work/$1"
   python=$(packaged_python)
+  if [ -d "$1" ]; then
+    rm -rf "$wheels_root"/source{,.part}
+    cp -R "$1" "$wheels_root/source.part"
+    mv "$wheels_root"/source{.part,}
+  fi
+  # This shows that the programs run, even if no restart follows.
+  : >defaults.toml
+  raftnode config check --config defaults.toml >/dev/null
   if [ -e "$data/identity.json" ]; then install_service; fi
 }
+
+# Prints the installed package as a tar archive. A Debian package is put together again, as by dpkg-repack.
+step_package() {
+  local path
+  if [[ $python == "$wheels_root"/* ]]; then
+    tar -C "$wheels_root/source" -cf - .
+    return
+  fi
+  mkdir -p tree/DEBIAN
+  dpkg-query --listfiles raftctl | while IFS= read -r path; do
+    if [ ! -d "$path" ] && [ -e "$path" ]; then printf '%s\n' "${path#/}"; fi
+  done | tar -C / -cf - --files-from - | tar -C tree -xf -
+  dpkg-query --status raftctl | grep -v '^Status:' >tree/DEBIAN/control
+  dpkg-query --control-path raftctl | while IFS= read -r path; do cp -p "$path" "tree/DEBIAN/${path##*.}"; done
+  path=$(dpkg-query -W -f '${Package}_${Version}_${Architecture}.deb' raftctl)
+  dpkg-deb --root-owner-group -Zgzip -z1 --build tree "$path" >&2
+  tar -cf - "$path"
+}
+
+step_key() { if [ "$1" = node ]; then cat "$data/tls/node.key"; else cat "$gateway_dir/tls/client.key"; fi; }
 
 step_certificate() {
   [ -d "$data" ] || install -d -m 700 "$data"
@@ -173,9 +217,11 @@ step_examine() { raftctl recover "$data" -o json || [ $? = 3 ]; }
 step_copy() { tar -C "$data/" --anchored --exclude ./tls --exclude ./lost+found --exclude ./events -chf - . || [ $? = 1 ]; }
 
 [ -d "$sysroot/run/systemd/system" ] || fail "this machine does not run systemd" "see USE CLOUD-INIT OR ANSIBLE in raft-operations(7)"
+if [ -e hold ]; then take_lock; fi
 # A step whose ssh connection broke may still be at work.
 exec 9>"$sysroot/run/raftctl-deploy.lock"
 flock --timeout "$timeout" 9 || fail "an earlier step is still at work" "wait for it"
+[ ! -e run ] || is_our_lock || locked_out "this run has lost its lock, after a reboot or a broken connection"
 
 prefix=$(find_prefix) is_packaged=yes package='' cluster_id=- address=''
 python=$(find_python "$prefix") || python=''
@@ -194,3 +240,7 @@ check_paths
 printf '\nraftctl-deploy: begin\n'
 "step_$step" "$@"
 printf '\nraftctl-deploy: done\n'
+if [ -e hold ]; then
+  exec 9>&-
+  while read -r -t "$(<hold)"; do :; done
+fi

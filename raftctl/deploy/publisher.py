@@ -1,0 +1,69 @@
+"""Gives the machines their record of the deployment. lineage.py has the rules."""
+
+import hashlib
+import os
+import time
+from collections.abc import Iterable
+
+import msgspec
+from msgspec.structs import replace
+
+from raftctl.deploy.facts import Facts
+from raftctl.deploy.lineage import successor
+from raftctl.deploy.machines import operator
+from raftctl.deploy.site import Site
+from raftctl.deploy.state import Deployment, Placement, Stamp
+from raftnode.cli_common.errors import UnknownOutcomeError
+from raftnode.config import data_files
+from raftnode.config.values import rfc3339
+
+
+class Publisher:
+    """Serves the cluster's machines that answered a survey, and `new` ones.
+
+    With `only_pki`, edits of the cluster file and the settings are left out, because they are not being deployed.
+    """
+
+    def __init__(self, site: Site, facts: Facts, new: Iterable[Placement] = (), *, only_pki: bool = False) -> None:
+        self._site = site
+        self._places = {host: facts.asked[host] for host in facts.own_reports} | {place.host: place for place in new}
+        self._held = {host: found.state.stamp.id for host, found in facts.deployments.items()}
+        newest = max(facts.deployments.values(), key=lambda found: found.state.stamp.serial, default=None)
+        self._issued = newest.issued if newest else {}
+        self._files = (newest.files if newest else {}) if only_pki else None
+
+    def _content(self) -> tuple[Deployment, str]:
+        """Return the deployment without its stamp, and the digest of that."""
+        site = self._site
+        files = site.texts if self._files is None else self._files
+        authorities, access, issued = site.pki.public_texts()
+        content = Deployment(replace(site.state, stamp=Stamp()), files, authorities, access, self._issued | issued)
+        return content, hashlib.sha256(msgspec.json.encode(content, order="sorted")).hexdigest()
+
+    def _lagging(self) -> list[Placement]:
+        return [place for host, place in self._places.items() if self._held.get(host) != self._site.state.stamp.id]
+
+    @property
+    def is_needed(self) -> bool:
+        return bool(self._lagging()) or self._content()[1] != self._site.state.stamp.digest
+
+    def publish(self) -> list[str]:
+        """Stamp any change, and send the record where it is missing. Return warnings. Raises CommandError."""
+        site, (content, digest) = self._site, self._content()
+        if digest != site.state.stamp.digest:
+            site.save(
+                site.state, successor(site.state.stamp, os.urandom(8).hex(), digest, operator(), rfc3339(time.time()))
+            )
+        files = {
+            f"tls/{data_files.DEPLOYMENT}": msgspec.json.encode(replace(content, state=site.state)),
+            f"tls/{data_files.UNSTOPPED}": "".join(f"{place.address}\n" for place in site.state.unstopped).encode(),
+        }
+        done, failures = site.machines.each(self._lagging(), lambda place: site.run(place, "certificate", files=files))
+        self._held |= dict.fromkeys(done, site.state.stamp.id)
+        # A machine with a full or broken disk must not prevent its own replacement.
+        reasons = [f"{self._places.pop(host)}: {reason}" for host, reason in failures.items()]
+        if reasons and not self._places:
+            raise UnknownOutcomeError(
+                "no machine can record the deployment", "; ".join(reasons), "correct the cause", code="E_MACHINE_FAILED"
+            )
+        return [f"warning: cannot record the deployment on {reason}" for reason in reasons]

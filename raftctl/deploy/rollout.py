@@ -1,0 +1,149 @@
+"""Plans starts, reloads, restarts and upgrades. Each machine must work again before the next one is touched."""
+
+from typing import Final
+
+from raftctl.deploy.facts import Facts, Wishes
+from raftctl.deploy.state import Placement
+from raftctl.deploy.steps import UNCHECKED, Do, Planner
+from raftctl.view.cluster_view import Member
+from raftnode.cli_common.advice import raftctl
+from raftnode.config.settings import SETTINGS
+from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.leases import LEASE_LEVEL
+
+LIVE: Final = frozenset(setting.key for setting in SETTINGS if setting.live)
+
+
+class RolloutPlanner(Planner):
+    """The part of `UpkeepPlanner` that concerns the services of the members."""
+
+    def __init__(self, facts: Facts, wishes: Wishes) -> None:
+        super().__init__(facts, wishes)
+        self.members = {member.name: member for member in facts.view.members} if facts.view else {}
+        """The members after the steps so far."""
+        self.kept: list[Placement] = []
+        """The reachable members that keep their data."""
+
+    def start(self, places: list[Placement]) -> None:
+        """Start the nodes that do not run, and wait for them if there is a leader."""
+        stopped = [place for place in places if not self.report(place).node.is_running]
+        on_trial = [place for place in stopped if self.wishes.upgrade or self.former_version(place)]
+        others = [place for place in stopped if place not in on_trial]
+        disabled = [place for place in places if place not in stopped and not self.report(place).node.is_enabled]
+        self.send_settings(others)
+        self.plan.on((*others, *disabled), Do.START)
+        self.await_up(others)
+        for place in on_trial:
+            with self.trial(place):
+                self.upgrade(place)
+                self.send_settings([place])
+                self.plan.on([place], Do.START)
+                self.await_up([place])
+
+    def await_up(self, places: list[Placement]) -> None:
+        if self.facts.has_leader:
+            self.plan.on(places, Do.AWAIT_UP)
+            for place in places:
+                self.members[place.name] = self.members[place.name]._replace(up=True)
+
+    def update_in_turn(self, places: list[Placement]) -> None:
+        """Update the nodes and gateways. A node that did not work comes first, and the leader last."""
+        gateways = self._wanted_gateways(places)
+        own = [place for place in gateways if place in self.kept and self.report(place).gateway.is_on]
+        self.send_certificates(own, GATEWAY_SUFFIX)
+        # Below LEASE_LEVEL, a new gateway waits for old members, and then fences the old gateways.
+        in_turn = own if self.facts.level >= LEASE_LEVEL or not any(map(self._has_new_gateway, own)) else []
+
+        def rank(place: Placement) -> tuple[bool, ...]:
+            member, report = self.members[place.name], self.report(place)
+            # An interrupted upgrade continues with the machine that already has the package.
+            return member.up, report.node.is_running, self.needs_upgrade(place), member.role == "leader"
+
+        for place in sorted(self.kept, key=rank):
+            with self.trial(place):
+                if self.report(place).node.is_running:
+                    self._update_node(place)
+                if place in in_turn:
+                    self._update_gateway(place)
+        # The directory for these files comes with the package.
+        self.send_certificates((place for place in gateways if place not in own), GATEWAY_SUFFIX)
+        rest = [place for place in gateways if place not in in_turn]
+        running = [place for place in rest if place in own and self.report(place).gateway.is_running]
+        self.plan.on((place for place in rest if place not in running), Do.START_GATEWAY)
+        if (outdated := list(filter(self._has_new_gateway, running))) and self.wishes.may_restart:
+            self._restart_gateways_together(outdated)
+
+    def _update_node(self, place: Placement) -> None:
+        member, keys = self.members[place.name], self.facts.settings.get(place.name, ())
+        is_outdated = self._has_new_node(place)
+        needs_restart = self.wishes.restart or is_outdated or not LIVE.issuperset(keys)
+        is_needed = self._is_needed(member)
+        if needs_restart and self.wishes.may_restart and is_needed and len(self._voters) > 2:
+            self.plan.left.append(f"{place} needs a restart, but the other voters are not a quorum now")
+            self.plan.on([place] if keys and not is_outdated else [], Do.RELOAD_SETTINGS, *keys)
+            return
+        self.upgrade(place)
+        if keys:
+            # The old programs may not know a new setting.
+            self.plan.on([place], Do.SEND_SETTINGS if is_outdated else Do.RELOAD_SETTINGS, *keys)
+        if needs_restart and not self.wishes.may_restart:
+            self.plan.notes.append(f"{place.name} keeps its old programs or settings until it restarts")
+        elif needs_restart and is_needed and not self.wishes.restart:
+            self.plan.left.append(
+                f"{place} needs a restart, but the cluster stops without it; at a suitable time, pass --restart"
+            )
+        elif needs_restart:
+            if is_needed:
+                self.plan.question = f"pause cluster {self.facts.file.name} while its voters restart"
+            self.plan.on([place], Do.RESTART, *([UNCHECKED] if is_needed else []))
+            self.await_up([place])
+        if not self.members[place.name].up:
+            self.await_up([place])
+
+    def _update_gateway(self, place: Placement) -> None:
+        if not self.report(place).gateway.is_running:
+            self.plan.on([place], Do.START_GATEWAY)
+        elif self.wishes.may_restart and (self.wishes.restart or self._has_new_gateway(place)):
+            self.plan.on([] if self.needs_upgrade(place) else [place], Do.RESTART_GATEWAY)
+
+    def _has_new_node(self, place: Placement) -> bool:
+        return self._has_new_programs(place, self.report(place).node.is_outdated)
+
+    def _has_new_gateway(self, place: Placement) -> bool:
+        return self._has_new_programs(place, self.report(place).gateway.is_outdated)
+
+    def _has_new_programs(self, place: Placement, runs_old_programs: bool) -> bool:
+        is_new = runs_old_programs or self.needs_upgrade(place) or place in self.plan.places(Do.INSTALL)
+        return is_new and (self.wishes.upgrade or self.wishes.restart)
+
+    @property
+    def _voters(self) -> list[Member]:
+        return [member for member in self.members.values() if member.kind == "voter"]
+
+    def _is_needed(self, member: Member) -> bool:
+        """Return whether the cluster has no quorum without a member."""
+        others = [m for m in self._voters if m is not member and m.up and not m.drained]
+        return member.kind == "voter" and 2 * len(others) <= len(self._voters)
+
+    def _wanted_gateways(self, places: list[Placement]) -> list[Placement]:
+        """Return the machines on which a gateway should run. With --no-gateway, stop them all."""
+        if self.plan.state.has_gateways is False:
+            self.plan.on((place for place in places if self.report(place).gateway.is_on), Do.STOP_GATEWAY)
+        if not self.plan.state.has_gateways:
+            return []
+        for place in places:
+            if self.is_revoked(place.name + GATEWAY_SUFFIX):
+                renew = raftctl("tls gateway", place.name, "-f", self.facts.file.path)
+                self.plan.left.append(f"the certificate of the gateway of {place} is revoked; for a new one: {renew}")
+        return [place for place in places if not self.is_revoked(place.name + GATEWAY_SUFFIX)]
+
+    def _restart_gateways_together(self, places: list[Placement]) -> None:
+        current = [place for place in self.kept if not self._has_new_node(place)]
+        upgraded = {place.name for place in (*current, *self.plan.places(Do.RESTART), *self.plan.places(Do.START))}
+        if old := sorted(self.members.keys() - upgraded):
+            self.plan.left.append(f"the gateways need a restart, but only after the upgrade of {', '.join(old)}")
+        else:
+            self.plan.on(places, Do.RESTART_GATEWAY)
+            self.plan.notes.append(
+                f"the new gateways raise the feature level to {LEASE_LEVEL}, which prevents a downgrade"
+            )

@@ -1,0 +1,87 @@
+"""Which directories may deploy, and which record an adoption takes."""
+
+from pathlib import Path
+
+import msgspec
+import pytest
+from msgspec.structs import replace
+
+from raftctl.deploy.adoption import Adoption
+from raftctl.deploy.facts import MachineReport
+from raftctl.deploy.lineage import HISTORY, check_current, includes, successor
+from raftctl.deploy.machines import Machines
+from raftctl.deploy.state import Deployment, Placement, Stamp, State, load_state
+from raftnode.cli_common.errors import ConflictError
+from raftnode.config.access_file import AccessList, render_revoked
+from tests.deployment.world import EMPTY, World
+
+MEMBERS = tuple(Placement(f"n{number}", f"m{number}:7001") for number in (1, 2, 3))
+
+
+def stamp(changes: str) -> Stamp:
+    """Return the stamp after some changes, each of which is a letter."""
+    found = Stamp()
+    for end in range(len(changes)):
+        found = successor(found, changes[: end + 1], "digest", "admin@ops", "noon")
+    return found
+
+
+def machine(changes: str, **files: str) -> MachineReport:
+    """Return a machine whose cluster file and revoked client show which changes it has."""
+    state, access = State(name="prod", members=MEMBERS, stamp=stamp(changes)), render_revoked("name", changes)
+    record = Deployment(state, {"cluster.toml": changes, **files}, "", access, files)
+    return replace(EMPTY, record=msgspec.json.encode(record).decode(), access=access)
+
+
+@pytest.mark.parametrize(
+    ("own", "other", "is_current"),
+    [
+        ("ab", "ab", True),
+        ("abc", "a", True),
+        ("a", "ab", False),
+        ("ab", "ac", False),
+        ("abb", "ac", False),
+        ("", "a", False),
+        ("bb", "a", False),
+    ],
+)
+def test_one_machine_that_knows_better_is_enough(own: str, other: str, is_current: bool) -> None:
+    world = World()
+    world.state = State(stamp=stamp(own))
+    world.machines["m3"] = replace(machine(other), access="")
+    if is_current:
+        check_current(world.facts(), AccessList())
+    else:
+        with pytest.raises(ConflictError) as caught:
+            check_current(world.facts(), AccessList())
+        assert caught.value.next_step.endswith("--adopt m3")
+
+
+def test_a_machine_may_be_off_for_longer_than_the_history() -> None:
+    own = stamp("a" * (HISTORY + 3))
+    assert len(own.ancestors) < HISTORY
+    assert all(includes(own, stamp("a" * serial)) for serial in range(1, 7))
+    assert not includes(own, stamp("b"))
+
+
+def adopt(path: Path, patch: pytest.MonkeyPatch, *reports: MachineReport) -> None:
+    found = {place.host: msgspec.json.encode(report) for place, report in zip(MEMBERS, reports, strict=True)}
+    patch.setattr(Machines, "run", lambda _self, place, *_: found[place.host])
+    path.parent.mkdir(exist_ok=True)
+    Adoption(path, "m1", Machines("", 1)).write()
+
+
+def test_an_adoption_takes_the_newest_descendant_and_every_revocation(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path, changes = tmp_path / "prod.toml", ("ab", "abb", "accc")
+    adopt(path, monkeypatch, *map(machine, changes))
+    assert path.read_text() == "abb"
+    assert all(includes(load_state(path).stamp, stamp(one)) for one in changes)
+    assert AccessList.load(tmp_path / "pki/access.toml").revoked_names == set(changes)
+
+
+def test_a_record_cannot_name_other_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    report = machine("a", **dict.fromkeys(("../up", "node./../x.toml", ".envrc"), "stray"))
+    adopt(tmp_path / "prod/cluster.toml", monkeypatch, report, report, report)
+    assert not [path for path in tmp_path.rglob("*") if path.is_file() and path.read_text() == "stray"]

@@ -1,0 +1,65 @@
+"""`raftctl deploy --upgrade`, `--restart` and `--retire` on the machines of loopback.py."""
+
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from raftctl.deploy import runner
+from tests.deployment.loopback import FIRST, Loopback
+
+EXITS_AFTER_ITS_START = """exec "$PYTHON" -c 'import os, socket
+socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM).sendto(b"READY=1", "\\0" + os.environ["NOTIFY_SOCKET"][1:])'"""
+
+
+@pytest.fixture(autouse=True)
+def _no_probation(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(runner, "STEADY_MS", 0)
+
+
+def test_a_faulty_package_reaches_one_machine_and_is_taken_back(site: Loopback) -> None:
+    """The directory has no copy of the former package."""
+    numbers = (1, 2, 3)
+    site.form(*numbers)
+    shutil.rmtree("prod/deployed/packages")
+    before = set(map(site.process, numbers))
+    faulty = site.package("0.5.0+2", EXITS_AFTER_ITS_START)
+    site.deploy(f"--upgrade --package {faulty}", 7)
+    assert sorted(map(site.installed, numbers)) == [[FIRST], [FIRST], [FIRST, faulty, FIRST]]
+    assert all(map(site.process, numbers))
+    assert len(before.intersection(map(site.process, numbers))) == 2
+
+    good = site.package("0.5.0+3")
+    site.deploy(f"--upgrade --package {good}")
+    assert before.isdisjoint(map(site.process, numbers))
+    assert sorted(os.listdir("prod/deployed/packages")) == [FIRST, good]
+    assert not site.deploy(f"--upgrade --package {good}")["changed"]
+
+
+def test_the_life_of_a_single_node(site: Loopback) -> None:
+    site.form(1)
+    site.raftctl("kv put a b --ttl 1h")
+    settings = (site.data(1) / "node.toml").read_text()
+    Path("prod/node.toml").write_text("[raft]\npriority = 0.5\n")
+    upgrade = f"--upgrade --restart --package {site.package('0.5.0+2', 'exit 1')}"
+    site.deploy(upgrade, 2)
+    site.deploy(f"{upgrade} --yes", 7)
+    assert (site.data(1) / "node.toml").read_text() == settings
+    site.raftctl("kv get a")
+
+    site.deploy("--retire", 2)
+    site.deploy("--retire --yes")
+    site.power_off(1)
+    site.boot(1)
+    site.deploy(code=6)
+    site.deploy(f"--restart --upgrade --package {site.package('0.1.0+1')}", 6)
+    site.deploy(f"--restart --upgrade --package {site.package('0.5.0+3+py3.1')}", 2)
+    assert (site.process(1), site.installed(1)) == (0, [FIRST, "0.5.0+2", FIRST])
+    site.deploy("--restart")
+    site.raftctl("kv get a")
+
+    shutil.rmtree("prod/deployed/packages")
+    shutil.rmtree(site.root(1) / "usr/local/lib/raftctl/source")
+    site.write_file(1, 2)
+    assert FIRST in site.deploy("--package 0.5.0+2", 6)["error"]
