@@ -30,7 +30,8 @@ from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.pki import open_pki_beside
 from raftnode.cli_common.errors import ConflictError, NotFound, Unreachable, UsageError
-from raftnode.config.access_file import render_revoked
+from raftnode.config.access_file import AccessList, render_revoked
+from raftnode.config.settings import SettingsError
 from raftnode.wire.address import parse_address
 
 
@@ -145,6 +146,10 @@ class Adoption:
         if shown:
             plan.add(Do.ADOPT, *map(str, dict.fromkeys(shown)))
         plan.notes.append(f"cluster {self.name} has {plan.state.stamp if plan.state.stamp.id else 'no serial yet'}")
+        try:
+            AccessList.load(self._pki.access_file)
+        except SettingsError as error:
+            plan.notes.append(f"warning: {error}; repeat any revocation that only this file has")
         if self.is_key_lost:
             plan.notes.append(f"{self._pki.key_file} is missing, or another CA's; if a copy exists, put it there first")
             plan.question = f"make cluster {self.name} trust a new CA beside the one whose key is lost"

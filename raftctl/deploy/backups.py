@@ -92,7 +92,7 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
         def copy(place: Placement) -> str:
             target = Path(folder, str(place))
             target.mkdir()
-            site.machines.unpack(place, site.files_for(place), "copy", target)
+            site.machines.download(place, site.files_for(place), "copy", target)
             return str(target)
 
         copies, failures = site.machines.each(_holders(facts), copy)

@@ -156,7 +156,7 @@ class Machines:
                 raise MachineError("the machine reported nothing")
             yield output
 
-    def unpack(self, place: Placement, files: Files, step: str, target: Path) -> None:
+    def download(self, place: Placement, files: Files, step: str, target: Path) -> None:
         """Run a step that prints a tar archive, and unpack that in a directory. Raises MachineError."""
         with self.output_of(place, files, step) as archive:
             done = subprocess.run(["tar", "-C", target, "-xof", "-"], stdin=archive, capture_output=True, text=True)

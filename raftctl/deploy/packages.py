@@ -104,7 +104,7 @@ class Packages:
     def _fetch(self, platform: Platform, place: Placement, machines: Machines) -> Path:
         with tempfile.TemporaryDirectory() as folder:
             try:
-                machines.unpack(place, {}, "package", Path(folder))
+                machines.download(place, {}, "package", Path(folder))
                 # Following a link would send a file of this machine to the others.
                 if any(
                     path.is_symlink() and not path.resolve().is_relative_to(Path(folder).resolve())

@@ -9,7 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftctl.deploy import backups, certificates
+from raftctl.deploy import backups, certificates, probation
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.founding import committed, voters_digest
 from raftctl.deploy.machines import LockedOut
@@ -17,19 +17,15 @@ from raftctl.deploy.packages import Wanted
 from raftctl.deploy.records import update_records, write_ids
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import Founding, Placement
-from raftctl.deploy.steps import UNCHECKED, DeployStep, Do
+from raftctl.deploy.steps import DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
 from raftctl.deploy.upkeep import settled
-from raftctl.deploy.versions import programs_of
 from raftctl.recovery.dated_id import dated_id
 from raftctl.recovery.rescue import DEPLOYED_FROM
-from raftctl.remote.ssh import Files, MachineError
-from raftctl.view.cluster_view import View
+from raftctl.remote.ssh import Files
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, RefusedError, UnknownOutcomeError
+from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted
-from raftnode.client.deadline import Deadline
-from raftnode.wire.client import NodeStatus
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 PLAIN: Final = {
@@ -43,9 +39,6 @@ PLAIN: Final = {
     Do.STOP_GATEWAY: "stop_gateway",
 }
 """The steps of machine/steps.sh that need no files or arguments."""
-STEADY_MS: Final = 3000
-"""How long the node of a new package must run before the next machine gets it."""
-STEADY_POLL_S: Final = 0.5
 
 
 class StepFailed(UnknownOutcomeError):
@@ -80,38 +73,11 @@ class Runner:
             raise
 
     def _go_back(self, failed: DeployStep) -> str:
-        """Give a machine its former package and settings, restart what has run the new ones, and return the outcome."""
-        site, (place,) = self.site, failed.places
-        before = self.facts.reports[place.host]
-        if Wanted(before.platform, failed.former) not in self.packages:
+        (place,) = failed.places
+        if Wanted(self.facts.reports[place.host].platform, failed.former) not in self.packages:
             return f"{place} keeps the new package, because there is no copy of {failed.former}"
         self.say(f"{place.name}: going back to {failed.former}")
-        try:
-            self._take(DeployStep(Do.INSTALL, (place,), (failed.former,)))
-            if self.facts.settings.get(place.name):
-                site.run(place, "settings", "", files={"node.toml": before.settings.encode()})
-            if failed.action not in (Do.INSTALL, Do.SEND_SETTINGS) and (launch := self._relaunch(place)):
-                self._take(launch)
-                if self.facts.has_leader:
-                    self._take(DeployStep(Do.AWAIT_UP, (place,)))
-            if failed.action in (Do.START_GATEWAY, Do.RESTART_GATEWAY):
-                self._take(DeployStep(Do.RESTART_GATEWAY, (place,)))
-        except Interrupted:
-            raise
-        except (CommandError, MachineError) as error:
-            why = f"{error.what}: {error.why}" if isinstance(error, CommandError) else error
-            return f"going back to {failed.former} failed too: {why}"
-        return f"{place} is back at {failed.former}, and the machines after it were not upgraded"
-
-    def _relaunch(self, place: Placement) -> DeployStep | None:
-        """Return the restart that ends the trial of a package; None if the node's former process still runs."""
-        before, now = (_status(view, place) for view in (self.facts.view, find_view(self.site, self.facts.cluster_id)))
-        report = self.facts.reports[place.host]
-        had_new = report.runs_package and programs_of(report.package) == self.facts.package
-        if before and now and before.started_at == now.started_at and not had_new:
-            return None
-        is_small = self.wishes.restart and self.facts.view is not None and self.facts.view.voters <= 2
-        return DeployStep(Do.RESTART, (place,), (UNCHECKED,) if now is None or is_small else ())
+        return probation.go_back(self.site, self.facts, failed, self._take)
 
     def _take(self, step: DeployStep) -> None:
         site = self.site
@@ -209,30 +175,11 @@ class Runner:
         for place in step.places:
             try:
                 if step.former:
-                    self._await_steady(place)
+                    probation.await_steady(self.site, place)
                 else:
                     self.site.ask("wait", "--up", place.name)
             except CommandError as error:
                 raise StepFailed(step, {place.host: f"{error.what}: {error.why}"}, error.code) from error
-
-    def _await_steady(self, place: Placement) -> None:
-        """Wait until a node is up, has caught up, and has run for STEADY_MS. Raises ConditionFalse."""
-        site, deadline, goal = self.site, Deadline(self.site.timeout), 0
-        starts: set[str] = set()
-        while True:
-            view = find_view(site, site.state.cluster_id)
-            if view and (status := _status(view, place)):
-                goal = goal or view.commit_index
-                starts.add(status.started_at)
-                is_up = view.leader and any(member.up for member in view.members if member.name == place.name)
-                if is_up and len(starts) == 1 and status.applied_index >= goal and status.uptime_ms >= STEADY_MS:
-                    return
-                has_exited = len(starts) > 1
-            else:
-                has_exited = any(not r.node.is_running for r in site.machines.reports([place])[0].values())
-            if has_exited or not deadline.pause(STEADY_POLL_S):
-                why = "it has exited since its start" if has_exited else f"it has not caught up in {site.timeout:g} s"
-                raise ConditionFalse("the node is not healthy", f"{why}; see there: journalctl -u raftnode", "")
 
     def _save_for_undo(self, *, is_live: bool) -> None:
         """Save the cluster that a restore replaces. Damaged data must not prevent the restore of a stopped one."""
@@ -296,7 +243,3 @@ class Runner:
         if self.wishes.upgrade and self.packages:
             installed = [report.package for report in (*self.facts.reports.values(), *facts.reports.values())]
             site.packages.keep_only([self.facts.state.package, site.state.package, *installed])
-
-
-def _status(view: View | None, place: Placement) -> NodeStatus | None:
-    return next((member.status for member in view.members if member.name == place.name), None) if view else None

@@ -25,6 +25,8 @@ def tls_session(path: Path, machines: Machines, warn: Callable[[str], None]) -> 
         site = Site(str(path), machines)
         facts = Facts(site.file, site.state, {})
         facts = with_reports(site, facts, (*site.state.members, *facts.places), probes=False)
+        for host, reason in facts.failures.items():
+            warn(f"warning: cannot lock {facts.asked[host]}: {reason}")
         check_authority(site.pki, site.file, facts.own_reports)
         for warning in fetch(site.pki, machines, with_certificates(site.pki, facts)):
             warn(warning)

@@ -113,7 +113,7 @@ class UpkeepPlanner(RolloutPlanner):
     def _version(self) -> str:
         """Return the version for a new machine. If the members have no package, this is only their release."""
         leader = self.facts.view.leader if self.facts.view else None
-        return self.plan.state.package or (leader.version if leader else "")
+        return running_version(self.facts, gateways=False) or (leader.version if leader else "")
 
     def _needed_members(self) -> list[str]:
         """Return the members that must not be locked out: those that stay, and those that their quorum still needs."""

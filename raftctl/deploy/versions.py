@@ -25,11 +25,15 @@ def fits(version: str, platform: Platform) -> bool:
     return version.partition("+py")[2] in ("", platform.python)
 
 
+def supported_level(version: str) -> int:
+    """Return the highest feature level of a package."""
+    named = re.search(r"\.level(\d+)\b", version)
+    return int(named[1]) if named else EARLY_LEVELS.get(release_of(version), max(EARLY_LEVELS.values()))
+
+
 def check_level(version: str, level: int) -> None:
     """Raise RefusedError if the nodes of this package could not open data of a feature level."""
-    named = re.search(r"\.level(\d+)\b", version)
-    supported = int(named[1]) if named else EARLY_LEVELS.get(release_of(version), max(EARLY_LEVELS.values()))
-    if supported < level:
+    if (supported := supported_level(version)) < level:
         raise RefusedError(
             f"version {version} is too old for this cluster",
             f"it supports feature level {supported}, and the data has level {level}",
@@ -37,12 +41,16 @@ def check_level(version: str, level: int) -> None:
         )
 
 
-def running_version(facts: Facts) -> str:
-    """Return the version that all members run, or last ran before an unfinished upgrade; "" if none has a package."""
+def running_version(facts: Facts, *, gateways: bool = True) -> str:
+    """Return the version that all members run, or last ran before an unfinished upgrade; "" if none has a package.
+
+    With `gateways`, an upgrade is unfinished until they run it too.
+    """
     found = (facts.reports.get(place.host) for place in facts.members or facts.places)
     reports = [report for report in found if report and report.identity and report.cluster_id == facts.cluster_id]
     proven = [programs_of(report.package) for report in reports if report.runs_package]
-    is_complete = len(proven) == len(reports) and not any(report.gateway.is_behind for report in reports)
+    is_complete = len(proven) == len(reports) and not any(gateways and report.gateway.is_behind for report in reports)
     if is_complete and len(set(proven)) == 1:
         return proven[0]
-    return facts.state.package or mode(proven or [programs_of(report.package) for report in reports] or [""])
+    last = facts.state.package if supported_level(facts.state.package) >= facts.level else ""
+    return last or mode(proven or [programs_of(report.package) for report in reports] or [""])

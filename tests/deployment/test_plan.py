@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from raftctl.deploy.facts import DataOwner, place_of
 from raftctl.deploy.state import RESCUE, State
@@ -355,6 +356,13 @@ def test_a_new_machine_gets_the_version_that_runs(world: World) -> None:
     world.change("m4", has_programs=True, package="0")
     world.deploy(**add(world))
     assert (world.machines["m4"].package, world.machines["m5"].package) == ("1", "1")
+
+
+def test_no_machine_goes_back_below_the_feature_level(world: World) -> None:
+    """The new gateways have raised the level, and one of them is down."""
+    world.state = replace(world.state, package="0.3.0+1")
+    world.change("m2", "gateway", is_running=False)
+    assert {step.former for step in world.deploy(upgrade=True).steps} == {""}
 
 
 def test_a_restart_goes_in_turn(world: World) -> None:

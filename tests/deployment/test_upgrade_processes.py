@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.deploy import runner
+from raftctl.deploy import probation
 from tests.deployment.loopback import FIRST, Loopback
 
 EXITS_AFTER_ITS_START = """exec "$PYTHON" -c 'import os, socket
@@ -15,7 +15,7 @@ socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM).sendto(b"READY=1", "\\0" + os.e
 
 @pytest.fixture(autouse=True)
 def _no_probation(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(runner, "STEADY_MS", 0)
+    monkeypatch.setattr(probation, "STEADY_MS", 0)
 
 
 def test_a_faulty_package_reaches_one_machine_and_is_taken_back(site: Loopback) -> None:
