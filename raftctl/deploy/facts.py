@@ -167,14 +167,16 @@ class Facts:
         """The machines of this deployment, by host. A former one may serve another cluster by now."""
         hosts, state = {place.host for place in self.places}, self.state
 
-        def is_known(report: MachineReport) -> bool:
-            if report.identity and report.cluster_id in (self.cluster_id, state.cluster_id, *state.old_ids):
+        def is_own(host: str, report: MachineReport) -> bool:
+            recorded = found.state if (found := report.deployment) else State()
+            if found and recorded.stamp.lineage == state.stamp.lineage:
                 return True
-            return (found := report.deployment) is not None and found.state.stamp.lineage == state.stamp.lineage
+            if report.identity:
+                return host in hosts or report.cluster_id in (self.cluster_id, state.cluster_id, *state.old_ids)
+            # Another directory that has failed to form a cluster has left nothing to protect.
+            return host in hosts and bool(recorded.cluster_id)
 
-        return {
-            h: r for h, r in self.reports.items() if r.cluster_name == self.file.name and (h in hosts or is_known(r))
-        }
+        return {h: r for h, r in self.reports.items() if r.cluster_name == self.file.name and is_own(h, r)}
 
     @cached_property
     def deployments(self) -> dict[str, Deployment]:

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from raftctl.deploy.machines import Machines
+from raftctl.deploy.state import Placement
 from raftctl.remote.ssh import unattended_ssh
 from tests.support.paths import ROOT
 
@@ -70,6 +72,18 @@ def test_any_login_shell_runs_the_same_script(tmp_path: Path, shell: str) -> Non
     line = unattended_ssh("host", "", f"printf %s '{text}'; exit 3")[-1]
     done = run(tmp_path, shell, "-c", line, HOME=str(tmp_path))
     assert (done.returncode, done.stdout) == (3, text)
+
+
+def test_a_lock_gets_heartbeats(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    os.mkfifo(tmp_path / "lines")
+    skip_archive = """$(echo "$*" | grep -o 'head -c [0-9]*') >/dev/null"""
+    ssh = install_program(tmp_path, "ssh", f"{skip_archive}; {REPORT}\nhead -n 3 >{tmp_path}/lines")
+    monkeypatch.setenv("PATH", str(ssh.parent), prepend=":")
+    monkeypatch.setattr("raftctl.deploy.machines.HEARTBEAT_S", 0.01)
+    machines = Machines("", 600)
+    with machines.locking():
+        assert machines.reports([Placement("n1", "127.0.0.1:1")])[1] == {}
+        assert (tmp_path / "lines").read_text().endswith("\n\n\n")
 
 
 def test_the_bootstrap_says_that_venv_is_missing(tmp_path: Path) -> None:

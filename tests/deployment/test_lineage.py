@@ -28,7 +28,7 @@ def stamp(changes: str) -> Stamp:
 
 def machine(changes: str, **files: str) -> MachineReport:
     """Return a machine whose cluster file and revoked client show which changes it has."""
-    state, access = State(name="prod", members=MEMBERS, stamp=stamp(changes)), render_revoked("name", changes)
+    state, access = State("first", name="prod", members=MEMBERS, stamp=stamp(changes)), render_revoked("name", changes)
     record = Deployment(state, {"cluster.toml": changes, **files}, "", access, files)
     return replace(EMPTY, record=msgspec.json.encode(record).decode(), access=access)
 
@@ -55,6 +55,12 @@ def test_one_machine_that_knows_better_is_enough(own: str, other: str, is_curren
         with pytest.raises(ConflictError) as caught:
             check_current(world.facts(), AccessList())
         assert caught.value.next_step.endswith("--adopt m3")
+
+
+def test_a_new_directory_may_follow_one_that_never_formed_its_cluster() -> None:
+    world, record = World(), Deployment(State(name="prod", stamp=stamp("a")), {}, "", "", {})
+    world.change("m3", record=msgspec.json.encode(record).decode())
+    assert world.facts().deployments == {}
 
 
 def test_a_machine_may_be_off_for_longer_than_the_history() -> None:
