@@ -23,8 +23,8 @@ DATA, FILE = Path("n1"), Path("prod/cluster.toml")
 PACKAGE, PLATFORM = f"{__version__}+1", ("wheels", "3.11", "x86_64")
 RAFTNODE = (sys.executable, "-m", "raftnode")
 LIFETIMES = {
-    "raftctl.pki.NODE_DAYS": 365_000,
-    "raftctl.pki.CLIENT_DAYS": 365_000,
+    "raftctl.pki.rules.NODE_DAYS": 365_000,
+    "raftctl.pki.rules.CLIENT_DAYS": 365_000,
     "raftctl.pki.certificates.CA_DAYS": 365_000,
     "raftctl.pki.certificates.BACKDATED": timedelta(days=3650),
 }
@@ -69,9 +69,10 @@ class LocalMachine:
             "platform": PLATFORM,
             "has_programs": self._is_installed,
             "package": PACKAGE if self._is_installed else "",
-            "has_data": identity(DATA) is not None,
+            "has_data": bool(identity(DATA)),
             "has_run": self._is_running,
-            "identity": identity(DATA),
+            **identity(DATA),
+            "record": text(DATA / "tls" / "deployment.json"),
             "settings": text(DATA / "node.toml"),
             "authorities": text(DATA / "tls" / "ca.crt"),
             "node": {"is_enabled": self._is_running, "is_running": self._is_running, "tls": tls},
@@ -87,7 +88,11 @@ def record_deployment(address: str) -> None:
         for name, value in LIFETIMES.items():
             stack.enter_context(patch(name, value))
         stack.enter_context(patch.dict(os.environ, RAFTCTL_CONFIG=f"{home}/contexts.toml"))
-        stack.enter_context(patch("raftctl.deploy.ssh.Machines.run", LocalMachine(stack).run))
+        machine = LocalMachine(stack)
+        stack.enter_context(patch("raftctl.deploy.publisher.operator", return_value="admin@ops"))
+        stack.enter_context(
+            patch.multiple("raftctl.deploy.machines.Machines", run=machine.run, _run_and_lock=machine.run)
+        )
         for line in (
             f"deploy {FILE} --package {wheels}",
             f"tls client billing --role writer --prefix billing/ -f {FILE}",
@@ -99,3 +104,5 @@ def record_deployment(address: str) -> None:
         ):
             if run(line.split()):
                 sys.exit(f"raftctl {line} failed")
+    # The recording needs the files that it would keep out of git.
+    FILE.with_name(".gitignore").unlink()

@@ -76,6 +76,7 @@ def make_image(cache: Path) -> Path:
     version = host("chroot", image, "/usr/bin/python3", "--version").split()[1]
     options = ("--only-binary", ":all:", "--python-version", version, "--dest", str(image / "srv" / "wheels"))
     host(sys.executable, "-m", "pip", "download", *options, *project["dependencies"], *extras, "pip", "setuptools")
+    host(sys.executable, "-m", "pip", "download", *options, "--requirement", ROOT / "packaging/requirements.txt")
     return image
 
 
