@@ -8,12 +8,13 @@ import types
 from collections.abc import Callable
 from functools import cache, reduce
 from operator import or_
-from typing import Any, Final, TypeVar, Union, get_args, get_origin
+from typing import Annotated, Any, Final, TypeVar, Union, get_args, get_origin
 
 import msgspec
 
 from raftctl.offline.log_entries import KINDS, EntryWithoutData, KindName
 from raftnode.wire.client import EventRecord, LogEntryView, SnapshotInfo
+from raftnode.wire.entries import TIME_MS_MAX
 
 SCHEMA: Final = "raftctl.bundle/"
 VERSION: Final = 1
@@ -139,6 +140,8 @@ class LogLine(msgspec.Struct, frozen=True, omit_defaults=True):
     operation: str = ""
     checksum_b64: bytes = b""
     """If the data was left out: a checksum that is equal for equal data, but only within this bundle."""
+    time_ms: Annotated[int, msgspec.Meta(ge=0, le=TIME_MS_MAX)] = 0
+    client: str = ""
 
 
 @cache
@@ -210,7 +213,7 @@ def log_line(view: LogEntryView) -> bytes:
     """Return an entry as a line of log.jsonl."""
     entry, kind = view.entry, KINDS[view.entry.kind]
     if isinstance(view, EntryWithoutData):
-        left_out = (None, view.by, view.operation, entry.data)
+        left_out = (None, view.by, view.operation, entry.data, view.time_ms, view.client)
         return _line(LogLine(entry.index, entry.term, kind, view.length, view.summary, *left_out))
     return _line(LogLine(entry.index, entry.term, kind, len(entry.data), view.summary, entry.data))
 
@@ -220,7 +223,8 @@ def log_entry(line: LogLine, created_at: str) -> LogEntryView:
     data = line.checksum_b64 if line.data_b64 is None else line.data_b64
     found = ((line.term, line.index, data, KINDS.index(line.kind)), line.summary)
     if line.data_b64 is None:
-        return msgspec.convert((*found, line.length, line.by, line.operation, created_at), EntryWithoutData)
+        left_out = (line.length, line.by, line.operation, created_at, line.time_ms, line.client)
+        return msgspec.convert((*found, *left_out), EntryWithoutData)
     return msgspec.convert(found, LogEntryView)
 
 

@@ -46,7 +46,7 @@ from raftnode.wire.client import (
 )
 from raftnode.wire.counted import counted
 from raftnode.wire.details import decode_details
-from raftnode.wire.entries import FEATURE_LEVEL, author_of, describe_data
+from raftnode.wire.entries import FEATURE_LEVEL, describe_data, stamp_of
 from raftnode.wire.frame import FrameError
 
 ANSWER_S: Final = 5.0
@@ -160,13 +160,15 @@ def leave_out(view: LogEntryView, key: bytes) -> LogEntryView:
     entry = view.entry
     if entry.kind.name != "COMMAND":
         return view
-    operation = operation_of(entry.data)
+    operation, stamp = operation_of(entry.data), stamp_of(entry.data)
     return EntryWithoutData(
         msgspec.structs.replace(entry, data=hmac.digest(key, entry.data, "sha256")[:16]),
         describe_data(entry.data, lambda _: f"{operation} (key and value left out)"),
         len(entry.data),
-        author_of(entry.data),
+        stamp.by,
         operation,
+        time_ms=stamp.time_ms,
+        client=stamp.client,
     )
 
 

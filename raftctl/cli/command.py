@@ -56,6 +56,7 @@ class Opt(NamedTuple):
 
     `bare` is the value of the option if it is given without one (`--watch` means `--watch=2s`). `once`: a second value
     is an error. Otherwise the last value counts. `default_text` describes a default that the command finds at run time.
+    If --help does not fit on a screen, it only names the `minor` options.
     """
 
     flags: str
@@ -68,6 +69,7 @@ class Opt(NamedTuple):
     bounds: Bounds = (0, WHOLE_MAX)
     once: bool = False
     default_text: str = ""
+    minor: bool = False
 
     @property
     def names(self) -> list[str]:

@@ -55,7 +55,7 @@ def group_help(group: str) -> str:
 def command_help(command: Command) -> str:
     """Return what a command does, its example, and its options with their defaults.
 
-    Common options are explained only if there is room.
+    Common and minor options are explained only if there is room.
     """
     text = " ".join(paragraphs(command)[0].split())
     first, *more = (line for example in examples(command) for line in _continued(example))
@@ -68,12 +68,14 @@ def command_help(command: Command) -> str:
         "",
     ]
     common = (*command.common_params, HELP)
-    lines = [*head, *_table(_rows(command, (*command.own_params, *common))), MANUAL]
-    if len(lines) > HEIGHT:
-        names = ", ".join((spellings(param) + _default(command, param)).replace(" ", NO_BREAK) for param in common)
+    minor = [param for param in command.own_params if isinstance(param.declaration, Opt) and param.declaration.minor]
+    for named in ((), common, (*minor, *common)):
+        names = ", ".join((spellings(param) + _default(command, param)).replace(" ", NO_BREAK) for param in named)
         others = textwrap.wrap(names, WIDTH, initial_indent=INDENT, subsequent_indent=INDENT, break_on_hyphens=False)
-        own = _table(_rows(command, command.own_params))
-        lines = [*head, *own, *(line.replace(NO_BREAK, " ") for line in others), MANUAL]
+        table = _table(_rows(command, [param for param in (*command.own_params, *common) if param not in named]))
+        lines = [*head, *table, *(line.replace(NO_BREAK, " ") for line in others), MANUAL]
+        if len(lines) <= HEIGHT:
+            break
     return "\n".join(lines) + "\n"
 
 

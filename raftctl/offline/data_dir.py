@@ -22,12 +22,9 @@ from raftnode.storage.filesystem import MissingFileError, NoSpaceError, RealFile
 from raftnode.storage.inspect import DataDirError, DataDirReader, SnapshotDamaged, StorageError, WalDamaged
 from raftnode.storage.replay import find_extent, replay
 from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
-from raftnode.wire.calls import describe_call, read_call
 from raftnode.wire.client import LogEntryView
 from raftnode.wire.describe import describe_entries
-from raftnode.wire.entries import describe_data
 from raftnode.wire.frame import FrameError
-from raftnode.wire.kv import describe_command
 from raftnode.wire.peer import MemberContext, decode_member_context
 
 DATA_DIR: Final = Opt("--data-dir", "Read this data directory instead of asking a node; it may be in use.", "DIR")
@@ -46,8 +43,8 @@ class OfflineLog:
     last_index: int
     snapshot_index: int
     snapshot_term: int
-    snapshots: tuple[tuple[int, str], ...]
-    """Each snapshot's last entry and when it was taken, newest first."""
+    snapshots: tuple[StoredSnapshot, ...]
+    """Newest first."""
     compacted_to: int
     """Entries up to here were discarded because a snapshot covers them."""
     known_committed: int
@@ -76,37 +73,32 @@ class OfflineLog:
 @contextmanager
 def open_log(data_dir: str) -> Iterator[OfflineLog]:
     """Read a data directory's log. Raises UsageError if it is not a data directory."""
-    with storage_errors():
+    with storage_errors(), DataDirReader(data_dir) as look:
 
-        def describe(data: bytes) -> str:
-            return describe_data(data, lambda each: describe_call(each) if read_call(each) else describe_command(each))
+        def read(first: int, last: int) -> Iterator[LogEntryView]:
+            with storage_errors():
+                yield from describe_entries(look.entries(first, last), None, look.members_before)
 
-        with DataDirReader(data_dir) as look:
-
-            def read(first: int, last: int) -> Iterator[LogEntryView]:
-                with storage_errors():
-                    yield from describe_entries(look.entries(first, last), describe, look.members_before)
-
-            newest = look.snapshots[0] if look.snapshots else None
-            identity = look.identity
-            yield OfflineLog(
-                data_dir=data_dir,
-                node=identity.node_name if identity else "?",
-                id=identity.node_id if identity else None,
-                cluster_id=identity.cluster_id if identity else None,
-                term=look.wal.load_hard_state().current_term,
-                first_index=look.wal.readable_from,
-                last_index=look.wal.last_index,
-                snapshot_index=newest.index if newest else 0,
-                snapshot_term=newest.term if newest else 0,
-                snapshots=tuple((s.index, s.created_at) for s in look.snapshots),
-                compacted_to=look.wal.first_index - 1,
-                known_committed=look.known_committed,
-                committed_to=_committed_to(look),
-                damage=tuple(map(str, look.damage)),
-                is_whole=any(damage.is_whole for damage in look.damage),
-                read=read,
-            )
+        newest = look.snapshots[0] if look.snapshots else None
+        identity = look.identity
+        yield OfflineLog(
+            data_dir=data_dir,
+            node=identity.node_name if identity else "?",
+            id=identity.node_id if identity else None,
+            cluster_id=identity.cluster_id if identity else None,
+            term=look.wal.load_hard_state().current_term,
+            first_index=look.wal.readable_from,
+            last_index=look.wal.last_index,
+            snapshot_index=newest.index if newest else 0,
+            snapshot_term=newest.term if newest else 0,
+            snapshots=tuple(look.snapshots),
+            compacted_to=look.wal.first_index - 1,
+            known_committed=look.known_committed,
+            committed_to=_committed_to(look),
+            damage=tuple(map(str, look.damage)),
+            is_whole=any(damage.is_whole for damage in look.damage),
+            read=read,
+        )
 
 
 def _committed_to(look: DataDirReader) -> int:

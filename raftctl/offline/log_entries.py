@@ -14,10 +14,11 @@ from typing import Any, Final, Literal, NamedTuple
 from raftctl.output.text import bytes_field
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConditionFalse
-from raftnode.wire.calls import Call, read_call
+from raftnode.config.values import rfc3339
+from raftnode.wire.calls import Call, describe_call, read_call
 from raftnode.wire.client import LogEntryView
-from raftnode.wire.entries import OpenEntry, author_of, decode_entry
-from raftnode.wire.frame import FrameError
+from raftnode.wire.entries import OpenEntry, Stamp, decode_entry, describe_data, read_entry, stamp_of
+from raftnode.wire.frame import UNREADABLE, FrameError
 from raftnode.wire.kv import (
     Clock,
     CompareAndSet,
@@ -31,6 +32,7 @@ from raftnode.wire.kv import (
     Renew,
     Transact,
     decode_command,
+    describe_command,
 )
 from raftnode.wire.leases import Grant, Revoke
 from raftnode.wire.txn import DeleteRange, Txn
@@ -71,6 +73,8 @@ class EntryWithoutData(LogEntryView, frozen=True, array_like=True, gc=False):
     operation: str = ""
     bundle: str = ""
     """When its bundle was made."""
+    time_ms: int = 0
+    client: str = ""
 
 
 def left_out(view: LogEntryView) -> bool:
@@ -83,9 +87,52 @@ def data_length(view: LogEntryView) -> int:
     return view.length if isinstance(view, EntryWithoutData) else len(view.entry.data)
 
 
-def author(view: LogEntryView) -> str:
-    """Return the client that wrote the entry; empty: not known."""
-    return view.by if isinstance(view, EntryWithoutData) else author_of(view.entry.data)
+def stamp(view: LogEntryView) -> Stamp:
+    """Return who wrote the entry, and when. Only commands have a stamp."""
+    if type(view) is EntryWithoutData:
+        return Stamp(view.by, view.time_ms, view.client)
+    return stamp_of(view.entry.data) if view.entry.is_command else Stamp()
+
+
+def timestamp(time_ms: int) -> str | None:
+    """Return the time of a stamp as RFC 3339; None if it is unknown."""
+    return rfc3339(time_ms / 1000) if time_ms else None
+
+
+def stamp_record(found: Stamp) -> dict[str, str | None]:
+    """Return a stamp as fields of JSON."""
+    return {"ts": timestamp(found.time_ms), "by": found.by or None, "client": found.client or None}
+
+
+def command_of(view: LogEntryView) -> KvCommand | None:
+    """Return the key-value command in an entry, if it has one. Raises ConditionFalse if the data was left out."""
+    if not view.entry.is_command:
+        return None
+    data = data_of(view)
+    try:
+        entry = read_entry(data)
+        return None if type(entry) is OpenEntry else decode_command(entry.command)
+    except (*UNREADABLE, FrameError):
+        # Another state machine has written the entry.
+        return None
+
+
+def session_of(view: LogEntryView) -> int:
+    """Return the session that an entry opens or writes in; 0: none. Raises ConditionFalse if the data was left out."""
+    if not view.entry.is_command:
+        return 0
+    try:
+        entry = decode_entry(data_of(view))
+    except FrameError:
+        return 0
+    return view.entry.index if isinstance(entry, OpenEntry) else entry.session
+
+
+def summary_of(view: LogEntryView) -> str:
+    """Return one line about an entry. Commands are read without it, because most of them are never shown."""
+    return view.summary or describe_data(
+        view.entry.data, lambda command: describe_call(command) if read_call(command) else describe_command(command)
+    )
 
 
 def operation(view: LogEntryView) -> str:
@@ -133,7 +180,7 @@ def _bundle_of(view: LogEntryView) -> str | None:
 
 def data_of(view: LogEntryView) -> bytes:
     """Return the entry's data. Raises ConditionFalse if it was left out."""
-    if isinstance(view, EntryWithoutData):
+    if type(view) is EntryWithoutData:
         raise ConditionFalse(
             f"the data of entry {view.entry.index} is not in the bundle",
             "the bundle was made without values",
@@ -199,7 +246,7 @@ class Statistics:
             if not self.limit or (size, -entry.index) < self._biggest[0][:2]:
                 return
             heapq.heappop(self._biggest)
-        shown = {"index": entry.index, "term": entry.term, "kind": kind, "bytes": size, "summary": view.summary}
+        shown = {"index": entry.index, "term": entry.term, "kind": kind, "bytes": size, "summary": summary_of(view)}
         heapq.heappush(self._biggest, (size, -entry.index, shown))
 
     @property
@@ -222,8 +269,7 @@ class Statistics:
 def rates(snapshots: Sequence[tuple[int, str]]) -> list[Rate]:
     """Return how fast the log grew from each snapshot to the next; `snapshots` are (last entry, RFC 3339 time).
 
-    Only snapshots have times, not entries. A snapshot that is not later than the one before, for example because a
-    clock was set back, gives no rate.
+    A snapshot that is not later than the one before, for example because a clock was set back, gives no rate.
     """
     found = []
     for (first, begun), (last, ended) in pairwise(sorted(snapshots)):

@@ -27,6 +27,14 @@ def readable_prefixes(ask: Ask, *, named: bool) -> tuple[bytes, ...]:
     return (identity.prefixes or (b"",)) if Right.READ in identity.rights else ()
 
 
+def may_read_log(ask: Ask, *, named: bool) -> bool:
+    """Return whether the caller may read the log and the snapshots. `named`: the caller has credentials."""
+    if not named or not (uri := ask(GetCaller(0)).uri):
+        return True
+    identity = parse_identity(uri)
+    return Right.DUMP in identity.rights and not identity.prefixes
+
+
 def list_keys(ask: Ask, prefix: bytes, start: bytes = b"", *, limit: int) -> tuple[list[bytes], bool]:
     """Return the first keys that begin with `prefix`, from `start` on, and whether there are more."""
     query = kv.encode(kv.List(prefix, start, limit, keys_only=True))

@@ -20,7 +20,7 @@ from raftnode.replica.reporting.audit import ADMIN_REQUESTS, Audit
 from raftnode.replica.requests.replies import Replies, refusal
 from raftnode.wire import client as wire
 from raftnode.wire.client import AnyRequest, ErrorCode, EventRecord, Failed
-from raftnode.wire.entries import author_of
+from raftnode.wire.entries import stamp_of
 from raftnode.wire.identity import PREFIX_BYTES_MAX, ROLES, Caller, Identity, Right
 from raftnode.wire.kv import printable
 from raftnode.wire.slots import slot_keys, slots_over_limit
@@ -162,7 +162,7 @@ class Access(Component):
         if session <= self._node.last_applied:
             return self._machine.owner_of(session)
         (entry,) = self._node.log_entries_range(session, session)
-        return author_of(entry.data) if entry.kind is EntryKind.COMMAND else ""
+        return stamp_of(entry.data).by if entry.kind is EntryKind.COMMAND else ""
 
     def _deny(self, client: Hashable, request: AnyRequest, denial: Denial, **data: str | int) -> None:
         right = _right_words(request.right)

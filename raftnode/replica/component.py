@@ -62,6 +62,8 @@ class ReplicaContext(NamedTuple):
     transport: Transport
     counters: dict[str, int]
     """The values of COUNTERS."""
+    wall_clock: Callable[[], float]
+    """The time of day. It may jump, so no guarantee depends on it."""
 
 
 class Component:
@@ -75,3 +77,8 @@ class Component:
         self._events = context.events
         self._transport = context.transport
         self._counters = context.counters
+        self._wall_clock = context.wall_clock
+
+    def _time_ms(self) -> int:
+        """Return the time of day for a new log entry."""
+        return int(self._wall_clock() * 1000)

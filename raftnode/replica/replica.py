@@ -143,7 +143,7 @@ class Replica:
         self._timers = Timers()
         self.address_book = AddressBook(identity, self.node, overrides, partial(try_save_overrides, data_dir))
         context = ReplicaContext(
-            self.node, settings, clock, self.address_book, events, self._timers, transport, self.counters
+            self.node, settings, clock, self.address_book, events, self._timers, transport, self.counters, wall_clock
         )
         self._stall_detector = StallDetector(context, paused_seconds=process.paused_seconds)
         self._heartbeats = Heartbeats(context)

@@ -151,6 +151,9 @@ class OpenSession(Request["SessionOpened"], frozen=True, array_like=True, gc=Fal
     changes: ClassVar = True
 
 
+CLIENT_LENGTH_MAX: Final = 128
+
+
 class Write(Request["Written"], frozen=True, array_like=True, gc=False, tag=21):
     """Propose `command` to the state machine. Leader only.
 
@@ -161,6 +164,8 @@ class Write(Request["Written"], frozen=True, array_like=True, gc=False, tag=21):
     `sequence` is above `acknowledged`, by at most 1024: a write that is further ahead is refused. Writes of
     one session that are under way at the same time may be applied in any order. An answer's outcome is about this try
     only. An earlier try of the same sequence may still be applied, until a write acknowledges that sequence.
+
+    A gateway names its own `client` for the log. That name gives no rights.
     """
 
     right: ClassVar = Right.WRITE
@@ -172,6 +177,7 @@ class Write(Request["Written"], frozen=True, array_like=True, gc=False, tag=21):
     sequence: Number
     acknowledged: Number
     command: bytes
+    client: Annotated[str, msgspec.Meta(max_length=CLIENT_LENGTH_MAX)] = ""
 
     def is_repeatable(self) -> bool:
         return self.session != 0
@@ -300,6 +306,8 @@ class GetLog(Request["LogResult"], frozen=True, array_like=True, gc=False, tag=3
 
     The answer holds at most `entries_max` entries and about `bytes_max` bytes of data; ask again for more. A client
     that knows LEVEL entries gives `level` 2. Others could not read them, so they get them as NOOP entries.
+
+    Without `summaries`, commands may come with an empty summary, which is several times faster.
     """
 
     right: ClassVar = Right.DUMP
@@ -311,6 +319,7 @@ class GetLog(Request["LogResult"], frozen=True, array_like=True, gc=False, tag=3
     entries_max: Count = 1000
     bytes_max: Count = 1024 * 1024
     level: Number = 1
+    summaries: bool = True
 
     def wait_s(self) -> float:
         return self.wait_ms / 1000

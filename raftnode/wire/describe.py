@@ -10,25 +10,30 @@ from raftnode.wire.client import LogEntryView
 from raftnode.wire.entries import decode_level
 from raftnode.wire.peer import decode_member_context
 
+_COMMAND: Final = EntryKind.COMMAND
+
 LEAVING: Final = "leaving"
 """The kind of a voter that a joint consensus removes."""
 
 
 def describe_entries(
     entries: Iterable[LogEntry],
-    describe_data: Callable[[bytes], str],
+    describe_data: Callable[[bytes], str] | None,
     members_before: Callable[[int], Configuration | None],
 ) -> Iterator[LogEntryView]:
-    """Give consecutive entries, each with one line that says what it does; `describe_data` is for commands.
+    """Give consecutive entries, each with one line that says what it does.
+
+    `describe_data` is for commands. Without it, their summaries are empty.
 
     `members_before` returns the members in force before the entry at an index, or None if that is not known. It is
     called for the first configuration only: each later one is shown as its change from the one before.
     """
     members: Configuration | None = None
     for entry in entries:
+        if entry.kind is _COMMAND:
+            yield LogEntryView(entry, describe_data(entry.data) if describe_data else "")
+            continue
         match entry.kind:
-            case EntryKind.COMMAND:
-                summary = describe_data(entry.data)
             case EntryKind.NOOP:
                 summary = f"opens term {entry.term}"
             case EntryKind.CONFIGURATION:

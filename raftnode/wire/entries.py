@@ -1,12 +1,13 @@
 """The data of a COMMAND entry: a session's opening, or a command for the state machine. The log, AppendEntries and
 LogResult hold it in this form. Also the data of a LEVEL entry.
 
-`by` is the caller that asked for it, "alice" or "node n1". A caller without TLS has no name. Its entries end before
-that field, as in 0.1.0.
+`by` is the caller that asked for it, "alice" or "node n1". A caller without TLS has no name. `time_ms` is the leader's
+time of day, in milliseconds since the epoch; 0: unknown. It is only for people: no state depends on it, and it may go
+backwards. Every release ignores the fields at the end of an entry that it does not know.
 """
 
 from collections.abc import Callable
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import msgspec
 
@@ -16,22 +17,31 @@ from raftnode.core.types import Number
 from raftnode.wire.counted import counted
 from raftnode.wire.frame import UNREADABLE, FrameError, decode_as
 
+TIME_MS_MAX: Final = 253_402_214_400_000
+"""The last day of the year 9999. A later time cannot be shown."""
+
 
 @final
 class OpenEntry(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """Opens a session, whose id is the entry's log index. It belongs to `by`; empty: anyone may use it."""
 
     by: str = ""
+    time_ms: int = 0
 
 
 class WriteEntry(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
-    """Carries a command for the inner machine. `session` 0 is no session."""
+    """Carries a command for the inner machine. `session` 0 is no session.
+
+    `client` is the name of a gateway's client. Only the gateway, which is `by`, has authenticated it.
+    """
 
     session: Number
     sequence: Number
     acknowledged: Number
     command: bytes
     by: str = ""
+    time_ms: int = 0
+    client: str = ""
 
 
 @final
@@ -66,12 +76,30 @@ def decode_entry(data: bytes) -> OpenEntry | WriteEntry:
         raise FrameError(f"not an entry of the session machine: {error}") from error
 
 
-def author_of(data: bytes) -> str:
-    """Return the caller that wrote the entry with this data; empty if unknown. It never raises."""
+class Stamp(NamedTuple):
+    """Who wrote an entry, and when. An unknown field is empty or 0."""
+
+    by: str = ""
+    time_ms: int = 0
+    client: str = ""
+
+    @property
+    def author(self) -> str:
+        """The writer for people: "alice", or "billing via n1-gateway"."""
+        return f"{self.client} via {self.by}" if self.client else self.by
+
+
+def stamp_of(data: bytes) -> Stamp:
+    """Return the stamp of the entry with this data. It never raises."""
     try:
-        return decode_entry(data).by
-    except SerializationError:
-        return ""
+        return _stamp(read_entry(data))
+    except UNREADABLE:
+        return Stamp()
+
+
+def _stamp(entry: OpenEntry | WriteEntry) -> Stamp:
+    time_ms = entry.time_ms if 0 < entry.time_ms <= TIME_MS_MAX else 0
+    return Stamp(entry.by, time_ms, "" if type(entry) is OpenEntry else entry.client)
 
 
 def describe_data(data: bytes, describe_command: Callable[[bytes], str]) -> str:
@@ -83,7 +111,7 @@ def describe_data(data: bytes, describe_command: Callable[[bytes], str]) -> str:
         entry = decode_entry(data)
     except SerializationError:
         return f"not an entry of the session machine ({counted(len(data), 'byte')})"
-    by = f" by {entry.by}" if entry.by else ""
+    by = f" by {_stamp(entry).author}" if entry.by else ""
     if isinstance(entry, OpenEntry):
         return f"open session{by}"
     what = f"{describe_command(entry.command)}{by}"

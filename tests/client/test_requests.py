@@ -38,7 +38,7 @@ from raftnode.wire.frame import encode_frame
 
 FIXED: list[tuple[Request[Any], str]] = [
     (OpenSession(7), "921407"),
-    (Write(7, 1, 2, 1, b"command"), "961507010201c407636f6d6d616e64"),
+    (Write(7, 1, 2, 1, b"command"), "971507010201c407636f6d6d616e64a0"),
     (Read(7, b"query"), "941607c4057175657279ac6c696e656172697a61626c65"),
     (Read(7, b"query", Consistency.LOCAL), "941607c4057175657279a56c6f63616c"),
     (Watch(7, b"query", 10_000), "941707c4057175657279cd2710"),
@@ -49,8 +49,8 @@ FIXED: list[tuple[Request[Any], str]] = [
     (GetStatus(7), "941e07c2c2"),
     (GetStatus(7, probe=True), "941e07c3c2"),
     (GetStatus(7, with_declarations=True), "941e07c2c3"),
-    (GetLog(7, 1, 9), "981f07010900cd03e8ce0010000001"),
-    (GetLog(7, 1, 9, 5, 10, 100), "981f070109050a6401"),
+    (GetLog(7, 1, 9), "991f07010900cd03e8ce0010000001c3"),
+    (GetLog(7, 1, 9, 5, 10, 100), "991f070109050a6401c3"),
     (GetEvents(7), "962007a0a0cd03e800"),
     (GetEvents(7, "1:4411", "member.*", 5, 1000), "962007a6313a34343131a86d656d6265722e2a05cd03e8"),
     (

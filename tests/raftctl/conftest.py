@@ -18,6 +18,7 @@ from raftctl.local import processes
 from raftctl.main import run
 from raftnode.testing.nodes import reserved_ports
 from tests.raftctl.data_dirs import NEW_CLUSTER
+from tests.raftctl.past import LoggedCluster
 from tests.support.fake_node import FakeCluster
 from tests.support.printed_commands import commands_in, wrong_commands
 from tests.support.processes import neighboring_ports
@@ -107,6 +108,14 @@ def cli(capsys: pytest.CaptureFixture[str]) -> Cli:
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
     """Three scripted nodes, which RAFTCTL_ENDPOINTS names."""
     with FakeCluster() as nodes:
+        monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
+        yield nodes
+
+
+@pytest.fixture
+def logged(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[LoggedCluster]:
+    """Like `cluster`, with a log that can be replayed."""
+    with LoggedCluster(tmp_path / "snapshots") as nodes:
         monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
         yield nodes
 

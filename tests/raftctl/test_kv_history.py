@@ -24,6 +24,7 @@ def test_a_key_has_its_changes_and_its_earlier_values(cluster: FakeCluster, cli:
         "revision": 3,
         "op": "delete",
         "key": "k",
+        **dict.fromkeys(("ts", "by", "client", "cause")),
     }
     assert cli("kv history never").error == "E_NOT_FOUND"
     found = [cli(f"kv get k --revision {revision} --raw") for revision in range(7)]

@@ -106,7 +106,7 @@ def test_the_last_entries_that_match_are_searched_from_the_end(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """No more of the log is read than it takes, and an entry that was compacted meanwhile ends the search."""
-    monkeypatch.setattr("raftctl.commands.log.filter.PAGE", 3)
+    monkeypatch.setattr("raftctl.commands.log.source.PART_ENTRIES", 3)
     cluster.log = [LogEntryView(entry, "s") for entry in log_entries(12)]
     assert [e["index"] for e in cli("log tail -n 2 --key plain").lines] == [9, 12]
     asked = [r.first for n in cluster.nodes.values() for r in n.requests if isinstance(r, GetLog)]

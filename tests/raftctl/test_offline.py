@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.commands.log.source import entry_record
+from raftctl.commands.log.rows import entry_record
 from raftnode.core.membership import ConfChange, apply_changes
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.sessions.machine import encode_open_session, encode_write
@@ -25,7 +25,7 @@ def test_a_range_says_what_is_known_to_be_committed(data_dir: Path, cli: Cli) ->
     """log range --data-dir: what the snapshot covers is committed; of the rest, files know nothing."""
     before = tree(data_dir)
     lines = cli(f"log range 1 99 --data-dir {data_dir}").out.splitlines()
-    assert lines[0].split() == ["INDEX", "TERM", "KIND", "BYTES", "COMMITTED", "SUMMARY"]
+    assert lines[0].split() == ["INDEX", "TERM", "KIND", "BYTES", "COMMITTED", "SUMMARY", "TIME"]
     assert [line.split()[4] for line in lines[1:]] == ["yes"] * 6 + ["unknown"] * 6
     assert lines[1].split()[5:] == ["opens", "term", "1"]
     assert lines[4].endswith('put "app/k4" (7 bytes) [session 2 #2]')

@@ -102,7 +102,7 @@ def test_both_parsers_read_a_command_line_the_same(line: str) -> None:
         "kv get|a --timeout",
         "kv get|a --raw=yes",
         "wait|--leader=x",
-        "log range|1",
+        "log diff|n1",
         "version|extra",
         "member add|n4",
         "kv get|a -x",

@@ -180,7 +180,7 @@ def write(cluster: FakeCluster, *commands: kv.KvCommand) -> None:
 
 def results(lines: list[str]) -> list[str]:
     """Return the outcome of each entry; empty if it has none."""
-    summaries = [line.split(maxsplit=4)[4] for line in lines if line[0] != " "]
+    summaries = [line.split(maxsplit=5)[5] for line in lines if line[0] != " "]
     return [summary.partition(":")[0] if ":" in summary else "" for summary in summaries]
 
 

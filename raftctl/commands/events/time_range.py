@@ -43,25 +43,30 @@ class Range:
     until: float | None = None
 
 
-def chosen_range(ctx: CommandContext, since: str | None, until: str | None) -> Range:
+def chosen_range(ctx: CommandContext, since: str | None, until: str | None, *, cursors: bool = True) -> Range:
     """Return the range of the two options, and say in which zone a time without one is. Raises UsageError."""
-    range = parse_range(since, until, ctx.now)
+    range = parse_range(since, until, ctx.now, cursors=cursors)
     for option, text, moment in (("--since", since, range.since), ("--until", until, range.until)):
-        if text is None or moment is None or not _lacks_zone(text):
-            continue
-        local = datetime.fromtimestamp(moment)
-        offset = local.astimezone().isoformat().removeprefix(local.isoformat())
-        if offset != "+00:00":
-            # Programs get this note too, because 0.1.0 took such a time as UTC.
-            note(f"{option} {text} is local time (UTC{offset}); for UTC, write {local.isoformat()}Z")
+        if text is not None and moment is not None:
+            _note_zone(option, text, moment)
     return range
 
 
-def parse_range(since: str | None, until: str | None, now: float) -> Range:
-    """Return the range of the two options at the time `now`. Raises UsageError."""
-    if since is not None and _CURSOR.fullmatch(since) and not _TIME_OF_DAY.fullmatch(since):
+def _note_zone(option: str, text: str, moment: float) -> None:
+    if not _lacks_zone(text):
+        return
+    local = datetime.fromtimestamp(moment)
+    offset = local.astimezone().isoformat().removeprefix(local.isoformat())
+    if offset != "+00:00":
+        # Programs get this note too, because 0.1.0 took such a time as UTC.
+        note(f"{option} {text} is local time (UTC{offset}); for UTC, write {local.isoformat()}Z")
+
+
+def parse_range(since: str | None, until: str | None, now: float, *, cursors: bool = True) -> Range:
+    """Return the range of the two options at the time `now`. `cursors`: --since may be one. Raises UsageError."""
+    if cursors and since is not None and _CURSOR.fullmatch(since) and not _TIME_OF_DAY.fullmatch(since):
         return Range(parse_cursor(since), None, None if until is None else _moment("--until", until, now))
-    begin = None if since is None else _moment("--since", since, now)
+    begin = None if since is None else _moment("--since", since, now, cursors=cursors)
     end = None if until is None else _moment("--until", until, now, begin)
     if begin is not None and end is not None and begin > end:
         raise UsageError(
@@ -82,7 +87,7 @@ def format_cursor(positions: dict[int, int]) -> str:
     return ",".join(f"{node}:{positions[node]}" for node in sorted(positions))
 
 
-def _moment(option: str, text: str, now: float, begin: float | None = None) -> float:
+def _moment(option: str, text: str, now: float, begin: float | None = None, *, cursors: bool = False) -> float:
     """Return the seconds since the epoch. A time without a zone is local. `begin`: what --since means, for --until."""
     if re.fullmatch("0[0-9]{3}", text):
         raise UsageError(
@@ -105,7 +110,7 @@ def _moment(option: str, text: str, now: float, begin: float | None = None) -> f
             return (moment if is_today else before).timestamp()
         return now - parse_duration(text)
     except (ValueError, OverflowError):
-        cursor = ", or the cursor of an event" if option == "--since" else ""
+        cursor = ", or the cursor of an event" if cursors else ""
         raise UsageError(
             f"{option} cannot be {text!r}", f"it must be a duration or a time{cursor}", f"write {WHEN}{cursor}"
         ) from None

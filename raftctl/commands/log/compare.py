@@ -16,7 +16,8 @@ from typing import Annotated, Final, NamedTuple
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.log.source import LogSource, entry_row, from_first, log_sources
+from raftctl.commands.log.rows import entry_cells, entry_record
+from raftctl.commands.log.source import LogSource, from_first, log_sources
 from raftctl.offline.log_entries import data_of, left_out, same_entry
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text
@@ -212,14 +213,14 @@ def _report(
             "first_index": source.first_index,
             "last_index": source.last_index,
             "committed_to": source.committed_to,
-            "entry": None if view is None else source.record(view),
+            "entry": None if view is None else entry_record(view, source),
         }
         for place, source, view in zip(places, sources, views, strict=True)
     ]
     rows = []
     for place, source, view in zip(places, sources, views, strict=True):
         if view is not None:
-            *before, summary = entry_row(view)
+            *before, summary = entry_cells(view)
             digest = None if left_out(view) else hashlib.sha256(data_of(view)).hexdigest()[:DIGITS]
             rows.append([escape_text(place), *before, digest, source.committed_word(view), summary])
     return Report(

@@ -6,44 +6,46 @@ known, as at the beginning of a log, all members are listed.
 
 import hashlib
 from base64 import b64encode
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
-from itertools import chain
+from itertools import chain, starmap
 from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FOLLOW
 from raftctl.commands.log.filter import (
+    BY,
     KEY,
+    PREFIX,
     RAW,
     SESSION,
+    SINCE,
     TERM,
+    UNTIL,
     WHERE,
     EntryFilter,
     TermRange,
     entry_filter,
     no_value,
 )
+from raftctl.commands.log.rows import entry_columns, entry_record, entry_row
 from raftctl.commands.log.source import (
-    COLUMNS,
     NODE,
     LogSource,
     MemberLog,
-    address_to_ask,
     check_order,
     discarded,
-    entry_record,
-    entry_row,
     in_parts,
     log_source,
+    member_source,
 )
 from raftctl.commands.log.table import entry_table
 from raftctl.commands.reconnect import LONG_POLL_S, Reconnector
 from raftctl.local.atomic_write import FORCE, MODE, STANDARD_OUTPUT, Write, check_target, destination
 from raftctl.offline.data_dir import DATA_DIR
-from raftctl.offline.log_entries import data_of
+from raftctl.offline.log_entries import data_of, stamp, stamp_record
 from raftctl.output.formats import json_text, with_schema
 from raftctl.output.report import Report, StreamedList
 from raftctl.output.text import escape_text
@@ -54,18 +56,32 @@ from raftnode.wire.client import LogEntryView, LogResult
 from raftnode.wire.counted import counted
 
 LO: Final = Arg("LO", "The first index.", bounds=(1, WHOLE_MAX))
+LINES: Final = Opt("-n/--lines", "Begin with the last N entries. With --since, the default is all.", "N")
+
+
+class _Default(int):
+    """A number that the user did not give."""
+
+
+LINES_DEFAULT: Final = _Default(10)
 
 
 @command("log range", connects=True, from_bundle=True)
 def range_(
     ctx: CommandContext,
-    lo: Annotated[int, LO],
-    hi: Annotated[int, Arg("HI", "The last index; it is capped at the commit index.", bounds=(1, WHOLE_MAX))],
+    lo: Annotated[int | None, LO] = None,
+    hi: Annotated[
+        int | None, Arg("HI", "The last index; it is capped at the commit index.", bounds=(1, WHOLE_MAX))
+    ] = None,
     *,
     where: Annotated[str | None, WHERE] = None,
     term: Annotated[TermRange | None, TERM] = None,
     key: Annotated[str | None, KEY] = None,
+    prefix: Annotated[str | None, PREFIX] = None,
     session: Annotated[int | None, SESSION] = None,
+    by: Annotated[str | None, BY] = None,
+    since: Annotated[str | None, SINCE] = None,
+    until: Annotated[str | None, UNTIL] = None,
     raw: Annotated[bool, RAW] = False,
     node: Annotated[str | None, NODE] = None,
     data_dir: Annotated[str | None, DATA_DIR] = None,
@@ -84,25 +100,32 @@ def range_(
     - not applied: The entry changed nothing, because its condition was false or it was refused.
     - else branch applied: The conditions of a transaction were false, and its other operations were applied.
     - partly applied: Only some of the keys expired. The others had been written again.
-    - deleted no key: A lease had no keys, or did not end. The end of a lease names no keys, so --key omits it.
+    - deleted no key: A lease had no keys, or did not end.
     - changed nothing: A transaction changed no key, which is also possible if its conditions were true.
     - outcome unknown: The leader no longer has the changes of that time, or cannot be asked.
 
     Outcomes come from the leader's recent changes, so they need permission to read keys, and are missing with
     --data-dir or --bundle. On a terminal, only -o wide shows the session of a write.
 
-    The summary names a writer that used TLS; in JSON, `by` is that name or null.
+    Commands have the leader's time, and the name of a writer that used TLS. In JSON, these are `ts` and `by`, or null.
+    For "billing via n1-gateway", `by` is the gateway, and `client` is the name that it gave.
+
+    --since and --until take the times of `events list`, and make LO and HI optional. They select everything from the
+    first to the last entry of that period, so a clock that went backwards hides nothing.
 
     With --data-dir, every entry is shown. Those not marked COMMITTED (in JSON, `committed` is null instead of true) may
     still be replaced. If the directory is damaged, the entries before the damage are shown, and the exit code is 3.
 
     Example: raftctl log range 1 20 -o jsonl
       raftctl log range 1 1000 --where kind=configuration
+      raftctl log range --since 1h --prefix users/
     """
-    chosen = entry_filter(ctx, where, term, key, session, raw=raw)
-    check_order(lo, hi)
+    chosen = entry_filter(ctx, where, term, key, prefix, session, by, (since, until), raw=raw)
+    _check_range(lo, hi, chosen)
     with log_source(ctx, node, data_dir) as source:
-        parts = (list(chosen.select(part)) for part in in_parts(source.read(lo, min(hi, source.last_index))))
+        lo, hi = lo or source.first_index, hi or source.last_index
+        views = source.read(*chosen.narrow(ctx, source, lo, min(hi, source.last_index)))
+        parts = (list(chosen.select(part)) for part in in_parts(views))
         values = 0
         if raw:
             for view in chain.from_iterable(parts):
@@ -123,6 +146,17 @@ def range_(
         raise no_value()
 
 
+def _check_range(lo: int | None, hi: int | None, chosen: EntryFilter) -> None:
+    if lo is not None and hi is not None:
+        check_order(lo, hi)
+    elif chosen.times.since is None and chosen.times.until is None:
+        raise UsageError(
+            f"{'HI' if lo else 'LO'} is missing",
+            "the command needs LO and HI, or --since or --until",
+            advise("see where the log begins and ends", "log info"),
+        )
+
+
 def _listing(source: LogSource, lo: int, hi: int) -> StreamedList[LogEntryView]:
     """Return how the entries of a log are shown."""
     is_online = source.data_dir is None
@@ -135,9 +169,9 @@ def _listing(source: LogSource, lo: int, hi: int) -> StreamedList[LogEntryView]:
         "entries": [],
     }
     return StreamedList(
-        Report("log.range", data, columns=source.columns, items="entries", item_schema="log.entry"),
-        record=source.record,
-        row=source.row,
+        Report("log.range", data, columns=entry_columns(source), items="entries", item_schema="log.entry"),
+        record=partial(entry_record, source=source),
+        row=partial(entry_row, source),
         name=lambda view: str(view.entry.index),
     )
 
@@ -147,12 +181,16 @@ def tail(
     ctx: CommandContext,
     *,
     follow: Annotated[bool, FOLLOW] = False,
-    lines: Annotated[int, Opt("-n/--lines", "Begin with the last N entries.", "N")] = 10,
+    lines: Annotated[int, LINES] = LINES_DEFAULT,
     from_: Annotated[int | None, Opt("--from", "Begin at this index instead.", "INDEX", bounds=(1, WHOLE_MAX))] = None,
     where: Annotated[str | None, WHERE] = None,
     term: Annotated[TermRange | None, TERM] = None,
     key: Annotated[str | None, KEY] = None,
+    prefix: Annotated[str | None, PREFIX] = None,
     session: Annotated[int | None, SESSION] = None,
+    by: Annotated[str | None, BY] = None,
+    since: Annotated[str | None, SINCE] = None,
+    until: Annotated[str | None, UNTIL] = None,
     raw: Annotated[bool, RAW] = False,
     node: Annotated[str | None, NODE] = None,
     data_dir: Annotated[str | None, DATA_DIR] = None,
@@ -169,45 +207,58 @@ def tail(
     Example: raftctl log tail -f --from 1042 -o jsonl
       raftctl log tail -n 3 --key greeting
     """
-    chosen = entry_filter(ctx, where, term, key, session, raw=raw)
+    chosen = entry_filter(ctx, where, term, key, prefix, session, by, (since, until), raw=raw)
+    if follow:
+        _check_follow(ctx, data_dir, chosen)
+    count = None if since is not None and lines is LINES_DEFAULT else lines
     if data_dir is not None:
-        if follow:
-            raise UsageError(
-                "--data-dir and -f cannot be used together",
-                "only a running node reports new entries",
-                advise("follow a node", "log tail -f"),
-            )
-        _show_directory(ctx, data_dir, node, from_, lines, chosen)
+        with log_source(ctx, node, data_dir) as source:
+            ranges = _last_ranges(ctx, source, chosen, from_, count)
+            _show(ctx, source, chosen, in_parts(chain.from_iterable(starmap(source.read, ranges))))
         return
-    with ctx.cluster() as cluster, _printer(ctx, chosen, None) as show:
+    with ctx.cluster() as cluster:
         cluster.end_with(ctx.output.pipe)
-        log = MemberLog(ctx, cluster, address_to_ask(cluster, node))
-        if from_ is None:
-            from_ = chosen.first_of_last(log.read, lines, *log.extent())
+        member = member_source(ctx, cluster, node)
+        ranges = _last_ranges(ctx, member, chosen, from_, count)
+        if follow:
+            ranges.append((max(from_ or 0, member.last_index + 1), WHOLE_MAX))
         ask = Reconnector(ctx, cluster).ask if follow else _ask_once
-        shown = 0
-        for record in _follow(log, from_, ask, follow=follow):
-            if isinstance(record, dict):
-                text = f"-- entries {record['from']} to {record['to']} are gone --"
-                ctx.note(text) if raw else ctx.output.emit_record("gap", record, text)
-            elif views := list(chosen.select(record)):
+        _show(ctx, member, chosen, _pages(member.log, ranges, ask, follow=follow))
+
+
+def _check_follow(ctx: CommandContext, data_dir: str | None, chosen: EntryFilter) -> None:
+    if data_dir is not None:
+        raise UsageError(
+            "--data-dir and -f cannot be used together",
+            "only a running node reports new entries",
+            advise("follow a node", "log tail -f"),
+        )
+    if chosen.times.until is not None or (chosen.times.since or 0) > ctx.now:
+        what = "a future --since" if chosen.times.until is None else "--until"
+        raise UsageError(f"{what} and -f cannot be used together", "-f shows all new entries", "use only one of them")
+
+
+def _last_ranges(
+    ctx: CommandContext, source: LogSource, chosen: EntryFilter, from_: int | None, lines: int | None
+) -> list[tuple[int, int]]:
+    """Return the ranges of indexes that hold the existing entries to show."""
+    first, last = chosen.narrow(ctx, source, from_ or source.first_index, source.last_index)
+    return [(first, last)] if from_ or lines is None else chosen.last_matches(source, lines, first, last)
+
+
+def _show(
+    ctx: CommandContext, source: LogSource, chosen: EntryFilter, pages: Iterable[list[LogEntryView] | dict[str, Any]]
+) -> None:
+    """Print the matching entries, and the gaps. Raises CommandError."""
+    shown = 0
+    with _printer(ctx, chosen, source) as show:
+        for page in pages:
+            if isinstance(page, dict):
+                text = f"-- entries {page['from']} to {page['to']} are gone --"
+                ctx.note(text) if chosen.raw else ctx.output.emit_record("gap", page, text)
+            elif views := list(chosen.select(page)):
                 show(views)
                 shown += len(views)
-    if raw and not shown:
-        raise no_value()
-
-
-def _show_directory(
-    ctx: CommandContext, data_dir: str, node: str | None, first: int | None, lines: int, chosen: EntryFilter
-) -> None:
-    """Show the last entries of a data directory. Raises CommandError."""
-    with log_source(ctx, node, data_dir) as source, _printer(ctx, chosen, source) as show:
-        if first is None:
-            first = chosen.first_of_last(source.read, lines, source.first_index, source.last_index)
-        shown = 0
-        for views in in_parts(chosen.select(source.read(first, source.last_index))):
-            show(views)
-            shown += len(views)
     if source.damage is not None:
         raise source.damage
     if chosen.raw and not shown:
@@ -216,21 +267,22 @@ def _show_directory(
 
 @contextmanager
 def _printer(
-    ctx: CommandContext, chosen: EntryFilter, source: LogSource | None
+    ctx: CommandContext, chosen: EntryFilter, source: LogSource
 ) -> Iterator[Callable[[Sequence[LogEntryView]], None]]:
-    """Give the function that prints the next entries of a stream. Without a `source`, they are a member's."""
+    """Give the function that prints the next entries of a stream."""
     if ctx.output.is_terminal_table and not chosen.raw:
         with entry_table(ctx, source) as table:
             yield table.show
         return
-    record, columns, row = (source.record, source.columns, source.row) if source else (entry_record, COLUMNS, entry_row)
+    columns = entry_columns(source)
 
     def show(views: Sequence[LogEntryView]) -> None:
         for view in views:
             if chosen.raw:
                 ctx.output.emit_bytes(chosen.value(view))
             else:
-                ctx.output.emit_row("log.entry", record(view), columns, row(view), str(view.entry.index))
+                record, row = entry_record(view, source), entry_row(source, view)
+                ctx.output.emit_row("log.entry", record, columns, row, str(view.entry.index))
 
     yield show
 
@@ -239,25 +291,30 @@ def _ask_once(call: Callable[[], LogResult], **_: int) -> LogResult:
     return call()
 
 
-def _follow(
-    log: MemberLog, index: int, ask: Callable[..., LogResult], *, follow: bool
+def _pages(
+    log: MemberLog, ranges: list[tuple[int, int]], ask: Callable[..., LogResult], *, follow: bool
 ) -> Iterator[list[LogEntryView] | dict[str, Any]]:
-    """Give pages of entries from `index` on, and a record for entries that were discarded before they were read."""
-    wait_ms = round(LONG_POLL_S * 1000) if follow else 0
-    while True:
-        try:
-            result = ask(partial(log.page, index, min(index + 999, WHOLE_MAX), wait_ms), from_=index)
-        except NotFound as error:
-            if not discarded(error) or (first := log.extent()[0]) <= index:
-                raise
-            yield {"from": index, "to": first - 1}
-            index = first
-            continue
-        yield result.entries
-        if result.entries:
-            index = result.entries[-1].entry.index + 1
-        if not follow and index > result.commit_index:
-            return
+    """Give the entries of these ranges in pages, and a record for entries that were discarded before they were read.
+
+    With `follow`, it waits for entries that the node has not committed yet.
+    """
+    index, wait_ms = 0, round(LONG_POLL_S * 1000) if follow else 0
+    for begin, last in ranges:
+        index = max(index, begin)
+        while index <= last:
+            try:
+                result = ask(partial(log.page, index, min(index + 999, last), wait_ms), from_=index)
+            except NotFound as error:
+                if not discarded(error) or (first := log.extent()[0]) <= index:
+                    raise
+                yield {"from": index, "to": first - 1}
+                index = first
+                continue
+            yield result.entries
+            if result.entries:
+                index = result.entries[-1].entry.index + 1
+            elif not follow:
+                return
 
 
 CHUNK_BYTES: Final = 256 * 1024
@@ -267,8 +324,10 @@ CHUNK_BYTES: Final = 256 * 1024
 @command("log export", connects=True, from_bundle=True, timeout=30.0)
 def export(
     ctx: CommandContext,
-    lo: Annotated[int, LO],
-    hi: Annotated[int, Arg("HI", "The last index; it is capped at the log's end.", bounds=(1, WHOLE_MAX))],
+    lo: Annotated[int | None, LO] = None,
+    hi: Annotated[
+        int | None, Arg("HI", "The last index; it is capped at the log's end.", bounds=(1, WHOLE_MAX))
+    ] = None,
     *,
     file: Annotated[str, Opt("--file", "The file to write; - is standard output.", "FILE")] = STANDARD_OUTPUT,
     force: Annotated[bool, FORCE] = False,
@@ -276,7 +335,11 @@ def export(
     where: Annotated[str | None, WHERE] = None,
     term: Annotated[TermRange | None, TERM] = None,
     key: Annotated[str | None, KEY] = None,
+    prefix: Annotated[str | None, PREFIX] = None,
     session: Annotated[int | None, SESSION] = None,
+    by: Annotated[str | None, BY] = None,
+    since: Annotated[str | None, SINCE] = None,
+    until: Annotated[str | None, UNTIL] = None,
     raw: Annotated[bool, RAW] = False,
     node: Annotated[str | None, NODE] = None,
     data_dir: Annotated[str | None, DATA_DIR] = None,
@@ -285,7 +348,7 @@ def export(
     """Write the log entries LO to HI, both included, as JSON lines.
 
     - first line: The cluster's id, the first and last index and their count (schema "raftctl.log.export/1").
-    - each entry: Its index, term, kind and its bytes in base64 (data_b64).
+    - each entry: Its index, term, kind, its bytes in base64 (data_b64), and ts, by and client.
     - last line: The SHA-256 of all bytes before it and the last entry that is known to be committed (schema
       "raftctl.log.export.end/1").
 
@@ -299,10 +362,11 @@ def export(
 
     Example: raftctl log export 1 1000 --file entries.jsonl
     """
-    chosen = entry_filter(ctx, where, term, key, session, raw=raw)
-    check_order(lo, hi)
+    chosen = entry_filter(ctx, where, term, key, prefix, session, by, (since, until), raw=raw)
+    _check_range(lo, hi, chosen)
     _check_output(ctx, file, force=force)
     with log_source(ctx, node, data_dir) as source:
+        lo, hi = lo or source.first_index, hi or source.last_index
         source.check_range(lo)
         last = min(hi, source.last_index)
         selected = {"filter": chosen.record} if chosen.active else {}
@@ -343,7 +407,7 @@ def _write(
     report = ctx.progress()
     pending = bytearray() if chosen.raw else bytearray(_line("log.export", head))
     count = 0
-    for view in chosen.select(source.read(head["first"], head["last"])):
+    for view in chosen.select(source.read(*chosen.narrow(ctx, source, head["first"], head["last"]))):
         pending += chosen.value(view) if chosen.raw else _line("log.export.entry", _record(view))
         count += 1
         if len(pending) >= CHUNK_BYTES:
@@ -370,6 +434,7 @@ def _record(view: LogEntryView) -> dict[str, Any]:
         "term": entry.term,
         "kind": entry.kind.name.lower(),
         "data_b64": b64encode(data_of(view)).decode("ascii"),
+        **stamp_record(stamp(view)),
     }
 
 

@@ -1,23 +1,22 @@
 """The filters that log range, log tail and log export share."""
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
-from raftctl.commands.kv.values import decode_key, key_record
-from raftctl.commands.log.source import discarded
-from raftctl.offline.log_entries import KINDS, data_of
-from raftctl.output.text import key_shown_as
+from raftctl.commands.events.time_range import Range, chosen_range
+from raftctl.commands.kv.values import decode_key, decode_text, key_record
+from raftctl.commands.log.key_ranges import KeyRange, LeaseEnds, ended_leases
+from raftctl.commands.log.source import LogSource, pages_backward
+from raftctl.commands.log.times import indexes_between
+from raftctl.offline.log_entries import KINDS, command_of, session_of, stamp
+from raftctl.output.text import bytes_field, key_shown_as
 from raftnode.cli_common.errors import NotFound, UsageError
-from raftnode.config.values import WHOLE_MAX, parse_whole
+from raftnode.config.values import WHOLE_MAX, parse_whole, rfc3339
 from raftnode.wire import kv
 from raftnode.wire.client import LogEntryView
-from raftnode.wire.entries import OpenEntry, decode_entry
-from raftnode.wire.frame import FrameError
-
-PAGE: Final = 1000
-"""How many entries are read at a time while the last ones that match are searched."""
 
 KIND: Final = "kind="
 
@@ -50,27 +49,43 @@ def parse_terms(text: str) -> TermRange:
 
 WHERE_CHOICES: Final = tuple(KIND + kind for kind in KINDS)
 WHERE: Final = Opt(
-    "--where", f"One of {', '.join(WHERE_CHOICES)}. Only such entries are included.", "KIND", WHERE_CHOICES
+    "--where", f"One of {', '.join(WHERE_CHOICES)}. Only such entries are included.", "KIND", WHERE_CHOICES, minor=True
 )
-TERM: Final = Opt("--term", "Only this term, or a range such as 5-7.", "TERM", convert=parse_terms)
-KEY: Final = Opt("--key", "Only entries that write or delete this key.", "KEY")
+TERM: Final = Opt("--term", "Only this term, or a range such as 5-7.", "TERM", convert=parse_terms, minor=True)
+KEY: Final = Opt("--key", "Only entries that write or delete this key, or end its lease.", "KEY")
+PREFIX: Final = Opt("--prefix", "Like --key, for all keys with this prefix.", "PREFIX")
+BY: Final = Opt("--by", "Only entries of this caller, or of this client of a gateway.", "NAME")
+SINCE: Final = Opt("--since", "Only entries since a time or age, such as 03:10 or 10m.", "WHEN")
+UNTIL: Final = Opt("--until", "Only entries before a time or age.", "WHEN")
 SESSION: Final = Opt(
-    "--session", "Only the entry that opened this session, and its writes.", "ID", bounds=(1, WHOLE_MAX)
+    "--session", "Only the entry that opened this session, and its writes.", "ID", bounds=(1, WHOLE_MAX), minor=True
 )
 RAW: Final = Opt("--raw", "Only the bytes of written values, without a newline.")
 
 
-class EntryFilter(NamedTuple):
-    """Selects the entries that meet every condition. A condition that is None is ignored."""
+@dataclass
+class EntryFilter:
+    """Selects the entries that meet every condition. A condition that is None is ignored.
+
+    `narrow()` applies the times, and `select()` the other conditions.
+    """
 
     kind: str | None = None
     terms: TermRange | None = None
     key: bytes | None = None
+    prefix: bytes | None = None
     session: int | None = None
+    by: str | None = None
+    times: Range = field(default_factory=Range)
     raw: bool = False
     """Whether only values are printed. Entries without a value do not match then."""
-    shown_key: bytes | None = None
-    """The key that `raftctl kv list` prints as `key`, if that is a different key. It matches too."""
+
+    def __post_init__(self) -> None:
+        name, range_of = (self.key, KeyRange.of_key) if self.prefix is None else (self.prefix, KeyRange.of_prefix)
+        # A key matches also if it is typed as `raftctl kv list` prints it.
+        names = () if name is None else (name, key_shown_as(name))
+        self._ranges = [range_of(each) for each in names if each is not None]
+        self._lease_ends: LeaseEnds | tuple[()] = ()
 
     @property
     def active(self) -> bool:
@@ -80,12 +95,22 @@ class EntryFilter(NamedTuple):
     @property
     def record(self) -> dict[str, Any]:
         """The conditions as JSON."""
+        since, until = self.times.since, self.times.until
         return {
             **({} if self.kind is None else {"kind": self.kind}),
             **({} if self.terms is None else {"terms": str(self.terms)}),
             **({} if self.key is None else key_record(self.key)),
+            **({} if self.prefix is None else bytes_field("prefix", self.prefix)),
             **({} if self.session is None else {"session": self.session}),
+            **({} if self.by is None else {"by": self.by}),
+            **({} if since is None else {"since": rfc3339(since)}),
+            **({} if until is None else {"until": rfc3339(until)}),
         }
+
+    def narrow(self, ctx: CommandContext, source: LogSource, first: int, last: int) -> tuple[int, int]:
+        """Prepare to select from `source`, and return the part of `first`..`last` that is within the times."""
+        self._lease_ends = LeaseEnds(source, self._ranges, has_snapshots=ctx.recording is None)
+        return indexes_between(ctx, source, first, last, self.times)
 
     def select(self, views: Iterable[LogEntryView]) -> Iterator[LogEntryView]:
         """Give the entries that match."""
@@ -94,68 +119,44 @@ class EntryFilter(NamedTuple):
     def matches(self, view: LogEntryView) -> bool:
         """Return whether an entry meets every condition."""
         entry = view.entry
-        if self.kind not in (None, entry.kind.name.lower()):
+        if self.kind is not None and self.kind != entry.kind.name.lower():
             return False
         if self.terms is not None and not self.terms.first <= entry.term <= self.terms.last:
             return False
-        if self.key is None and self.session is None and not self.raw:
-            return True
-        if not entry.is_command:
+        if self.by is not None and self.by not in ((found := stamp(view)).by, found.client, found.author):
             return False
-        try:
-            data = decode_entry(data_of(view))
-            if isinstance(data, OpenEntry):
-                return self.key is None and not self.raw and self.session == entry.index
-            if self.session not in (None, data.session):
-                return False
-            if self.key is None and not self.raw:
-                return True
-            command = kv.decode_command(data.command)
-        except FrameError:
-            # Another state machine than the key-value store may have written the entry, so it has no key.
+        if self.session is not None and self.session != session_of(view):
             return False
         if self.raw:
-            return bool(self._values(command))
-        return any(kv.may_write(command, key) for key in self._keys)
+            return bool(self._values(view))
+        if not self._ranges:
+            return True
+        if (command := command_of(view)) is None:
+            return False
+        for each in self._ranges:
+            if each.is_named_by(command):
+                return True
+        return bool(ended_leases(command)) and entry.index in self._lease_ends
 
     def value(self, view: LogEntryView) -> bytes:
-        """Return the value that an entry sets a key to; the values of a transaction follow each other.
+        """Return the value that an entry sets a key to; the values of a transaction follow each other."""
+        return b"".join(self._values(view))
 
-        The entry has matched this filter, which has `raw`.
-        """
-        data = decode_entry(data_of(view))
-        assert not isinstance(data, OpenEntry), "the filter has checked it"
-        return b"".join(self._values(kv.decode_command(data.command)))
+    def _values(self, view: LogEntryView) -> list[bytes]:
+        written = [] if (command := command_of(view)) is None else kv.values_written(command)
+        return [value for key, value in written if not self._ranges or any(each.has(key) for each in self._ranges)]
 
-    @property
-    def _keys(self) -> tuple[bytes, ...]:
-        return tuple(key for key in (self.key, self.shown_key) if key is not None)
-
-    def _values(self, command: kv.KvCommand) -> list[bytes]:
-        return [value for key, value in kv.values_written(command) if self.key is None or key in self._keys]
-
-    def first_of_last(
-        self, read: Callable[[int, int], Iterator[LogEntryView]], count: int, first: int, last: int
-    ) -> int:
-        """Return the index of the first of the last `count` matching entries in `first`..`last`. Reads from the end.
-
-        If fewer match, returns the index of the first match, or `last + 1` if there is no match.
-        """
+    def last_matches(self, source: LogSource, count: int, first: int, last: int) -> list[tuple[int, int]]:
+        """Return ascending ranges of indexes that hold the last `count` matches in `first`..`last`, and no others."""
         if not self.active or not count:
-            return max(first, last - count + 1)
-        start = last + 1
-        while count and first <= last:
-            begin = max(first, last - PAGE + 1)
-            try:
-                found = [view.entry.index for view in self.select(read(begin, last))][-count:]
-            except NotFound as error:
-                if not discarded(error):
-                    raise
-                # A snapshot has replaced these entries since.
+            return [(max(first, last - count + 1), last)]
+        ranges = []
+        for page in pages_backward(source, first, last):
+            if found := [view.entry.index for view in self.select(page)][-count:]:
+                ranges.append((found[0], found[-1]))
+            if not (count := count - len(found)):
                 break
-            start = found[0] if found else start
-            count, last = count - len(found), begin - 1
-        return start
+        return ranges[::-1]
 
 
 def entry_filter(
@@ -163,14 +164,21 @@ def entry_filter(
     where: str | None,
     terms: TermRange | None,
     key: str | None,
+    prefix: str | None,
     session: int | None,
+    by: str | None,
+    times: tuple[str | None, str | None],
     *,
     raw: bool,
 ) -> EntryFilter:
-    """Return the filter for the values of these options. Raises UsageError."""
+    """Return the filter for the values of these options. `times` are --since and --until. Raises UsageError."""
     kind = None if where is None else where.removeprefix(KIND)
-    of_commands = {"--key": key is not None, "--session": session is not None, "--raw": raw}
-    conflict = next((option for option, given in of_commands.items() if given), None)
+    if key is not None and prefix is not None:
+        raise UsageError("--key and --prefix cannot be used together", "both select keys", "use only one of them")
+    if by == "":
+        raise UsageError("--by is empty", "a shell variable may be unset", "pass a name, or omit --by")
+    of_commands = {"--key": key, "--prefix": prefix, "--session": session, "--by": by, "--raw": raw or None}
+    conflict = next((option for option, given in of_commands.items() if given is not None), None)
     if kind not in (None, "command") and conflict is not None:
         raise UsageError(
             f"no entry matches both --where {where} and {conflict}",
@@ -184,7 +192,8 @@ def entry_filter(
             "use only one of them; in JSON, `data` or `data_b64` has an entry's bytes",
         )
     name = None if key is None else decode_key(key, hex_=False)
-    return EntryFilter(kind, terms, name, session, raw, None if name is None else key_shown_as(name))
+    start = None if prefix is None else decode_text(prefix, hex_=False, what="prefix")
+    return EntryFilter(kind, terms, name, start, session, by, chosen_range(ctx, *times, cursors=False), raw)
 
 
 def no_value() -> NotFound:

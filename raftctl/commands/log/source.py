@@ -1,27 +1,28 @@
-"""Reads a log page by page, from a member or a data directory, and converts its entries to JSON and rows."""
+"""Reads a log page by page, from a member or a data directory."""
 
 import os
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from raftctl.bundle.recording import Recording
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
+from raftctl.commands.snapshot.download import checked, read_pieces
+from raftctl.commands.snapshot.nodes import CannotGive
 from raftctl.local.atomic_write import cannot_read
-from raftctl.offline.data_dir import OfflineLog, open_log
-from raftctl.offline.log_entries import author, data_field, data_length
-from raftctl.output.report import Column
+from raftctl.offline.data_dir import OfflineLog, chunks_of, open_log, storage_errors
 from raftctl.view.cluster_view import Member, View, find_one_member
 from raftctl.view.fetch import ROUND_S, fetch_view
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, InternalError, NotFound, Unreachable, UsageError
-from raftnode.cli_common.text import printable, quote
+from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
-from raftnode.wire.client import GetLog, ListSnapshots, LogEntryView, LogResult
+from raftnode.storage.snapshot_file import BlockReader, StoredSnapshot
+from raftnode.wire.client import GetLog, ListSnapshots, LogEntryView, LogResult, SnapshotInfo
 from raftnode.wire.entries import FEATURE_LEVEL
 
 SILENT_S: Final = 3.0
@@ -35,9 +36,6 @@ ROUNDS: Final = 3
 PART_ENTRIES: Final = 1000
 PART_BYTES: Final = 1024 * 1024
 """How many entries, or bytes of their data, are printed at once."""
-
-COLUMNS: Final = (Column("INDEX"), Column("TERM"), Column("KIND"), Column("BYTES"), Column("SUMMARY"))
-OFFLINE_COLUMNS: Final = (*COLUMNS[:4], Column("COMMITTED"), COLUMNS[4])
 
 T = TypeVar("T")
 
@@ -70,6 +68,18 @@ class LogSource(ABC):
     def snapshots(self) -> tuple[tuple[int, str], ...]:
         """Return each snapshot's last entry and when it was taken, newest first."""
 
+    @abstractmethod
+    def snapshot_chunks(self, index: int) -> Generator[bytes, None, StoredSnapshot]:
+        """Give the machine's chunks in the snapshot of entry `index`, and return its head. Raises CommandError."""
+
+    def bases(self) -> dict[int, str]:
+        """Return the states from which the log can be replayed: the time of each snapshot, by its last entry.
+
+        Index 0 is the empty state before entry 1, which has no time.
+        """
+        found = dict([(0, ""), *self.snapshots()])
+        return {index: found[index] for index in sorted(found) if self.first_index - 1 <= index <= self.committed_to}
+
     def begins_at(self) -> int:
         """Return the present first index: a member may have discarded entries since `first_index` was read."""
         return self.first_index
@@ -78,25 +88,9 @@ class LogSource(ABC):
         """Return how many requests for entries were made so far."""
         return 0
 
-    @property
-    def columns(self) -> tuple[Column, ...]:
-        """The columns of a table of entries."""
-        return COLUMNS if self.data_dir is None else OFFLINE_COLUMNS
-
     def committed_word(self, view: LogEntryView) -> str:
         """Return an entry's cell in the column COMMITTED."""
         return "yes" if view.entry.index <= self.committed_to else "unknown"
-
-    def record(self, view: LogEntryView) -> dict[str, Any]:
-        """Return one of its entries as JSON."""
-        known = {} if self.data_dir is None else {"committed": view.entry.index <= self.committed_to or None}
-        return entry_record(view) | known
-
-    def row(self, view: LogEntryView) -> list[str]:
-        """Return one of its entries as a table's row."""
-        *before, summary = entry_row(view)
-        known = [] if self.data_dir is None else [self.committed_word(view)]
-        return [*before, *known, summary]
 
     def check_range(self, first: int) -> None:
         """Raise CommandError if the log ends before entry `first`."""
@@ -127,8 +121,13 @@ def log_source(ctx: CommandContext, node: str | None, data_dir: str | None) -> I
             yield _DirectorySource(log)
         return
     with ctx.cluster() as cluster:
-        view = fetch_view(cluster, ROUND_S)
-        yield _MemberSource(ctx, cluster, view, _chosen(view, node), only=node is not None)
+        yield member_source(ctx, cluster, node)
+
+
+def member_source(ctx: CommandContext, cluster: Cluster, node: str | None) -> "MemberSource":
+    """Return the log of a member; without `node`, the leader's. Raises CommandError."""
+    view = fetch_view(cluster, ROUND_S)
+    return MemberSource(ctx, cluster, view, _chosen(view, node), only=node is not None)
 
 
 @contextmanager
@@ -151,7 +150,7 @@ def log_sources(ctx: CommandContext, places: Sequence[str]) -> Iterator[list[Log
             if cluster is None:
                 cluster = stack.enter_context(ctx.cluster())
                 view = fetch_view(cluster, ROUND_S)
-            sources.append(_MemberSource(ctx, cluster, view, _named(view, place)))
+            sources.append(MemberSource(ctx, cluster, view, _named(view, place)))
         yield sources
 
 
@@ -190,42 +189,59 @@ def _bundled(ctx: CommandContext, file: str, node: str) -> Iterator[LogSource]:
     recording = Recording(file)
     with Cluster(recording.endpoints, Deadline(ctx.timeout), recording=recording) as cluster:
         view = fetch_view(cluster, ROUND_S)
-        yield _MemberSource(ctx, cluster, view, find_one_member(view, node))
+        yield MemberSource(ctx, cluster, view, find_one_member(view, node))
 
 
-class _MemberSource(LogSource):
+class MemberSource(LogSource):
     """A member's log. Without `only`, other members may give parts of it."""
 
     def __init__(self, ctx: CommandContext, cluster: Cluster, view: View, member: Member, *, only: bool = True) -> None:
-        self._log = MemberLog(ctx, cluster, member.address if only else "")
+        self.log = MemberLog(ctx, cluster, member.address if only else "")
         self._cluster = cluster
-        self._name = member.name
-        self._names_by_address = {} if only else {m.address: m.name for m in view.members}
+        self._ctx = ctx
+        self._first_member = member
+        self._by_address = {} if only else {m.address: m for m in view.members}
         if not only:
             cluster.start_at(member.address)
         self.cluster_id = view.cluster_id
         if member.status is None:
             # The member may still answer. If not, this raises the reason.
-            self.first_index, self.last_index = self._log.extent(min(SILENT_S, ctx.timeout))
+            self.first_index, self.last_index = self.log.extent(min(SILENT_S, ctx.timeout))
         else:
             self.first_index, self.last_index = member.status.first_log_index, member.status.commit_index
         self.committed_to = self.last_index
 
     @property
     def node(self) -> str:
-        return self._names_by_address.get(self._cluster.node, self._name)
+        return self._member.name
+
+    @property
+    def _member(self) -> Member:
+        return self._by_address.get(self._cluster.node, self._first_member)
 
     def read(self, first: int, last: int) -> Iterator[LogEntryView]:
-        return self._log.read(first, last)
+        return self.log.read(first, last)
 
     def snapshots(self) -> tuple[tuple[int, str], ...]:
-        return self._log.snapshots()
+        return tuple((each.index, each.created_at) for each in self.log.snapshots())
+
+    def snapshot_chunks(self, index: int) -> Generator[bytes, None, StoredSnapshot]:
+        # If the snapshot is gone, the member answers that it has none of term 0.
+        term = next((each.term for each in self.log.snapshots() if each.index == index), 0)
+        pieces = read_pieces(self._ctx, self._cluster, self._member, index, term, can_restart=True, only=False)
+        reader = BlockReader()
+        try:
+            for _, chunks in checked(self._ctx, pieces, self._member, reader, "reading a snapshot"):
+                yield from chunks
+        except CannotGive as cause:
+            raise cause.error from cause
+        return reader.stored(f"the snapshot of {self.node}")
 
     def begins_at(self) -> int:
-        return self._log.extent()[0]
+        return self.log.extent()[0]
 
     def requests(self) -> int:
-        return self._log.requests
+        return self.log.requests
 
 
 class MemberLog:
@@ -241,7 +257,8 @@ class MemberLog:
         """Return the entries from `first` on. If there are none, the node waits for them up to `wait_ms`."""
         self.requests += 1
         self._cluster.deadline = Deadline((timeout or self._ctx.timeout) + wait_ms / 1000)
-        return self._cluster.call_any(GetLog(0, first, last, wait_ms, level=FEATURE_LEVEL), self._address)
+        request = GetLog(0, first, last, wait_ms, level=FEATURE_LEVEL, summaries=False)
+        return self._cluster.call_any(request, self._address)
 
     def extent(self, timeout: float | None = None) -> tuple[int, int]:
         """Return the first index of the log, and the last that is committed."""
@@ -263,10 +280,9 @@ class MemberLog:
             yield from entries
             first += len(entries)
 
-    def snapshots(self) -> tuple[tuple[int, str], ...]:
+    def snapshots(self) -> list[SnapshotInfo]:
         self._cluster.deadline = Deadline(self._ctx.timeout)
-        kept = self._cluster.call_any(ListSnapshots(0), self._address)
-        return tuple((s.index, s.created_at) for s in kept.snapshots)
+        return self._cluster.call_any(ListSnapshots(0), self._address).snapshots
 
 
 class _DirectorySource(LogSource):
@@ -297,7 +313,13 @@ class _DirectorySource(LogSource):
             )
 
     def snapshots(self) -> tuple[tuple[int, str], ...]:
-        return self._log.snapshots
+        return tuple((each.index, each.created_at) for each in self._log.snapshots)
+
+    def snapshot_chunks(self, index: int) -> Generator[bytes, None, StoredSnapshot]:
+        stored = next(each for each in self._log.snapshots if each.index == index)
+        with storage_errors():
+            yield from chunks_of(stored)
+        return stored
 
 
 def _segments(directory: str) -> Iterator[tuple[str, int]]:
@@ -338,6 +360,23 @@ def in_parts(views: Iterable[LogEntryView]) -> Iterator[list[LogEntryView]]:
         yield part
 
 
+def pages_backward(source: LogSource, first: int, last: int) -> Iterator[Iterator[LogEntryView]]:
+    """Give the entries `first`..`last` in pages, the last page first. Entries that were discarded since are missing."""
+
+    def page(begin: int, end: int) -> Iterator[LogEntryView]:
+        nonlocal first
+        try:
+            yield from source.read(begin, end)
+        except NotFound as error:
+            if not discarded(error):
+                raise
+            first = end + 1
+
+    while first <= last:
+        yield page(max(first, last - PART_ENTRIES + 1), last)
+        last -= PART_ENTRIES
+
+
 def check_order(first: int, last: int) -> None:
     """Raise UsageError if a range ends before it starts."""
     if first > last:
@@ -354,43 +393,6 @@ def discarded(error: NotFound) -> bool:
 
 
 NODE: Final = Opt("--node", "Ask this member.", "MEMBER", default_text="the leader, or any node that answers")
-
-
-def address_to_ask(cluster: Cluster, node: str | None) -> str:
-    """Return the address of the member to ask; "" for any node that answers, the leader first."""
-    view = fetch_view(cluster, ROUND_S)
-    if node is not None:
-        return find_one_member(view, node).address
-    if view.leader is not None:
-        cluster.start_at(view.leader.address)
-    return ""
-
-
-def entry_record(view: LogEntryView) -> dict[str, Any]:
-    """Return an entry as JSON."""
-    entry = view.entry
-    kind = entry.kind.name.lower()
-    return {
-        "index": entry.index,
-        "term": entry.term,
-        "kind": kind,
-        "bytes": data_length(view),
-        "summary": view.summary,
-        "by": (author(view) or None) if kind == "command" else None,
-        **data_field(view),
-    }
-
-
-def entry_row(view: LogEntryView) -> list[str]:
-    """Return an entry as a table's row."""
-    entry = view.entry
-    return [
-        str(entry.index),
-        str(entry.term),
-        entry.kind.name.lower(),
-        str(data_length(view)),
-        printable(view.summary),
-    ]
 
 
 def _check_first(log: OfflineLog, first: int) -> None:

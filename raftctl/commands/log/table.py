@@ -2,21 +2,22 @@
 
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from datetime import date
 from functools import partial
 from typing import Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.commands.log.outcomes import APPLIED, UNKNOWN, RecentChanges, is_conditional, outcome
-from raftctl.commands.log.source import COLUMNS, LogSource, entry_row
-from raftctl.offline.log_entries import OPERATIONS, left_out, operation
+from raftctl.commands.log.rows import entry_columns, entry_row
+from raftctl.commands.log.source import LogSource
+from raftctl.offline.log_entries import OPERATIONS, command_of, left_out, operation
 from raftctl.output.output import Output, note_wrapped
 from raftctl.output.terminal import Row
-from raftctl.output.text import escape_key
+from raftctl.output.text import escape_key, local_time
 from raftnode.cli_common.text import printable
 from raftnode.wire import kv, legacy
 from raftnode.wire.client import LogEntryView
-from raftnode.wire.entries import OpenEntry, decode_entry, describe_data
-from raftnode.wire.frame import FrameError
+from raftnode.wire.entries import describe_data
 from raftnode.wire.leases import Grant
 from raftnode.wire.txn import DeleteRange
 
@@ -25,15 +26,15 @@ MAY_BE_CONDITIONAL: Final = frozenset(OPERATIONS.values()) - {OPERATIONS[each] f
 
 
 class EntryTable:
-    """Prints entries in the order of the log. Without a `source`, they are committed entries of a member."""
+    """Prints entries in the order of the log."""
 
-    def __init__(self, output: Output, source: LogSource | None, changes: RecentChanges | None) -> None:
+    def __init__(self, output: Output, source: LogSource, changes: RecentChanges | None) -> None:
         self._output = output
         self._is_wide = output.format == "wide"
-        self._row = source.row if source else entry_row
-        header = [column.name for column in (source.columns if source else COLUMNS)]
+        self._source = source
+        *header, summary, time = (column.name for column in entry_columns(source))
         kind = len("configuration" if self._is_wide else "command")
-        self._table = output.flowing_table(header, [0, 0, kind])
+        self._table = output.flowing_table([*header, time, summary], [0, 0, kind])
         self._changes = changes
         self._has_unknown = False
 
@@ -49,9 +50,13 @@ class EntryTable:
                 "and a running leader remembers only its recent changes"
             )
 
+    def _time(self, ts: str) -> str:
+        """Return a local time. Today's date is left out, so that the summary has more room."""
+        return local_time(ts).removeprefix("" if self._is_wide else f"{date.today()} ") if ts else "-"
+
     def _terminal_row(self, view: LogEntryView) -> Row:
-        index, term, kind, *numbers, summary = self._row(view)
-        command, result = _command(view), ""
+        index, term, kind, *numbers, summary, ts = entry_row(self._source, view)
+        command, result = None if left_out(view) else command_of(view), ""
         if command is not None:
             if not _has_ascii_keys(command):
                 # A node's summary escapes every byte that is not ASCII.
@@ -63,33 +68,21 @@ class EntryTable:
         self._has_unknown |= result == UNKNOWN
         if not self._is_wide:
             kind, summary = kind.replace("configuration", "config"), legacy.without_session(summary)
-        cells = [index, term, kind, *numbers, f"{result}: {summary}" if result else summary]
+        cells = [index, term, kind, *numbers, self._time(ts), f"{result}: {summary}" if result else summary]
         return Row(cells, "" if result in ("", APPLIED) else "yellow")
 
 
 @contextmanager
-def entry_table(ctx: CommandContext, source: LogSource | None) -> Iterator[EntryTable]:
-    """Give the table for the entries of `source`, or of a member. An empty table still has its header."""
+def entry_table(ctx: CommandContext, source: LogSource) -> Iterator[EntryTable]:
+    """Give the table for the entries of `source`. An empty table still has its header."""
     with ExitStack() as stack:
         changes = None
-        if ctx.recording is None and (source is None or source.data_dir is None):
+        if ctx.recording is None and source.data_dir is None:
             changes = RecentChanges(lambda: stack.enter_context(ctx.cluster()), uses_tls=ctx.trust is not None)
         table = EntryTable(ctx.output, source, changes)
         yield table
         table.show([])
         table.explain()
-
-
-def _command(view: LogEntryView) -> kv.KvCommand | None:
-    """Return the key-value command in an entry, if it has one."""
-    if not view.entry.is_command or left_out(view):
-        return None
-    try:
-        entry = decode_entry(view.entry.data)
-        return None if isinstance(entry, OpenEntry) else kv.decode_command(entry.command)
-    except FrameError:
-        # Another state machine has written the entry.
-        return None
 
 
 def _has_ascii_keys(command: kv.KvCommand) -> bool:

@@ -6,8 +6,7 @@ entries. The command warns if more may be missing.
 
 import os
 import time
-import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from functools import partial
 from itertools import chain
 from typing import Annotated, Final, NamedTuple, TypeVar
@@ -24,6 +23,7 @@ from raftctl.commands.snapshot.barrier import (
     view_after_election,
     why_not_led,
 )
+from raftctl.commands.snapshot.download import checked, read_pieces
 from raftctl.commands.snapshot.files import Backups, Rotation
 from raftctl.commands.snapshot.nodes import (
     ALL,
@@ -40,14 +40,12 @@ from raftctl.local.atomic_write import (
     FORCE,
     MODE,
     STANDARD_OUTPUT,
-    Writer,
     check_target,
     destination,
     is_special,
     refuse_terminal,
 )
-from raftctl.offline.data_dir import damaged
-from raftctl.output.progress import ProgressDisplay, reported
+from raftctl.output.progress import reported
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import Member, View, find_one_member
@@ -55,27 +53,19 @@ from raftctl.view.fetch import ROUND_S, fetch_view
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import (
     CommandError,
-    ConflictError,
-    InternalError,
     NotFound,
     Unreachable,
     UsageError,
 )
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.discovery import SILENT_S
-from raftnode.storage.snapshot_file import BlockReader, Malformed
+from raftnode.storage.snapshot_file import BlockReader
 from raftnode.wire.client import (
-    SNAPSHOT_LEASE_S,
     GetLog,
     ListSnapshots,
     ReadSnapshot,
     SnapshotInfo,
-    SnapshotPiece,
 )
 
-PIECE_BYTES: Final = 512 * 1024
-FIRST_PIECE_BYTES: Final = 64 * 1024
-"""Pieces grow from this size while the link is fast enough, because each piece must arrive within --timeout."""
 CONFIRM_S: Final = 5.0
 NO_ENTRY: Final = 2**62
 """An index that no log reaches."""
@@ -357,15 +347,15 @@ def _save_from(
         with reported(f"{member.name} is taking a snapshot"):
             taken = take_snapshot(cluster, member, barrier)
         index, term = taken.snapshot.index, taken.snapshot.term
-    request = ReadSnapshot(0, index, term, 0, min(FIRST_PIECE_BYTES, PIECE_BYTES))
-    pieces = _pieces(ctx, cluster, member, request, target=target, only=only)
+    pieces = read_pieces(ctx, cluster, member, index, term, can_restart=target.is_file, only=only)
     # Do not open a pipe before there is something to write: until then, another member can give the snapshot.
     first = next(pieces)
     try:
         with destination(
             ctx.output, target.file, replace=target.replace, mode=target.mode, shared=target.shared
         ) as write:
-            _copy(ctx, first.snapshot, chain([first], pieces), member, write)
+            for data, _ in checked(ctx, chain([first], pieces), member, BlockReader(), "saving"):
+                write(data)
     except CannotGive as cause:
         if target.is_file:
             raise
@@ -419,71 +409,3 @@ def _would_save(
 def _refuse(wrong: bool, what: str, why: str) -> None:
     if wrong:
         raise UsageError(what, why, "use only one of them")
-
-
-def _copy(
-    ctx: CommandContext, snapshot: SnapshotInfo, pieces: Iterator[SnapshotPiece], member: Member, write: Writer
-) -> None:
-    """Write a snapshot's bytes, with the checks of a restore. Raises MemberLost, CannotGive, CommandError."""
-    reader = BlockReader()
-    with ProgressDisplay("saving", snapshot.size_bytes, quiet=ctx.output.structured) as progress:
-        try:
-            for piece in pieces:
-                reader.feed(piece.data)
-                write(piece.data)
-                progress.at(piece.offset + len(piece.data))
-            reader.finish()
-        except Malformed as error:
-            file, advice = f"{snapshot.file} at {member.address}", "save from another member with --from"
-            damage = damaged(file, error.offset, error.reason, advice, is_whole=error.is_whole)
-            raise CannotGive(f"the snapshot of {member.name} is damaged", damage) from error
-    found = reader.head and (reader.head.index, reader.head.term)
-    if found != (snapshot.index, snapshot.term):
-        wrong = InternalError(
-            "the copy does not match the announced snapshot",
-            f"{found}, not {snapshot}",
-            "repeat the command, or save from another member with --from",
-        )
-        raise CannotGive(f"{member.name} sent a snapshot that does not match the announced one", wrong)
-
-
-def _pieces(
-    ctx: CommandContext, cluster: Cluster, member: Member, request: ReadSnapshot, *, target: _Target, only: bool
-) -> Iterator[SnapshotPiece]:
-    """Give a snapshot file's pieces in order, over as many connections as that takes.
-
-    If the member is lost, the copy waits for it, and continues where it stopped. It waits only for SILENT_S if it can
-    start again from another member. Raises MemberLost, CannotGive, CommandError.
-    """
-    snapshot: SnapshotInfo | None = None
-    offset, piece_bytes = 0, request.bytes_max
-    while snapshot is None or offset < snapshot.size_bytes:
-        if snapshot is not None:
-            request = ReadSnapshot(0, snapshot.index, snapshot.term, offset, piece_bytes)
-        is_bound = offset > 0 and not target.is_file
-        cluster.deadline = Deadline(ctx.timeout)
-        quick = Deadline(min(ctx.timeout, SNAPSHOT_LEASE_S) / 3)
-        try:
-            piece = ask_member(cluster, member, request, ctx.timeout if only or is_bound else SILENT_S)
-        except MemberLost as error:
-            if not is_bound:
-                raise
-            advice = "repeat the command, which is safe; a copy into a file can continue with another member"
-            raise Unreachable(f"{error.what}, and only part of it was written", error.why, advice) from error
-        snapshot = snapshot or piece.snapshot
-        if piece.snapshot != snapshot:
-            changed = ConflictError(
-                "the node has another snapshot of this index now", f"its file was {snapshot.file}", "repeat the command"
-            )
-            raise CannotGive(f"{member.name} has replaced its snapshot", changed)
-        if piece.offset != offset or not piece.data or zlib.crc32(piece.data) != piece.checksum:
-            bad = InternalError(
-                f"{member.address} sent an invalid snapshot chunk",
-                f"at byte {offset} of {snapshot.file}",
-                "repeat the command, or save from another member with --from",
-            )
-            raise CannotGive(f"{member.name} sent an invalid snapshot chunk", bad)
-        offset += len(piece.data)
-        if not quick.passed:
-            piece_bytes = min(2 * piece_bytes, PIECE_BYTES)
-        yield piece

@@ -86,20 +86,26 @@ Applied = Opened | Result | Expired | RuleBroken
 
 _encoder = msgspec.msgpack.Encoder()
 _WRITE_TAG: Final = WriteEntry.__struct_config__.tag
-# A struct would add an empty `by` to the bytes, which are to stay those of 0.1.0.
-_OPEN: Final = _encoder.encode((OpenEntry.__struct_config__.tag,))
+_OPEN_TAG: Final = OpenEntry.__struct_config__.tag
 
 
-def encode_open_session(by: str = "") -> bytes:
+def encode_open_session(by: str = "", time_ms: int = 0) -> bytes:
     """Return the data of a log entry that opens a session for the caller `by`."""
-    return _encoder.encode(OpenEntry(by)) if by else _OPEN
+    fields = (_OPEN_TAG, by, time_ms)
+    return _encoder.encode(fields if time_ms else fields[: 2 if by else 1])
 
 
-def encode_write(session: int, sequence: int, acknowledged: int, command: bytes, by: str = "") -> bytes:
-    """Return the data of a log entry with `command`. Its numbers have passed `SessionMachine.check_write()`."""
-    if by:
-        return _encoder.encode((_WRITE_TAG, session, sequence, acknowledged, command, by))
-    return _encoder.encode((_WRITE_TAG, session, sequence, acknowledged, command))
+def encode_write(
+    session: int, sequence: int, acknowledged: int, command: bytes, by: str = "", time_ms: int = 0, client: str = ""
+) -> bytes:
+    """Return the data of a log entry with `command`. Its numbers have passed `SessionMachine.check_write()`.
+
+    Unlike a struct, it leaves out the empty fields at the end.
+    """
+    fields = (_WRITE_TAG, session, sequence, acknowledged, command, by, time_ms)
+    if client:
+        return _encoder.encode((*fields, client))
+    return _encoder.encode(fields if time_ms else fields[: 6 if by else 5])
 
 
 class SessionMachine:
@@ -175,7 +181,7 @@ class SessionMachine:
         """How many bytes of results are remembered before whole sessions are forgotten."""
         return self._results_bytes_max
 
-    def closing_entries(self, bytes_left: int) -> list[bytes]:
+    def closing_entries(self, bytes_left: int, time_ms: int = 0) -> list[bytes]:
         """Return the data of log entries that make sessions forget results until `bytes_left` are remembered.
 
         The least recently used sessions come first. Each entry is a write that acknowledges all results of its session,
@@ -188,7 +194,7 @@ class SessionMachine:
                 break
             last = max(session.results, default=INDEX_MAX)
             if last < INDEX_MAX - self._results_max:
-                entries.append(encode_write(session.id, last + self._results_max + 1, last, b""))
+                entries.append(encode_write(session.id, last + self._results_max + 1, last, b"", time_ms=time_ms))
                 surplus -= session.size_bytes
         return entries
 

@@ -389,7 +389,7 @@ class Expiry(Component):
 
     def _propose(self, command: Level2Command) -> int:
         """Propose a command, and return its index. Raises ProposalRejected."""
-        return self._node.propose_batch([encode_write(NO_SESSION, 0, 0, encode(command))])
+        return self._node.propose_batch([encode_write(NO_SESSION, 0, 0, encode(command), time_ms=self._time_ms())])
 
 
 def _in_entries(keys: dict[bytes, int]) -> Iterator[list[tuple[bytes, int]]]:

@@ -195,7 +195,8 @@ class Polls(PendingRequests[Poll]):
             entries = node.log_entries_within(request.first, last, min(request.bytes_max, LOG_BYTES_MAX))
         except LogCompacted as error:
             return compacted(request.id, error)
-        views = list(describe_entries(entries, self._machine.describe, node.configuration_before))
+        describe = self._machine.describe if request.summaries else None
+        views = list(describe_entries(entries, describe, node.configuration_before))
         if request.level <= 1:
             views = [_without_level(view) if view.entry.kind is EntryKind.LEVEL else view for view in views]
         return wire.LogResult(request.id, views, node.commit_index, node.log_snapshot_index + 1)

@@ -154,6 +154,8 @@ class Writes(Component):
         self._uncommitted_bytes = Inflight()
         self._batch: list[tuple[Hashable, int, bytes]] = []
         self._batch_bytes = 0
+        self._batch_time_ms = 0
+        """The time in the batch's entries. The clock is read once for all of them."""
         self._proposed = ProposedWrites()
         self._batch_positions: dict[WriteId, int] = {}
         """Where the writes for `_proposed` are in the batch."""
@@ -195,7 +197,11 @@ class Writes(Component):
         if (failed := self._quota.admit(request)) is not None:
             self._replies.answer(client, failed)
             return
-        data = encode_write(request.session, request.sequence, request.acknowledged, request.command, by)
+        time_ms = self._batch_time_ms = self._batch_time_ms or self._time_ms()
+        # A caller without a name cannot vouch for a client.
+        data = encode_write(
+            request.session, request.sequence, request.acknowledged, request.command, by, time_ms, by and request.client
+        )
         if write_id is not None:
             self._batch_positions.setdefault(write_id, len(self._batch))
         self._add_to_batch(client, request.id, data)
@@ -212,7 +218,8 @@ class Writes(Component):
     def open_session(self, client: Hashable, request: wire.OpenSession, by: str = "") -> None:
         """Take the opening of a session for the caller `by` into this turn's batch, or answer why not."""
         if self._admit_entry(client, request.id):
-            self._add_to_batch(client, request.id, encode_open_session(by))
+            self._batch_time_ms = self._batch_time_ms or self._time_ms()
+            self._add_to_batch(client, request.id, encode_open_session(by, self._batch_time_ms))
 
     def may_evaluate(self, client: Hashable, request: wire.EvaluateWrite) -> bool:
         """Return whether a write of the command would be proposed. If not, answer the client as for that write."""
@@ -292,7 +299,7 @@ class Writes(Component):
         if node.role is not NodeRole.LEADER or node.last_applied < self._forgotten_at or self._durability.full:
             return
         self._forgotten_at = node.last_log_index + 1
-        if entries := machine.closing_entries(machine.result_bytes_max // 2):
+        if entries := machine.closing_entries(machine.result_bytes_max // 2, self._batch_time_ms or self._time_ms()):
             try:
                 self._forgotten_at = node.propose_batch(entries) + len(entries) - 1
             except (ProposalRejected, NotLeader):
@@ -312,7 +319,7 @@ class Writes(Component):
         slow, self._batch_slow_commands = self._batch_slow_commands, 0
         if not batch:
             return
-        size, self._batch_bytes = self._batch_bytes, 0
+        size, self._batch_bytes, self._batch_time_ms = self._batch_bytes, 0, 0
         node, waiters = self._node, self._waiters
         clients, request_ids, commands = zip(*batch, strict=True)
         try:

@@ -96,7 +96,15 @@ def home_of(
     events = EventLog("n1", 1, 1, lambda: 0.0)
     address_book = AddressBook(identity, node)
     return ReplicaContext(
-        node, SETTINGS, clock, address_book, events, Timers(), transport or Desk(), dict.fromkeys(COUNTERS, 0)
+        node,
+        SETTINGS,
+        clock,
+        address_book,
+        events,
+        Timers(),
+        transport or Desk(),
+        dict.fromkeys(COUNTERS, 0),
+        lambda: 0.0,
     )
 
 
