@@ -43,11 +43,12 @@ class Store:
         """Return the deadline of a call that begins now."""
         return Deadline(self.timeout if timeout is None else check_seconds("timeout", timeout))
 
-    async def write(self, command: kv.KvCommand, expected: type[R], timeout: Duration | None) -> R:
-        """Apply a command exactly once, and return its result."""
+    async def write(self, command: kv.KvCommand, expected: type[R], timeout: Duration | None, client: str = "") -> R:
+        """Apply a command exactly once, and return its result. A gateway names its `client` for the log."""
         data, deadline = kv.encode(command), self.deadline(timeout)
         with self.stats:
-            written = await with_permit(self.dispatcher, partial(self.dispatcher.write, data, deadline), deadline)
+            send = partial(self.dispatcher.write, data, deadline, client)
+            written = await with_permit(self.dispatcher, send, deadline)
             return expect(written.result, expected)
 
     async def read(

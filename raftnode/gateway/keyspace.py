@@ -47,7 +47,7 @@ async def put(store: Store, caller: Caller, request: etcd.PutRequest) -> etcd.Pu
         response = await _transact(store, caller, etcd.TxnRequest(success=[etcd.RequestOp(request_put=request)]))
         assert response.responses[0].response_put is not None
         return response.responses[0].response_put
-    done = await store.write(kv.Put(request.key, request.value), kv.PutResult)
+    done = await store.write(kv.Put(request.key, request.value), kv.PutResult, caller)
     return etcd.PutResponse(store.header(done.revision))
 
 
@@ -77,7 +77,7 @@ async def compact(store: Store, caller: Caller, request: etcd.CompactionRequest)
     caller.require(Right.OPERATE)
     revision = max(request.revision, 0)
     command = Txn([], [RequireRevision(revision), RequireRevision(revision - 1), Assign(COMPACTED, b"%d" % revision)])
-    return etcd.Response(store.header((await store.write(command, Decided)).revision))
+    return etcd.Response(store.header((await store.write(command, Decided, caller)).revision))
 
 
 async def delete_range(store: Store, caller: Caller, request: etcd.DeleteRangeRequest) -> etcd.DeleteRangeResponse:
@@ -89,7 +89,7 @@ async def delete_range(store: Store, caller: Caller, request: etcd.DeleteRangeRe
     response, more = etcd.DeleteRangeResponse(), True
     while more:
         with after_write() if response.deleted else nullcontext():
-            done = await store.write(deletion_for(request), kv.Deleted)
+            done = await store.write(deletion_for(request), kv.Deleted, caller)
         response.header, more = store.header(done.revision), done.more
         response.deleted += done.count
         if request.prev_kv and done.count:

@@ -30,7 +30,7 @@ async def grant(store: Store, caller: Caller, request: etcd.LeaseGrantRequest) -
         raise EtcdError(Code.OUT_OF_RANGE, "too large lease TTL")
     while True:
         try:
-            done = await store.write(Grant(lease, ttl * 1000, caller.name), kv.PutResult)
+            done = await store.write(Grant(lease, ttl * 1000, caller.name), kv.PutResult, caller)
         except Refused as error:
             if error.code is not ErrorCode.BAD_REQUEST or error.detail <= ttl * 1000:
                 raise

@@ -27,7 +27,7 @@ from raftnode.gateway.renewals import Renewals
 from raftnode.gateway.responses import ResponseTooLarge
 from raftnode.gateway.watches import Watches
 from raftnode.wire import kv
-from raftnode.wire.client import EvaluateWrite, Read, Watch
+from raftnode.wire.client import CLIENT_LENGTH_MAX, EvaluateWrite, Read, Watch
 from raftnode.wire.codes import Refusal
 from raftnode.wire.gateway import member_key
 from raftnode.wire.replay import Replay, Replayed
@@ -97,7 +97,7 @@ class Store:
         """Register the gateway's URL, which raises the feature level to 4."""
         store = cls(client, status, member, url)
         try:
-            done = await store.write(Txn([], [Assign(member_key(member), url.encode())]), Decided)
+            done = await store.write(Txn([], [Assign(member_key(member), url.encode())]), Decided, ANONYMOUS)
         except Refused as error:
             if error.reason_code == Refusal.OLD_MEMBER:
                 raise NotDone(f"waiting for an old member: {error.reason}") from error
@@ -154,10 +154,10 @@ class Store:
         """Return the result of a linearizable query."""
         return expect((await self.call(Read(0, kv.encode(query)))).result, expected)
 
-    async def write(self, command: kv.KvCommand, expected: type[T], caller: Caller = ANONYMOUS) -> T:
-        """Apply a command exactly once, and return its result."""
+    async def write(self, command: kv.KvCommand, expected: type[T], caller: Caller) -> T:
+        """Apply a command exactly once, and return its result. The log names the caller."""
         try:
-            return await self.client._store.write(command, expected, TIMEOUT_S)
+            return await self.client._store.write(command, expected, TIMEOUT_S, caller.name[:CLIENT_LENGTH_MAX])
         except CommandAborted as error:
             if error.cause is Cause.FOREIGN_LEASE:
                 caller.deny_lease()

@@ -8,6 +8,7 @@ import pytest
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import Code, EtcdError
+from raftnode.wire.client import Write
 from raftnode.wire.gateway import OWN, member_key
 from raftnode.wire.identity import ROLES
 from tests.gateway.services import (
@@ -140,3 +141,16 @@ async def test_not_even_an_admin_changes_the_gateways_own_keys(gateways: Gateway
     for span in (EVERYTHING, under(b"\0"), under(OWN[:-1])):
         assert (await service.delete_range(admin, etcd.DeleteRangeRequest(**span))).deleted == 0
     assert gateways.cluster.machine.record(member_key(1)) is not None
+
+
+@with_gateways
+async def test_each_write_names_its_client_for_the_log(gateways: Gateways) -> None:
+    service, caller = await gateways.start(), Caller("billing", ROLES["admin"])
+    await service.lease_grant(caller, etcd.LeaseGrantRequest(60, LEASE))
+    await service.put(caller, etcd.PutRequest(b"a"))
+    await service.lock(caller, etcd.LockRequest(b"lock", LEASE))
+    await service.delete_range(caller, etcd.DeleteRangeRequest(b"a"))
+    await service.compact(caller, etcd.CompactionRequest(1))
+    await service.lease_revoke(caller, etcd.LeaseRevokeRequest(LEASE))
+    writes = [request for request in gateways.cluster.nodes[1].requests if isinstance(request, Write)]
+    assert [write.client for write in writes] == ["", *["billing"] * 6]

@@ -468,7 +468,12 @@ class Dispatcher:
         return 0 if session is None else session.number
 
     async def write(
-        self, command: bytes, deadline: Deadline, *, if_interrupted: Callable[[bytes], None] | None = None
+        self,
+        command: bytes,
+        deadline: Deadline,
+        client: str = "",
+        *,
+        if_interrupted: Callable[[bytes], None] | None = None,
     ) -> WriteOutcome:
         """Apply `command` to the state machine exactly once. Raises as `call_leader` does.
 
@@ -477,18 +482,23 @@ class Dispatcher:
         """
         backoff = Backoff()
         try:
-            written = await self._write_once(command, deadline, backoff, if_interrupted)
+            written = await self._write_once(command, client, deadline, backoff, if_interrupted)
         except SessionLost:
             # Every try of this write was answered with a refusal, so it may be sent again in a new session.
-            written = await self._write_once(command, deadline, backoff, if_interrupted)
+            written = await self._write_once(command, client, deadline, backoff, if_interrupted)
         return WriteOutcome(written.index, written.result, backoff.retries > 0)
 
     async def _write_once(
-        self, command: bytes, deadline: Deadline, backoff: Backoff, if_interrupted: Callable[[bytes], None] | None
+        self,
+        command: bytes,
+        client: str,
+        deadline: Deadline,
+        backoff: Backoff,
+        if_interrupted: Callable[[bytes], None] | None,
     ) -> Written:
         scope = self.network.scope()
         session = scope.session or await self._open_session(None, deadline)
-        while (write := session.begin(command)) is None:
+        while (write := session.begin(command, client)) is None:
             session = await self._open_session(session, deadline)
         try:
             return await self.call_leader(write, deadline, backoff)
@@ -502,7 +512,7 @@ class Dispatcher:
             # Large results of other open writes may have filled the session. In its own session, a write is refused
             # only if something is wrong with it.
             opened = await self.call_leader(OpenSession(0), deadline)
-            return await self.call_leader(Write(0, opened.session, 1, 0, command), deadline, backoff)
+            return await self.call_leader(Write(0, opened.session, 1, 0, command, client), deadline, backoff)
         except BaseException as error:
             if if_interrupted is not None and not isinstance(error, ClientError | GeneratorExit):
                 # The session answers a repetition with the first result. Without an answer, it stays unknown.

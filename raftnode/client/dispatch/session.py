@@ -24,9 +24,9 @@ class WriteSession:
         self._lock = RLock()
         self._is_counting = False
 
-    def begin(self, command: bytes) -> Write | None:
+    def begin(self, command: bytes, client: str = "") -> Write | None:
         """Return the next write, open until `end()`; None: it would be too far ahead of the oldest open one."""
-        write = Write(0, self.number, next(self._numbers), self._acknowledged, command)
+        write = Write(0, self.number, next(self._numbers), self._acknowledged, command, client)
         if write.sequence - write.acknowledged > WRITES_AHEAD_MAX:
             self.end(write)
             return None

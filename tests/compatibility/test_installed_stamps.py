@@ -1,0 +1,29 @@
+"""Each release applies, stores and shows the entries that have a time."""
+
+import json
+from pathlib import Path
+
+import pytest
+
+from tests.compatibility.installed import MixedCluster
+from tests.support.scale import DEEP
+
+pytestmark = pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages")
+
+
+def test_a_release_ignores_the_time_of_an_entry(release: Path, tmp_path: Path) -> None:
+    cluster = MixedCluster(tmp_path, release, {})
+    try:
+        for name in cluster.names:
+            cluster.run(name, None if name == "n1" else release)
+        cluster.lead("n1")
+        cluster.must(release, "kv incr n")
+        cluster.replace("n2", release)
+        cluster.lead("n2")
+        cluster.must(None, "kv cas n 1 2")
+        cluster.must(None, "cluster verify")
+        first, _ = map(json.loads, cluster.raftctl_of(None, "log tail --key n --node n2").stdout.splitlines())
+        assert first["ts"]
+        assert "increment" in cluster.raftctl_of(release, "log tail").stdout
+    finally:
+        cluster.kill()
