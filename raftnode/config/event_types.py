@@ -47,6 +47,7 @@ EVENT_LEVELS: Final = {
     "storage.slow": "warn",
     "storage.damaged": "error",
     "storage.healed": "info",
+    "storage.past_dropped": "warn",
     "storage.scrubbed": "info",
     "quota.exceeded": "error",
     "events.not_saved": "warn",

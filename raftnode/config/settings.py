@@ -5,7 +5,7 @@
 """
 
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
 from pathlib import Path
 from typing import Any, Final
@@ -255,6 +255,22 @@ class NodeSettings:
         live=True,
     )
     snapshot_keep: int = setting("snapshot.keep", whole_number(1), 2, "The number of snapshots to keep.", live=True)
+    snapshot_retain: float = setting(
+        "snapshot.retain",
+        parse_duration,
+        86400.0,
+        "How long the past stays on disk, also deleted values. If trailing_entries or keep is set, the default is 0.",
+        live=True,
+        kw_only=True,
+    )
+    snapshot_retain_bytes: int = setting(
+        "snapshot.retain_bytes",
+        _Size(),
+        1 << 30,
+        "The most disk space that the past may take.",
+        live=True,
+        kw_only=True,
+    )
     snapshot_send_rate: int = setting(
         "snapshot.send_rate",
         _Size(),
@@ -386,7 +402,8 @@ class NodeSettings:
     @classmethod
     def from_values(cls, path: Path, values: Mapping[str, Any]) -> "NodeSettings":
         """Return the settings for `values`, as `read_values()` gives them. Raises SettingsError."""
-        settings = cls(**{s.attribute: values[s.key] for s in SETTINGS if s.key in values})
+        values = {**defaults_beside(values), **values}
+        settings = cls(**{s.attribute: values[s.key] for s in SETTINGS})
         _check_together(path, settings)
         return settings
 
@@ -398,6 +415,15 @@ SETTINGS: Final = tuple(
     replace(f.metadata["setting"], attribute=f.name) for f in fields(NodeSettings) if "setting" in f.metadata
 )
 """Every setting, in the order of the file."""
+
+
+def defaults_beside(chosen: Container[str]) -> dict[str, Any]:
+    """Return the default of each setting in a file that has the `chosen` keys."""
+    defaults = {s.key: s.default for s in SETTINGS}
+    if "snapshot.trailing_entries" in chosen or "snapshot.keep" in chosen:
+        # The operator has decided what stays on disk.
+        defaults["snapshot.retain"] = 0.0
+    return defaults
 
 
 def read_values(path: Path, *, missing_ok: bool = True, opener: Opener | None = None) -> dict[str, Any]:

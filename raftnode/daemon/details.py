@@ -10,7 +10,7 @@ from pathlib import Path
 
 from raftnode.cli_common.text import printable
 from raftnode.config import data_files
-from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_file
+from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, defaults_beside, read_file
 from raftnode.config.system import machine_id
 from raftnode.daemon.host import Host, SettingsSource
 from raftnode.daemon.log import LogWriter
@@ -55,7 +55,8 @@ class SelfDescription:
         in_file, chosen, problem = self._file()
         waiting = {key: value for key, value in in_file.items() if value != in_force[key]}
         # These settings came from the file when it was read. The file may have changed later.
-        changed = [setting.key for setting in SETTINGS if in_force[setting.key] != setting.show(setting.default)]
+        defaults = defaults_beside(chosen)
+        changed = [s.key for s in SETTINGS if in_force[s.key] not in (s.show(s.default), s.show(defaults[s.key]))]
         return NodeDetails(
             clock_ms=round(time.time() * 1000),
             host=socket.gethostname(),

@@ -71,11 +71,11 @@ def open_storage(data_dir: DataDir, settings: NodeSettings) -> tuple[Wal, Snapsh
     """Open the log and the snapshots, and count this start. Raises CommandError."""
     try:
         fs = DeferredUnlinkFilesystem()
-        wal = Wal.open(data_dir.wal_path, fs, segment_bytes=settings.segment_bytes)
+        snapshots = SnapshotStore(
+            data_dir.snapshots_path, fs, keep=settings.snapshot_keep, cluster_id=data_dir.identity.cluster_id
+        )
+        wal = Wal.open(data_dir.wal_path, fs, segment_bytes=settings.segment_bytes, covered=snapshots.verified_index)
         try:
-            snapshots = SnapshotStore(
-                data_dir.snapshots_path, fs, keep=settings.snapshot_keep, cluster_id=data_dir.identity.cluster_id
-            )
             data_dir.admit_snapshot(wal, snapshots)
             return wal, snapshots, data_dir.next_boot()
         except BaseException:

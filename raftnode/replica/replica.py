@@ -21,6 +21,7 @@ from raftnode.core.node import RaftNode
 from raftnode.core.ready import Ready
 from raftnode.core.storage import data_bytes
 from raftnode.core.types import EntryKind, LogEntry, NodeId, NodeRole
+from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.component import ReplicaContext, Transport
 from raftnode.replica.durability import Durability
@@ -43,6 +44,7 @@ from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.router import REQUESTS_AT_ONCE, Router
 from raftnode.replica.shutdown import Shutdown
 from raftnode.replica.snapshots.healing import Healer
+from raftnode.replica.snapshots.retention import Retention
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.replica.snapshots.scrubbing import Scrubber
 from raftnode.replica.stalls import Heartbeats, StallDetector
@@ -169,7 +171,16 @@ class Replica:
         )
         self._removals = Removals(context)
         self.members = AppliedMembers(self.address_book.identity, self.events, self._removals.committed)
-        self.snapshots = Snapshots(context, machine=machine, members=self.members, store=store, wal=wal, listener=self)
+        retention = Retention(
+            context,
+            wal=wal,
+            store=store,
+            is_replayable=isinstance(machine.inner, KvMachine),
+            is_full=lambda: self.durability.full,
+        )
+        self.snapshots = Snapshots(
+            context, machine=machine, members=self.members, store=store, wal=wal, retention=retention, listener=self
+        )
         self._scrubber = Scrubber(context, wal=wal, store=store, snapshots=self.snapshots)
         self.healer = Healer(context, wal=wal, store=store, snapshots=self.snapshots, scrubber=self._scrubber)
 
@@ -299,6 +310,7 @@ class Replica:
             after=self.events.previous_end,
             **known,
         )
+        self.snapshots.retention.start()
         self._write_watch.start()
         self._quorum_watch.leader_changed()
 

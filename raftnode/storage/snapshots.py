@@ -133,6 +133,13 @@ class SnapshotStore:
         paths = self.paths()
         return self._stored(paths[0]) if paths else None
 
+    def verified_index(self) -> int:
+        """Read the newest snapshot, and return its last entry; 0 if there is none. Raises SnapshotDamaged."""
+        if (newest := self.latest()) is None:
+            return 0
+        self.verify(newest)
+        return newest.index
+
     def covers(self, index: int) -> bool:
         """Return whether there is a snapshot of entry `index` or a later one. Raises StorageError."""
         newest = next((_NAME.fullmatch(posixpath.basename(path)) for path in self.paths()), None)

@@ -19,6 +19,7 @@ import posixpath
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from os import fspath
 from typing import Final
 
@@ -40,7 +41,7 @@ from raftnode.storage.segment import (
     split_batches,
 )
 from raftnode.storage.segment_end import PREALLOCATE_BYTES, LogFullError, SegmentEnd
-from raftnode.storage.wal_open import Cut, LogOpening, Recovery, Segment, segment_path
+from raftnode.storage.wal_open import Cut, LogOpening, Recovery, Segment, Skip, segment_number, segment_path
 from raftnode.storage.watermark import Watermark, WatermarkFile
 
 __all__ = ["Cut", "LogFullError", "Recovery", "Wal", "WalDamaged"]
@@ -106,6 +107,7 @@ class Wal(LogStorage):
         room_bytes: int = PREALLOCATE_BYTES,
         *,
         read_only: bool = False,
+        covered: Callable[[], int] | None = None,
     ) -> "Wal":
         """Read the log in a directory, or begin one if the directory is missing or empty.
 
@@ -113,10 +115,13 @@ class Wal(LogStorage):
         Small writes are followed by up to `room_bytes` of zeros, which make the writes after them faster.
         A torn tail is truncated, and described by `recovery.cut`. With `read_only` nothing is changed: use it to read
         another process's log. Raises WalDamaged for any other damage.
+
+        `covered` returns the last entry of an intact snapshot. With it, the log may lose damaged or missing segments
+        before that entry, which `recovery.dropped` reports.
         """
         wal = cls(fspath(path), fs or RealFilesystem(), segment_bytes, room_bytes, read_only=read_only)
         try:
-            wal._open()
+            wal._open_past_damage(covered)
         except BaseException as error:
             # What was read may not be durable, so `close()` must not write a watermark.
             wal._failure = error
@@ -133,7 +138,7 @@ class Wal(LogStorage):
         wal = cls(fspath(path), fs or RealFilesystem(), SEGMENT_BYTES, PREALLOCATE_BYTES, read_only=True)
         stopped: StorageError | None = None
         try:
-            wal._open()
+            wal._open(Skip())
         except StorageError as error:
             stopped = error
             wal._stable = wal._last
@@ -198,7 +203,7 @@ class Wal(LogStorage):
 
         If the file system reports less than a block, a write is tried: it may reserve space for root, or not count.
         """
-        probe, free = b"room" * 1024, self._fs.free_bytes(self._path)
+        probe, free = b"room" * 1024, self.free_bytes()
         if free is None or free >= len(probe):
             return True
         path = posixpath.join(self._path, "room")
@@ -208,6 +213,14 @@ class Wal(LogStorage):
         except StorageError:
             return False
         return True
+
+    def free_bytes(self) -> int | None:
+        """Return the free space of the disk; None: unknown."""
+        return self._fs.free_bytes(self._path)
+
+    def batch_sizes(self, first: int, last: int) -> Sequence[int]:
+        """Return the size on disk of each batch that begins with one of these entries."""
+        return self._index.sizes(first, last)
 
     def lost_file(self) -> str:
         """Return the path of a segment that was removed or replaced while the log is open; empty: there is none."""
@@ -538,8 +551,21 @@ class Wal(LogStorage):
             raise
         return file
 
+    def free_compacted(self) -> None:
+        """Remove the segments before a compaction that the disk is too full to record.
+
+        Until the next `sync()` succeeds, the log opens only with `covered`.
+        """
+        self._check()
+        if len(self._index):
+            # That start needs an entry that is compacted, and one that follows it.
+            before = [n for n, segment in self._segments.items() if segment.head.last_index < self._snapshot.index]
+            self._remove_before(min(max(before, default=0), self._index.first_segment() or 0))
+
     def _remove_unneeded(self) -> None:
-        needed = self._index.first_segment() or max(self._segments)
+        self._remove_before(self._index.first_segment() or max(self._segments))
+
+    def _remove_before(self, needed: int) -> None:
         unneeded = [sequence for sequence in self._segments if sequence < needed]
         for sequence in unneeded:
             self._segments.pop(sequence).file.close()
@@ -579,8 +605,28 @@ class Wal(LogStorage):
     def _segment_path(self, sequence: int) -> str:
         return segment_path(self._path, sequence)
 
-    def _open(self) -> None:
-        opening = LogOpening(self._path, self._fs, read_only=self._read_only)
+    def _open_past_damage(self, covered: Callable[[], int] | None) -> None:
+        damage: list[WalDamaged] = []
+        skip = Skip()
+        while True:
+            try:
+                self._open(skip)
+                break
+            except WalDamaged as error:
+                damage.append(error)
+                if covered is None or error.is_whole or segment_number(error.file) <= skip.segment:
+                    raise damage[0] from None
+                self._close_segments()
+                skip = Skip(segment_number(error.file), skip.covered or covered())
+        if damage:
+            self.recovery = replace(self.recovery, dropped=damage[0].summary)
+        if self.readable_from > self.first_index:
+            # The term of the last lost entry is unknown, so one more entry goes.
+            (first,) = self.load_entries(self.readable_from, self.readable_from)
+            self.compact(first.index, first.term)
+
+    def _open(self, skip: Skip) -> None:
+        opening = LogOpening(self._path, self._fs, read_only=self._read_only, skip=skip)
         try:
             cut = opening.read()
         finally:

@@ -44,11 +44,20 @@ class Cut:
 
 @dataclass(frozen=True)
 class Recovery:
-    """What `Wal.open` found. `cut` is None if nothing was torn."""
+    """What `Wal.open` found. `cut` is None if nothing was torn. `dropped` says why old segments were lost."""
 
     entries: int
     segments: int
     cut: Cut | None
+    dropped: str = ""
+
+
+@dataclass(frozen=True)
+class Skip:
+    """Leaves out the segments up to number `segment`, if the rest begins at or before entry `covered`."""
+
+    segment: int = 0
+    covered: int = 0
 
 
 class Segment(msgspec.Struct, frozen=True):
@@ -61,7 +70,8 @@ class Segment(msgspec.Struct, frozen=True):
 class LogOpening:
     """Reads a log's directory. After `read()`, or the error that it raised, the attributes are the log's state."""
 
-    def __init__(self, path: str, fs: Filesystem, *, read_only: bool) -> None:
+    def __init__(self, path: str, fs: Filesystem, *, read_only: bool, skip: Skip) -> None:
+        self._skip = skip
         self._path = path
         self._fs = fs
         self._read_only = read_only
@@ -92,6 +102,7 @@ class LogOpening:
             return None
         # Removals may reach the disk in any order. So segments below a gap are leftovers, if the rest is complete.
         live = sequences[_run_start(sequences) :]
+        live = [sequence for sequence in live if sequence > self._skip.segment] or live[-1:]
         for sequence in live[:-1]:
             self._replay_segment(sequence, last=False)
         newest = self._replay_segment(live[-1], last=True)
@@ -205,7 +216,7 @@ class LogOpening:
     def _check_complete(self, oldest: int) -> None:
         if self.last_index == self.snapshot.index:
             return
-        if not len(self.index) or self.index.first_index() > self.snapshot.index + 1:
+        if not len(self.index) or self.index.first_index() > max(self.snapshot.index + 1, self._skip.covered):
             raise WalDamaged(
                 segment_path(self._path, oldest - 1), 0, self.snapshot.index + 1,
                 "the segment is missing, and no snapshot covers the entries in it",
@@ -253,6 +264,11 @@ class LogOpening:
 def segment_path(path: str, sequence: int) -> str:
     """Return where a segment of the log in `path` is."""
     return posixpath.join(path, f"segment-{sequence:012d}.wal")
+
+
+def segment_number(path: str) -> int:
+    """Return the number of the segment with this path; 0 for any other file."""
+    return int(match[1]) if (match := _SEGMENT_NAME.fullmatch(posixpath.basename(path))) else 0
 
 
 def _run_start(sequences: Sequence[int]) -> int:

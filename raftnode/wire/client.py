@@ -676,6 +676,12 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The URL of each etcd gateway that has run, by the id of its node. That node may have been removed."""
     quota: QuotaStatus | None = None
     """None: the node is embedded, or its version has no quota."""
+    past_index: int | None = None
+    """The oldest entry whose state can be replayed from this node's files; None: it is embedded, or does not say."""
+    past_at: str = ""
+    """The time of that state (RFC 3339)."""
+    retains_past: bool = False
+    """Whether `snapshot.retain` is in effect now."""
 
 
 class LogEntryView(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -70,6 +70,7 @@ def test_every_section_is_read(tmp_path: Path) -> None:
         """,
     )
     assert settings == NodeSettings(
+        snapshot_retain=0.0,
         listen="[::]:7001",
         election_timeout_min=0.5,
         election_timeout_max=1.5,

@@ -42,6 +42,8 @@ def test_tail_and_info_read_a_directory(data_dir: Path, cli: Cli) -> None:
     assert [e["committed"] for e in cli(f"log tail --from 6 --data-dir {data_dir} -o jsonl").lines][:2] == [True, None]
     (log,) = cli(f"log info --data-dir {data_dir} -o json").json["logs"]
     assert log == {
+        "past_index": 0,
+        "past_at": None,
         "node": "n1",
         "id": 1,
         "state": "offline",
@@ -65,6 +67,8 @@ def test_tail_and_info_read_a_directory(data_dir: Path, cli: Cli) -> None:
         "6",
         "1",
         "6",
+        "0",
+        "-",
     ]
 
 

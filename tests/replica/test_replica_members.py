@@ -582,7 +582,9 @@ def test_a_leader_whose_connections_break_is_succeeded_at_once() -> None:
 def test_a_change_that_a_snapshot_covers_is_unknown() -> None:
     """The old leader fell behind and takes a snapshot: what its change became is not told."""
     cluster = Cluster(
-        settings=NodeSettings(snapshot_entries=10, snapshot_trailing=0, check_quorum=False, request_timeout=60.0)
+        settings=NodeSettings(
+            snapshot_entries=10, snapshot_trailing=0, snapshot_retain=0, check_quorum=False, request_timeout=60.0
+        )
     )
     old = cluster.leader()
     cluster.settle()
@@ -683,7 +685,7 @@ def test_a_node_that_installed_a_snapshot_older_than_its_addition_waits_quietly(
 
     snapshot 10 {1 2 3} | 11 ... adds 4 | ...      n4: snapshot 10, restarted before entry 11 arrives
     """
-    cluster = Cluster(settings=NodeSettings(snapshot_entries=0, snapshot_trailing=0))
+    cluster = Cluster(settings=NodeSettings(snapshot_entries=0, snapshot_trailing=0, snapshot_retain=0))
     client = cluster.client()
     leader = cluster.leader()
     for number in range(9):

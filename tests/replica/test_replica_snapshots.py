@@ -111,7 +111,9 @@ def test_a_node_with_nothing_applied_has_no_snapshot_to_take() -> None:
 
 def test_snapshots_are_taken_by_entries_and_keep_the_trailing_ones() -> None:
     """Every `snapshot_entries`, and the log keeps `snapshot_trailing` entries before it."""
-    cluster = Cluster(1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3))
+    cluster = Cluster(
+        1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3, snapshot_retain=0)
+    )
     leader = cluster.leader()
     client = cluster.client()
     fill(cluster, client, leader, 9)
@@ -150,7 +152,9 @@ def test_all_nodes_take_the_same_snapshots(monkeypatch: pytest.MonkeyPatch) -> N
 
 def test_the_larger_the_state_the_more_entries_between_two_snapshots() -> None:
     """So the work of snapshots for each entry does not grow with what is stored."""
-    cluster = Cluster(settings=NodeSettings(snapshot_entries=10, snapshot_bytes=1000, snapshot_trailing=3))
+    cluster = Cluster(
+        settings=NodeSettings(snapshot_entries=10, snapshot_bytes=1000, snapshot_trailing=3, snapshot_retain=0)
+    )
     leader = cluster.leader()
     client = cluster.client()
     client.ask(leader, put(client, b"large", bytes(15_000)))
@@ -171,7 +175,9 @@ def test_a_large_state_skips_a_snapshot_while_snapshots_would_take_much_of_the_t
     monkeypatch: pytest.MonkeyPatch, value_bytes: int, pause: float, expected: list[int]
 ) -> None:
     """A quiet node keeps its log short, and so its restart."""
-    cluster = Cluster(1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3))
+    cluster = Cluster(
+        1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3, snapshot_retain=0)
+    )
     finish_slowly(monkeypatch, cluster)
     leader = cluster.leader()
     client = cluster.client()
@@ -185,7 +191,9 @@ def test_a_large_state_skips_a_snapshot_while_snapshots_would_take_much_of_the_t
 
 def test_a_failed_snapshot_is_repeated_even_if_the_one_before_was_costly(monkeypatch: pytest.MonkeyPatch) -> None:
     """No further write comes, which would make the node look again."""
-    cluster = Cluster(1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3))
+    cluster = Cluster(
+        1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3, snapshot_retain=0)
+    )
     leader = cluster.leader()
     client = cluster.client()
     monkeypatch.setattr(scheduler, "COSTLY_SHARE", 0.001)
@@ -203,7 +211,9 @@ def test_a_failed_snapshot_is_repeated_even_if_the_one_before_was_costly(monkeyp
 
 def test_a_snapshot_that_missed_its_turn_is_taken_later(monkeypatch: pytest.MonkeyPatch) -> None:
     """Here one takes so long that two turns pass. The one after that is on time again."""
-    cluster = Cluster(1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3))
+    cluster = Cluster(
+        1, settings=NodeSettings(snapshot_entries=10, snapshot_bytes=0, snapshot_trailing=3, snapshot_retain=0)
+    )
     leader = cluster.leader()
     client = cluster.client()
     with monkeypatch.context() as slow:
@@ -220,7 +230,9 @@ def test_a_snapshot_that_missed_its_turn_is_taken_later(monkeypatch: pytest.Monk
 
 def test_snapshots_are_taken_by_bytes() -> None:
     """After `snapshot_bytes` of applied commands."""
-    cluster = Cluster(1, settings=NodeSettings(snapshot_entries=0, snapshot_bytes=10_000, snapshot_trailing=3))
+    cluster = Cluster(
+        1, settings=NodeSettings(snapshot_entries=0, snapshot_bytes=10_000, snapshot_trailing=3, snapshot_retain=0)
+    )
     leader = cluster.leader()
     client = cluster.client()
     for _ in range(4):

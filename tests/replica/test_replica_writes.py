@@ -153,7 +153,9 @@ def test_a_leader_that_steps_down_lets_no_writer_wait_for_long() -> None:
 def test_a_write_that_a_snapshot_covers_is_unknown() -> None:
     """The old leader fell behind and takes a snapshot: what its entry became is not told."""
     cluster = Cluster(
-        settings=NodeSettings(snapshot_entries=10, snapshot_trailing=0, check_quorum=False, request_timeout=60.0)
+        settings=NodeSettings(
+            snapshot_entries=10, snapshot_trailing=0, snapshot_retain=0, check_quorum=False, request_timeout=60.0
+        )
     )
     old = cluster.leader()
     mine, other = cluster.client(), cluster.client()
@@ -192,7 +194,7 @@ def wire_result(answer: wire.Answer) -> bytes:
 
 def test_a_retry_is_known_to_a_node_that_learnt_the_session_from_a_snapshot() -> None:
     """Sessions and results are in the snapshot, and survive a restart of every node."""
-    cluster = Cluster(settings=NodeSettings(snapshot_entries=0, snapshot_trailing=0))
+    cluster = Cluster(settings=NodeSettings(snapshot_entries=0, snapshot_trailing=0, snapshot_retain=0))
     leader = cluster.leader()
     client = cluster.client()
     session = open_session(cluster, client, leader)

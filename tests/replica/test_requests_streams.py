@@ -51,7 +51,7 @@ def test_an_impossible_range_is_refused(first: int, last: int) -> None:
 
 def test_a_compacted_entry_is_told_with_the_first_that_is_there() -> None:
     """So that the reader goes on there."""
-    _, client = filled(20, snapshot_trailing=2)
+    _, client = filled(20, snapshot_trailing=2, snapshot_retain=0)
     assert isinstance(client.ask(1, wire.TriggerSnapshot(client.next_id())), wire.SnapshotTaken)
     answer = failed(client.ask(1, log(client, 3, 20)))
     assert (answer.code, answer.detail) == (ErrorCode.COMPACTED, 20)
@@ -196,7 +196,7 @@ def test_polls_that_were_answered_early_leave_nothing_behind() -> None:
 
 def test_a_digest_of_the_log_is_that_of_its_entries() -> None:
     """Of the range that was asked for, both ends included, and of nothing that is not committed or is discarded."""
-    _, client = filled(20, snapshot_trailing=2)
+    _, client = filled(20, snapshot_trailing=2, snapshot_retain=0)
     entries = client.ask(1, log(client, 3, 9))
     assert isinstance(entries, wire.LogResult)
     answer = client.ask(1, wire.GetLogDigest(client.next_id(), 3, 9))

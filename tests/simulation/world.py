@@ -83,6 +83,7 @@ class World:
             snapshot_entries=self.rng.choice([0, 15, 40]),
             snapshot_bytes=self.rng.choice([0, 2000]),
             snapshot_trailing=self.rng.choice([0, 3, 20]),
+            snapshot_retain=4.0 if seed % 4 == 3 else 0.0,
             request_timeout=1.0,
             no_leader_timeout=0.5,
             check_quorum=self.rng.random() < 0.8,

@@ -77,7 +77,7 @@ DELAY_SECONDS = 0.0005
 LEADER = NodeRole.LEADER
 AT_ONCE_MAX = 5000
 """More events than that at one moment are a node that asks for turns and does nothing in them."""
-SETTINGS = NodeSettings(snapshot_entries=0, snapshot_bytes=0, snapshot_trailing=5)
+SETTINGS = NodeSettings(snapshot_entries=0, snapshot_bytes=0, snapshot_trailing=5, snapshot_retain=0)
 
 
 def address_of(node: int) -> str:
@@ -284,8 +284,14 @@ class Node:
             data_dir.close()
             raise DataDirError(DATA, "identity.json has format 2", "run a newer version", is_whole=True)
         transport = _Transport(self, self._boot)
-        wal = self.storage = Wal.open(data_dir.wal_path, self.fs, self.cluster.segment_bytes, self.cluster.room_bytes)
         snapshots = SnapshotStore(data_dir.snapshots_path, self.fs, self.snapshot_keep, wall_clock=self.wall_clock)
+        wal = self.storage = Wal.open(
+            data_dir.wal_path,
+            self.fs,
+            self.cluster.segment_bytes,
+            self.cluster.room_bytes,
+            covered=snapshots.verified_index,
+        )
         data_dir.admit_snapshot(wal, snapshots)
         replica = Replica(
             identity=data_dir.identity,

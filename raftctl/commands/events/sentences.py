@@ -58,6 +58,7 @@ TEMPLATES: Final[Mapping[str, str]] = {
     "storage.slow": "has a slow disk[: an fsync took {fsync_seconds}]",
     "storage.damaged": "found damaged data[: {reason}]",
     "storage.healed": "healed[ {kind}][ {file_name}]",
+    "storage.past_dropped": "discarded old log entries early[: {reason}]",
     "storage.scrubbed": "checked its files[ ({bytes})][ in {seconds}][; damaged: {damaged}]",
     "quota.exceeded": "refuses writes above the quota[ of {quota_bytes}]",
     "events.not_saved": "could not save its events[: {reason}]",

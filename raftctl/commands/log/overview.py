@@ -7,7 +7,7 @@ from msgspec import structs, to_builtins
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.log.source import NODE, LogSource, from_first, log_source
+from raftctl.commands.log.source import NODE, DirectorySource, LogSource, from_first, log_source
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.local.processes import locked_by
 from raftctl.offline.data_dir import DATA_DIR, members_record, of_later_version, open_log, storage_errors
@@ -28,11 +28,15 @@ INFO_COLUMNS: Final = (
     *(Column(c, of=f"{c.lower()}_index") for c in ("FIRST", "LAST", "COMMIT", "APPLIED", "SNAPSHOT")),
     Column("SNAPSHOT TERM"),
 )
+PAST_COLUMNS: Final = (Column("PAST", of="past_index"), Column("SINCE", is_time=True, of="past_at"))
 
 
 @command("log info", connects=True, from_bundle=True, timeout=2.0)
 def info(ctx: CommandContext, *, data_dir: Annotated[str | None, DATA_DIR] = None) -> None:
     """Show where each member's log begins and ends, and what its snapshot covers.
+
+    PAST and SINCE are the oldest revision that can be replayed from a member, and its time. The setting snapshot.retain
+    decides how far back that is.
 
     With --data-dir, it shows the log of that directory, and the last entry that is known to be committed. If the
     directory is damaged, the exit code is 3.
@@ -45,12 +49,15 @@ def info(ctx: CommandContext, *, data_dir: Annotated[str | None, DATA_DIR] = Non
     with ctx.cluster() as cluster:
         view = fetch_view(cluster)
     logs = [{"node": m.name, "id": m.id, "state": m.state} | _log_state(m) for m in view.members]
-    ctx.output.emit(list_report("log.info", {"logs": logs}, "logs", "log.state", INFO_COLUMNS, name="node"))
+    ctx.output.emit(
+        list_report("log.info", {"logs": logs}, "logs", "log.state", INFO_COLUMNS + PAST_COLUMNS, name="node")
+    )
 
 
 def _show_directory(ctx: CommandContext, data_dir: str) -> None:
     """Show where a data directory's log begins and ends. Raises CommandError."""
     with open_log(data_dir) as log:
+        past_index, past_at = min(DirectorySource(log).bases().items(), default=(None, ""))
         record = {
             "node": log.node,
             "id": log.id,
@@ -64,14 +71,16 @@ def _show_directory(ctx: CommandContext, data_dir: str) -> None:
             "snapshot_term": log.snapshot_term,
             "known_committed_index": log.known_committed,
             "damage": list(log.damage),
+            "past_index": past_index,
+            "past_at": past_at or None,
         }
-        columns = (*INFO_COLUMNS, Column("KNOWN COMMITTED", of="known_committed_index"))
+        columns = (*INFO_COLUMNS, Column("KNOWN COMMITTED", of="known_committed_index"), *PAST_COLUMNS)
         ctx.output.emit(list_report("log.info", {"logs": [record]}, "logs", "log.state", columns, name="node"))
         if log.damage:
             raise log.damaged()
 
 
-def _log_state(member: Member) -> dict[str, int]:
+def _log_state(member: Member) -> dict[str, int | str | None]:
     """Return what a member that answered says about its log."""
     status = member.status
     if status is None:
@@ -84,6 +93,8 @@ def _log_state(member: Member) -> dict[str, int]:
         "applied_index": status.applied_index,
         "snapshot_index": status.snapshot_index,
         "snapshot_term": status.snapshot_term,
+        "past_index": status.past_index,
+        "past_at": status.past_at or None,
     }
 
 
@@ -106,7 +117,7 @@ def stats(
     with log_source(ctx, node, data_dir) as source:
         found = _count(ctx, source, limit)
         speeds = rates(source.snapshots())
-    segments = source.segments
+    segments = source.segments()
     record = {
         "node": source.node,
         "first_index": source.first_index,
@@ -168,9 +179,9 @@ def _title(source: LogSource, found: Statistics, speeds: list[Rate]) -> str:
         f"{shown_time(r.ended)}"
         for r in speeds
     ]
-    if source.segments is not None:
-        size = sum(size for _, size in source.segments)
-        lines.append(f"  files  {counted(len(source.segments), 'segment')}, {format_bytes(size)}")
+    if (segments := source.segments()) is not None:
+        size = sum(size for _, size in segments)
+        lines.append(f"  files  {counted(len(segments), 'segment')}, {format_bytes(size)}")
     return "\n".join(lines)
 
 

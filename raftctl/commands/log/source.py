@@ -50,8 +50,6 @@ class LogSource(ABC):
     """The last entry that is known to be committed."""
     data_dir: str | None = None
     """None: a member's log, of which only committed entries are shown."""
-    segments: tuple[tuple[str, int], ...] | None = None
-    """The files of the log with their sizes; None for a member, which does not report them."""
     damage: CommandError | None = None
     """The error for a part of the log that cannot be read, if there is one."""
 
@@ -71,6 +69,10 @@ class LogSource(ABC):
     @abstractmethod
     def snapshot_chunks(self, index: int) -> Generator[bytes, None, StoredSnapshot]:
         """Give the machine's chunks in the snapshot of entry `index`, and return its head. Raises CommandError."""
+
+    def segments(self) -> tuple[tuple[str, int], ...] | None:
+        """Return the files of the log with their sizes; None for a member, which does not report them."""
+        return None
 
     def bases(self) -> dict[int, str]:
         """Return the states from which the log can be replayed: the time of each snapshot, by its last entry.
@@ -118,7 +120,7 @@ def log_source(ctx: CommandContext, node: str | None, data_dir: str | None) -> I
                 "use only one of them",
             )
         with open_log(data_dir) as log:
-            yield _DirectorySource(log)
+            yield DirectorySource(log)
         return
     with ctx.cluster() as cluster:
         yield member_source(ctx, cluster, node)
@@ -145,7 +147,7 @@ def log_sources(ctx: CommandContext, places: Sequence[str]) -> Iterator[list[Log
                 sources.append(stack.enter_context(_bundled(ctx, bundle, node)))
                 continue
             if _is_path(place):
-                sources.append(_DirectorySource(stack.enter_context(open_log(place))))
+                sources.append(DirectorySource(stack.enter_context(open_log(place))))
                 continue
             if cluster is None:
                 cluster = stack.enter_context(ctx.cluster())
@@ -285,7 +287,7 @@ class MemberLog:
         return self._cluster.call_any(ListSnapshots(0), self._address).snapshots
 
 
-class _DirectorySource(LogSource):
+class DirectorySource(LogSource):
     """The log in a data directory."""
 
     def __init__(self, log: OfflineLog) -> None:
@@ -293,8 +295,10 @@ class _DirectorySource(LogSource):
         self.cluster_id = log.cluster_id
         self.first_index, self.last_index, self.committed_to = log.first_index, log.last_index, log.committed_to
         self.data_dir = log.data_dir
-        self.segments = tuple(_segments(os.path.join(log.data_dir, data_files.WAL)))
         self.damage = log.damaged() if log.damage else None
+
+    def segments(self) -> tuple[tuple[str, int], ...]:
+        return tuple(_segments(os.path.join(self._log.data_dir, data_files.WAL)))
 
     @property
     def node(self) -> str:

@@ -66,6 +66,7 @@ class StatusReport(Component):
         if member_health is not None:
             # Only here, because without a standing, clients take a recent contact as a sign that the member is up.
             members = [_with_health(self._with_calls(member), member_health.get(member.id)) for member in members]
+        oldest = self._snapshots.retention.oldest
         return NodeStatus(
             cluster_id=identity.cluster_id,
             cluster_name=identity.cluster_name,
@@ -105,6 +106,9 @@ class StatusReport(Component):
             snapshot_failure=self._snapshots.failure,
             gateways=store.gateways() if isinstance(store := self._machine.inner, KvMachine) else {},
             quota=self._quota.status(),
+            past_index=None if oldest is None else oldest.index,
+            past_at="" if oldest is None else oldest.created_at,
+            retains_past=self._snapshots.retention.is_active,
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

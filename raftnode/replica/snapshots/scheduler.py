@@ -18,6 +18,7 @@ from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.membership.applied_config import AppliedMembers
 from raftnode.replica.reporting.events import EventValue
+from raftnode.replica.snapshots.retention import Retention
 from raftnode.replica.snapshots.snapshot_transfer import (
     STEP_SECONDS,
     SnapshotReceiving,
@@ -75,6 +76,7 @@ class Snapshots(Component):
         members: AppliedMembers,
         store: SnapshotStore,
         wal: Wal,
+        retention: Retention,
         listener: SnapshotListener,
     ) -> None:
         super().__init__(context)
@@ -82,6 +84,8 @@ class Snapshots(Component):
         self._members = members
         self._store = store
         self._wal = wal
+        self.retention = retention
+        retention.on_released = self._compact_if_allowed
         self._listener = listener
         self.on_damaged: Callable[[str, StorageError], None] = lambda path, error: None
         """Called with the path of a snapshot that cannot be read, and the error."""
@@ -133,6 +137,7 @@ class Snapshots(Component):
         """Apply new settings. `snapshot_keep` counts from the next snapshot on."""
         self._settings = settings
         self._store.keep = settings.snapshot_keep
+        self.retention.configure(settings)
 
     def close(self) -> None:
         """Give up the snapshot that is being taken, and take no other: this node is stopping."""
@@ -258,16 +263,20 @@ class Snapshots(Component):
         self._not_before = 0.0
         self.bytes_since -= self._bytes_covered
         self.newest, self._newest_damaged, self.failure = stored, False, ""
-        if self.may_compact:
-            self.compact()
+        self.retention.add(stored)
+        self._compact_if_allowed()
         begins = node.log_snapshot_index + 1
         self._emit("snapshot.taken", index=stored.index, size_bytes=stored.size_bytes, log_begins=begins)
         self._listener.snapshot_taken(stored)
         return True
 
+    def _compact_if_allowed(self) -> None:
+        if self.may_compact:
+            self.compact()
+
     def compact(self, at_least: int = 0) -> None:
-        """Discard the entries that the newest snapshot covers, but keep the trailing ones after `at_least`."""
-        covered = 0 if self.newest is None else self.newest.index
+        """Discard the entries that the newest snapshot covers, but keep the past and trailing ones after `at_least`."""
+        covered = 0 if self.newest is None else min(self.newest.index, self.retention.needed_after)
         index = max(covered - self._settings.snapshot_trailing, at_least)
         if index > self._node.log_snapshot_index:
             self._node.compact(index)
@@ -287,6 +296,8 @@ class Snapshots(Component):
     def _taking_failed(self, error: StorageError) -> None:
         """Give up a snapshot that could not be stored. Keep the log, and try again later."""
         self.stop_taking()
+        if isinstance(error, NoSpaceError):
+            self.retention.make_room()
         self._costly_until = 0.0
         self.back_off()
         self.failure = str(error)
@@ -356,6 +367,7 @@ class Snapshots(Component):
             raise
         except NoSpaceError as error:
             self._node.abort_incoming_snapshot()
+            self.retention.make_room()
             raise InvalidRequest(
                 f"there is not enough free space for the snapshot of entry {request.last_included_index}"
             ) from error
@@ -364,6 +376,7 @@ class Snapshots(Component):
         self.stop_taking()
         self.newest, self._newest_damaged, self.failure = stored, False, ""
         self.bytes_since = 0
+        self.retention.add(stored)
         self._members.load(stored.configuration)
         self._listener.snapshot_installed(stored.index)
         self._emit("snapshot.installed", index=stored.index, size_bytes=stored.size_bytes)
@@ -446,6 +459,7 @@ class Snapshots(Component):
             # That proves nothing about the file. The core asks for the snapshot again.
             return
         self._store.distrust(path)
+        self.retention.forget(path)
         self.on_damaged(path, error)
         if self.newest is not None and self.newest.path == path:
             self._newest_damaged = self.has_work = True
