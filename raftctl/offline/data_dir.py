@@ -36,6 +36,7 @@ class OfflineLog:
 
     data_dir: str
     node: str
+    identity: NodeIdentity | None
     id: int | None
     cluster_id: str | None
     term: int
@@ -84,6 +85,7 @@ def open_log(data_dir: str) -> Iterator[OfflineLog]:
         yield OfflineLog(
             data_dir=data_dir,
             node=identity.node_name if identity else "?",
+            identity=identity,
             id=identity.node_id if identity else None,
             cluster_id=identity.cluster_id if identity else None,
             term=look.wal.load_hard_state().current_term,

@@ -30,7 +30,16 @@ from raftnode.storage.segment import OtherFormat
 from raftnode.storage.snapshot_file import SnapshotDamaged, StoredSnapshot, read_chunks, read_head
 from raftnode.storage.wal import Cut, Wal, WalDamaged
 
-__all__ = ["Damage", "DataDirError", "DataDirReader", "SnapshotDamaged", "StorageError", "Verification", "WalDamaged"]
+__all__ = [
+    "Damage",
+    "DataDirError",
+    "DataDirReader",
+    "SerializationError",
+    "SnapshotDamaged",
+    "StorageError",
+    "Verification",
+    "WalDamaged",
+]
 
 READS_MAX: Final = 3
 REREAD_DELAY_S: Final = 0.05

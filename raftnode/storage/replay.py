@@ -13,10 +13,12 @@ import msgspec
 
 from raftnode.core.errors import SerializationError, StorageError
 from raftnode.core.membership import Configuration, SnapshotMeta, decode_configuration, make_configuration
-from raftnode.core.types import EntryKind, SnapshotPoint
+from raftnode.core.types import EntryKind, LogEntry, SnapshotPoint
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.inspect import DataDirReader, Verification
 from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
+
+_COMMAND: Final = EntryKind.COMMAND
 
 UNKNOWN_MEMBERS: Final = make_configuration([1])
 """Stands for the members if identity.json is lost and neither a snapshot nor the log names them."""
@@ -76,6 +78,30 @@ def _continues(base: StoredSnapshot, point: SnapshotPoint, found: Verification) 
     return any(run.first_index <= base.index <= run.last_index and run.term == base.term for run in found.terms)
 
 
+class Replayer:
+    """Applies consecutive entries to a machine that has the state of `base`. Without a base, `members` are in force."""
+
+    def __init__(self, machine: Machine | None, base: StoredSnapshot | None, members: Configuration) -> None:
+        self._machine = machine
+        self.index, self.term, self.members = (base.index, base.term, base.configuration) if base else (0, 0, members)
+
+    def apply(self, entry: LogEntry) -> object:
+        """Apply the next entry, and return the outcome of a command. Raises StorageError."""
+        self.index, self.term = entry.index, entry.term
+        if entry.kind is _COMMAND and self._machine is not None:
+            return self._machine.apply(entry.index, entry.data)
+        if entry.kind is EntryKind.CONFIGURATION:
+            self.members = decode_configuration(entry.data)
+        elif entry.kind is EntryKind.LEVEL and self._machine is not None:
+            self._machine.apply_level(entry.index, entry.data)
+        return None
+
+
+def voters(contexts: dict[int, bytes]) -> Configuration:
+    """Return the configuration of the voters with these member contexts."""
+    return make_configuration(contexts, contexts=contexts)
+
+
 def replay(
     reader: DataDirReader,
     extent: Extent,
@@ -87,23 +113,15 @@ def replay(
 
     Without a machine only the members are followed. `progress` is called with each applied index. Raises StorageError.
     """
-    index, term, members = 0, 0, extent.members
-    if extent.base is not None:
-        index, term = extent.base.index, extent.base.term
-        if machine is not None:
-            _load(machine, extent.base)
-    for entry in reader.entries(index + 1, to):
-        if entry.kind is EntryKind.CONFIGURATION:
-            members = decode_configuration(entry.data)
-        elif entry.kind is EntryKind.COMMAND and machine is not None:
-            machine.apply(entry.index, entry.data)
-        elif entry.kind is EntryKind.LEVEL and machine is not None:
-            machine.apply_level(entry.index, entry.data)
-        index, term = entry.index, entry.term
-        progress(index)
-    if index != to:
-        raise StorageError(f"the log in {reader.path} ends at entry {index}, before {to}")
-    return SnapshotMeta(index, term, members)
+    replayer = Replayer(machine, extent.base, extent.members)
+    if extent.base is not None and machine is not None:
+        _load(machine, extent.base)
+    for entry in reader.entries(replayer.index + 1, to):
+        replayer.apply(entry)
+        progress(entry.index)
+    if replayer.index != to:
+        raise StorageError(f"the log in {reader.path} ends at entry {replayer.index}, before {to}")
+    return SnapshotMeta(replayer.index, replayer.term, replayer.members)
 
 
 def _load(machine: Machine, base: StoredSnapshot) -> None:

@@ -96,7 +96,8 @@ def test_a_revision_is_shown_as_it_was_or_not_at_all(cluster: FakeCluster, cli: 
     cluster.machine.restore(list(cluster.machine.snapshot()))
     then = cli(command, r"k\n")
     apply(cluster, kv.Delete(b"k\n"))
-    assert cli(command, r"k\n", "--revision", "2") == then
+    cluster.first_log_index = 3
+    assert cli(command, r"k\n", "--revision", "2").out == then.out != ""
     for revision, error in ((1, "E_COMPACTED"), (4, "E_NOT_FOUND")):
         got = cli(f"{command} --hex 6b0a --revision {revision}")
         assert (got.code, got.error, got.out) == (3, error, "")
@@ -111,7 +112,7 @@ def test_an_old_leader_does_not_know_the_ttls_of_the_past(cluster: FakeCluster, 
         )
 
     apply(cluster, kv.PutExpiring(b"k", b"", 9000), kv.Delete(b"k"))
-    cluster.interfere = answer
+    cluster.interfere, cluster.first_log_index = answer, 3
     assert cli("kv export --revision 1").error == "E_COMPACTED"
 
 

@@ -52,6 +52,18 @@ def chosen_range(ctx: CommandContext, since: str | None, until: str | None, *, c
     return range
 
 
+def chosen_moment(ctx: CommandContext, text: str) -> float:
+    """Return the time of --at, in seconds since the epoch. Raises UsageError."""
+    if text.isdigit() and not _DATE.fullmatch(text):
+        why = "it may be a revision or a number of seconds"
+        raise UsageError(f"--at cannot be {text}", why, f"write --revision {text}, or --at {text}s")
+    moment = _moment("--at", text, ctx.now)
+    if moment > ctx.now:
+        raise UsageError(f"--at {text} is in the future", f"the local time is {_local(ctx.now)}", f"write {WHEN}")
+    _note_zone("--at", text, moment)
+    return moment
+
+
 def _note_zone(option: str, text: str, moment: float) -> None:
     if not _lacks_zone(text):
         return

@@ -6,12 +6,16 @@ from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.commands.events.time_range import chosen_moment
+from raftctl.commands.kv.export_past import PastExport
 from raftctl.commands.kv.export_sources import Exporter
 from raftctl.commands.kv.input_file import Copy
 from raftctl.commands.kv.revisions import REVISION
 from raftctl.commands.kv.store import resolve_prefix
 from raftctl.commands.kv.values import decode_key
+from raftctl.commands.past.moment import AT, require_one
 from raftctl.commands.snapshot.files import read_standard_input
+from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
@@ -27,6 +31,7 @@ def export(
     prefix: Annotated[str, Arg("PREFIX", "The key prefix; omit it for all keys.")] = "",
     *,
     snapshot: Annotated[str | None, SNAPSHOT] = None,
+    at: Annotated[str | None, AT] = None,
     revision: Annotated[int | None, REVISION] = None,
     through: Annotated[int | None, THROUGH] = None,
     skip_leased: Annotated[bool, Opt("--skip-leased", "Leave out the keys that have a lease.")] = False,
@@ -47,7 +52,8 @@ def export(
 
     To follow the keys from there, pass the last line's revision to `kv watch --after`.
 
-    --revision fails as in `kv list`. For --through, see UNDO A DELETION in raft-operations(7).
+    --at and --revision report the chosen revision and its time on standard error, and warn if it lies inside a
+    deletion. See READ AN EARLIER STATE in raft-operations(7).
 
     Example: raftctl kv export users/ >users.jsonl
     """
@@ -57,9 +63,8 @@ def export(
             "it consists of JSON lines",
             advise("omit -o; for other formats, use", "kv list"),
         )
-    if revision is not None and snapshot is not None:
-        why = "a snapshot has only one revision"
-        raise UsageError("--revision and --snapshot cannot be used together", why, "use only one of them")
+    require_one(revision=revision, snapshot=snapshot, at=at)
+    time = None if at is None else chosen_moment(ctx, at)
     if through is not None and (revision is None or through < revision):
         why = "the two are the ends of a range of revisions"
         raise UsageError(
@@ -70,13 +75,14 @@ def export(
     if snapshot is not None:
         with _as_file(snapshot) as file:
             exporter.from_snapshot(file, "standard input" if snapshot == "-" else file, wanted)
+    elif revision is None and time is None:
+        with ctx.cluster() as cluster:
+            exporter.from_present(cluster, resolve_prefix(cluster, wanted, "linearizable", hex_=hex_))
     else:
         with ctx.cluster() as cluster:
-            resolved = resolve_prefix(cluster, wanted, "linearizable", hex_=hex_, revision=revision)
-            if revision is None:
-                exporter.from_present(cluster, resolved)
-            else:
-                exporter.from_history(cluster, resolved, revision, through or revision)
+            past = PastExport(ctx, cluster, exporter, wanted, hex_=hex_)
+            revision = revision or past.revision_at(time or 0.0)
+            note(f"exported {past.write(revision, through or revision)}")
     if exporter.skipped:
         ctx.note(
             f"the export leaves out {counted(exporter.skipped, 'key')} with {'a' if skip_leased else 'an ended'} lease"

@@ -1,15 +1,19 @@
-"""Where `raftctl kv export` takes its keys from: the present store, its history, or a snapshot."""
+"""Where `raftctl kv export` takes its keys from: the present store, its history, a replay, or a snapshot."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import takewhile
 from typing import Final
+
+from msgspec.structs import replace
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import ExportWriter, Item
-from raftctl.commands.kv.paging import L, Timed, read_past, read_with_ttls
+from raftctl.commands.kv.paging import L, Lister, Timed, TimedKey, all_keys, read_past, read_with_ttls, timed_keys
 from raftctl.commands.kv.revisions import compacted
+from raftctl.commands.past.replay import Replay, lister
 from raftctl.commands.snapshot.files import opened, read_snapshot
+from raftctl.offline.log_entries import command_of
 from raftctl.offline.snapshot_contents import keys_needed, read_records, read_ttls
 from raftctl.view.keys import readable_prefixes
 from raftnode.cli_common.advice import advise
@@ -57,8 +61,8 @@ class Exporter:
             if not start:
                 self.writer.begin(cluster.cluster_id, prefix)
                 through = listed
-            for found_key in _keys(part):
-                self._add_key(*found_key)
+            for found_key in timed_keys(part):
+                self._add_key(found_key)
             more = part.result.more
             following = part.result.items[-1].key + b"\0" if more else b""
             del part
@@ -77,15 +81,9 @@ class Exporter:
     def from_history(self, cluster: Cluster, prefix: bytes, revision: int, through: int) -> None:
         """Write the keys of `revision`, and then the puts up to `through`."""
         self._read_past(cluster, kv.List(prefix, b"", 1, True, through))
-        if MARK.startswith(readable_prefixes(cluster.call_any, named=self._ctx.trust is not None)):
-            self._marks = _marks(item for item, _, _ in self._keys_at(cluster, MARK, revision))
-        if self._marks:
-            self._leases = {
-                lease_named(item.key): ttl_ms for item, ttl_ms, _ in self._keys_at(cluster, LEASE, revision)
-            }
-        self.writer.begin(cluster.cluster_id, prefix)
-        for found_key in self._keys_at(cluster, prefix, revision):
-            self._add_key(*found_key)
+        may_read_marks = MARK.startswith(readable_prefixes(cluster.call_any, named=self._ctx.trust is not None))
+        list_keys = history_lister(self._ctx, cluster, revision)
+        self._write_keys(list_keys, cluster.cluster_id, prefix, with_marks=may_read_marks)
         after = revision
         while after < through:
             found = self._read(cluster, kv.Changes(prefix, after, kv.LIST_ITEMS_MAX), kv.ChangesResult)
@@ -98,6 +96,19 @@ class Exporter:
             for put, lease in puts:
                 self._add(put, lease)
             after = found.result.through
+        self.writer.end(through)
+
+    def from_replay(self, replay: Replay, prefix: bytes, through: int) -> None:
+        """Write the keys of a replay, and then the puts up to `through`."""
+        list_keys = lister(replay.store)
+        self._write_keys(list_keys, replay.source.cluster_id or "", prefix)
+        for view in replay.entries(through):
+            replay.apply(view)
+            index, command = view.entry.index, command_of(view)
+            for key in dict.fromkeys(kv.written_keys(command) if command else ()):
+                if key.startswith(prefix) and replay.store.record(key) and replay.store.revisions(key)[1] == index:
+                    (put,) = timed_keys(list_keys(kv.List(key, limit=1)))
+                    self._add(Item(key, put.record.value, put.ttl_ms, index), put.lease)
         self.writer.end(through)
 
     def from_snapshot(self, file: str, name: str, prefix: bytes) -> None:
@@ -122,7 +133,7 @@ class Exporter:
                 while expiring is not None and expiring[0] < record.key:
                     expiring = next(times, None)
                 ttl_ms = expiring[1] if expiring is not None and expiring[0] == record.key else 0
-                self._add_key(record, ttl_ms, record.lease)
+                self._add_key(TimedKey(record, ttl_ms, record.lease))
         self.writer.end(checked.contents.revision)
 
     def _read(self, cluster: Cluster, query: kv.List | kv.Changes, expected: type[L]) -> Timed[L]:
@@ -133,16 +144,17 @@ class Exporter:
         cluster.deadline = Deadline(self._ctx.timeout)
         return read_past(cluster, query)
 
-    def _keys_at(self, cluster: Cluster, prefix: bytes, revision: int) -> Iterator[tuple[kv.KeyValue, int, int]]:
-        start = b""
-        while True:
-            part = self._read_past(cluster, kv.List(prefix, start, PART_KEYS, revision=revision))
-            yield from _keys(part)
-            if not part.result.more:
-                return
-            start = part.result.items[-1].key + b"\0"
+    def _write_keys(self, list_keys: Lister, cluster_id: str, prefix: bytes, *, with_marks: bool = True) -> None:
+        if with_marks:
+            self._marks = read_marks(list_keys)
+        if self._marks:
+            self._leases = {lease_named(each.record.key): each.ttl_ms for each in all_keys(list_keys, kv.List(LEASE))}
+        self.writer.begin(cluster_id, prefix)
+        for key in all_keys(list_keys, kv.List(prefix, limit=PART_KEYS)):
+            self._add_key(key)
 
-    def _add_key(self, record: kv.KeyValue | Record, ttl_ms: int, lease: int) -> None:
+    def _add_key(self, key: TimedKey) -> None:
+        record, ttl_ms, lease, _ = key
         if self._marks:
             # An import could not tell which marks are stale, so they are applied here, and left out.
             if marked_key(record.key)[0]:
@@ -162,9 +174,19 @@ class Exporter:
             self._progress(f"exporting: {counted(self.writer.keys, 'key')}")
 
 
-def _keys(part: Timed[kv.ListResult]) -> Iterator[tuple[kv.KeyValue, int, int]]:
-    """Give the keys with their TTLs and leases."""
-    return zip(part.result.items, part.ttls_ms, part.leases, strict=True)
+def history_lister(ctx: CommandContext, cluster: Cluster, revision: int) -> Lister:
+    """Return the function that lists the keys of a revision in the leader's history."""
+
+    def list_keys(query: kv.List) -> Timed[kv.ListResult]:
+        cluster.deadline = Deadline(ctx.timeout)
+        return read_past(cluster, replace(query, revision=revision))
+
+    return list_keys
+
+
+def read_marks(list_keys: Lister) -> dict[tuple[bytes, int], int]:
+    """Return the lease that a gateway of 0.3.0 has marked for each key and mod_revision."""
+    return _marks(each.record for each in all_keys(list_keys, kv.List(MARK)))
 
 
 def _changes(found: Timed[kv.ChangesResult]) -> Iterable[tuple[Item, int]]:

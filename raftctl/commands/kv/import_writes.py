@@ -24,7 +24,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import Item
 from raftctl.commands.kv.import_selection import Selection
-from raftctl.commands.kv.paging import read_with_ttls
+from raftctl.commands.kv.paging import TimedKey, read_with_ttls, timed_keys
 from raftctl.commands.kv.pipeline import Pipeline
 from raftctl.commands.kv.store import evaluate, stopped_halfway
 from raftctl.commands.kv.values import kv_result
@@ -66,15 +66,6 @@ class _Write(NamedTuple):
     create_revision: int = 0
     mod_revision: int = 0
     ttl_ms: int = 0
-
-
-class _Present(NamedTuple):
-    """A key of the cluster."""
-
-    record: kv.KeyValue
-    ttl_ms: int
-    lease: int
-    origin: int
 
 
 class Importer:
@@ -234,7 +225,7 @@ class Importer:
                 self._count_kept_ttl(item, writes.pop(item.key))
         return list(writes.values())
 
-    def _spare(self, item: Item, present: _Present) -> bool:
+    def _spare(self, item: Item, present: TimedKey) -> bool:
         """Return whether a key must stay as it is, because it may have another owner. If so, count it."""
         found, ttl_ms, lease, origin = present
         differs = item.value != found.value
@@ -265,19 +256,19 @@ class Importer:
             return kv.PutExpiring(item.key, value, item.ttl_ms)
         return kv.Put(item.key, value)
 
-    def _present(self, keys: list[bytes]) -> Iterator[_Present]:
+    def _present(self, keys: list[bytes]) -> Iterator[TimedKey]:
         """Give those of these sorted keys that the cluster has. A leader before 0.5.0 adds the keys between them."""
         # The caller may have the right to read only some prefixes, so no read may span two of them.
         for _, group in groupby(keys, lambda key: next(filter(key.startswith, self._prefixes), b"")):
             yield from self._present_in_range(list(group))
 
-    def _present_in_range(self, keys: list[bytes]) -> Iterator[_Present]:
+    def _present_in_range(self, keys: list[bytes]) -> Iterator[TimedKey]:
         prefix = commonprefix([keys[0], keys[-1]]) or b""  # noqa: RUF071
         while keys:
             self._cluster.deadline = Deadline(self._ctx.timeout)
             query = kv.List(prefix, keys[0], len(keys), self._if_absent)
             part = read_with_ttls(self._cluster, query, kv.ListResult, keys)
-            yield from map(_Present, part.result.items, part.ttls_ms, part.leases, part.origins)
+            yield from timed_keys(part)
             keys = [key for key in keys if part.result.more and key > part.result.items[-1].key]
 
     # Writing.

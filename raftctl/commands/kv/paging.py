@@ -1,6 +1,6 @@
 """Reads the keys of a prefix part by part, all at one revision."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from typing import Final, Generic, NamedTuple, TypeVar, cast
 
@@ -19,6 +19,7 @@ from raftnode.client.keys.paging import Paginator
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode
 from raftnode.wire.counted import counted
+from raftnode.wire.replay import Record
 from raftnode.wire.slots import Origin
 
 L = TypeVar("L", kv.ListResult, kv.ChangesResult)
@@ -108,6 +109,11 @@ def read_with_ttls(
             found = kv.TtlsResult(plain, [0] * len(plain.items), plain.revision)
         else:
             found = kv.TtlsResult(plain, [0] * len(plain.changes), plain.through)
+    return timed(found)
+
+
+def timed(found: kv.TtlsResult) -> Timed[L]:
+    """Return a result with the fields that an earlier version leaves out."""
     leases = found.leases or [0] * len(found.ttls_ms)
     origins = found.origins or [Origin.UNKNOWN] * len(found.ttls_ms)
     return Timed(cast(L, found.result), found.ttls_ms, leases, found.revision, found.leases is not None, origins)
@@ -121,3 +127,31 @@ def read_past(cluster: Cluster, query: kv.List) -> Timed[kv.ListResult]:
     if not part.knows_past and part.revision != query.revision:
         raise compacted(query.revision)
     return part
+
+
+Lister = Callable[[kv.List], Timed[kv.ListResult]]
+"""Answers a List from one state of the store."""
+
+
+class TimedKey(NamedTuple):
+    """A key with its TTL, its lease and its `Origin`."""
+
+    record: kv.KeyValue | Record
+    ttl_ms: int
+    lease: int
+    origin: int = Origin.UNKNOWN
+
+
+def timed_keys(part: Timed[kv.ListResult]) -> Iterator[TimedKey]:
+    """Give the keys of a result."""
+    return map(TimedKey, part.result.items, part.ttls_ms, part.leases, part.origins)
+
+
+def all_keys(list_keys: Lister, query: kv.List) -> Iterator[TimedKey]:
+    """Give all keys of a query. Its limit is the size of a part."""
+    while True:
+        part = list_keys(query)
+        yield from timed_keys(part)
+        if not part.result.more:
+            return
+        query = replace(query, start=part.result.items[-1].key + b"\0")

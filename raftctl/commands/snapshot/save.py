@@ -14,6 +14,8 @@ from typing import Annotated, Final, NamedTuple, TypeVar
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
+from raftctl.commands.kv.revisions import REVISION
+from raftctl.commands.past.moment import AT, require_one
 from raftctl.commands.snapshot.barrier import (
     Barrier,
     barrier_of,
@@ -26,16 +28,14 @@ from raftctl.commands.snapshot.barrier import (
 from raftctl.commands.snapshot.download import checked, read_pieces
 from raftctl.commands.snapshot.files import Backups, Rotation
 from raftctl.commands.snapshot.nodes import (
-    ALL,
-    COMMITTED,
     CannotGive,
     MemberLost,
     ask_member,
     first_member,
     given_by_any,
-    save_offline,
     view_with_time_left,
 )
+from raftctl.commands.snapshot.rebuilt import ALL, COMMITTED, save_offline, save_past
 from raftctl.local.atomic_write import (
     FORCE,
     MODE,
@@ -101,6 +101,8 @@ def save(
     existing: Annotated[
         bool, Opt("--existing", "Save the newest existing snapshot instead of taking a new one.")
     ] = False,
+    at: Annotated[str | None, AT] = None,
+    revision: Annotated[int | None, REVISION] = None,
     data_dir: Annotated[
         str | None,
         Opt("--data-dir", "Build it from this data directory instead of asking a node; it may be in use.", "DIR"),
@@ -110,7 +112,7 @@ def save(
         Opt("--entries", "With --data-dir: which entries.", "WHICH", (COMMITTED, ALL), default_text="committed"),
     ] = None,
     accept_damage: Annotated[
-        bool, Opt("--accept-damage", "With --data-dir: save the part that is not damaged.")
+        bool, Opt("--accept-damage", "With --data-dir: save the part that is not damaged.", minor=True)
     ] = False,
     force: Annotated[bool, FORCE] = False,
     mode: Annotated[str | None, MODE] = None,
@@ -132,6 +134,9 @@ def save(
     --keep counts and removes only regular files named CLUSTER-TIME.snap (in UTC) with an intact snapshot of this
     cluster. See BACK UP EVERY NIGHT in raft-operations(7).
 
+    With --at or --revision, the backup has that earlier state, and the report has its `revision` and `ts`. See READ AN
+    EARLIER STATE in raft-operations(7).
+
     With --data-dir, the backup is built from the directory's snapshot and log, which stay unchanged. The files do not
     always show whether an entry is committed, so --entries chooses:
 
@@ -145,12 +150,19 @@ def save(
     _check_words(file, to, keep, data_dir, force=force)
     if file is not None:
         _check_file(ctx, file, is_offline=data_dir is not None, force=force, dry_run=dry_run)
+    _refuse(
+        data_dir is not None and (from_ is not None or existing),
+        "--data-dir cannot be used with --from or --existing",
+        "the snapshot is read from the directory, not from a node",
+    )
+    if at is not None or revision is not None:
+        require_one(at=at, revision=revision, existing=existing or None, entries=entries)
+        what = "an earlier state cannot be saved with --to or --accept-damage"
+        _refuse(to is not None or accept_damage, what, "these options save the newest state")
+        assert file is not None, "without --to there is a FILE"
+        save_past(ctx, file, at, revision, member=from_, data_dir=data_dir, replace=force, mode=mode, dry_run=dry_run)
+        return
     if data_dir is not None:
-        _refuse(
-            from_ is not None or existing,
-            "--data-dir cannot be used with --from or --existing",
-            "the snapshot is read from the directory, not from a node",
-        )
         assert file is not None, "--to was refused with --data-dir"
         save_offline(
             ctx,
@@ -168,6 +180,22 @@ def save(
         "--entries and --accept-damage need --data-dir",
         "a running node chooses the entries",
     )
+    _save_present(ctx, file, to, keep, from_, existing=existing, force=force, mode=mode, dry_run=dry_run)
+
+
+def _save_present(
+    ctx: CommandContext,
+    file: str | None,
+    to: str | None,
+    keep: int | None,
+    from_: str | None,
+    *,
+    existing: bool,
+    force: bool,
+    mode: str | None,
+    dry_run: bool,
+) -> None:
+    """Copy a member's snapshot. The arguments are those of the command."""
     with ctx.cluster() as cluster:
         view = view_with_time_left(cluster) if from_ is None else view_after_election(cluster)
         barrier = barrier_of(view)
