@@ -3,6 +3,8 @@
 import zlib
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from raftnode.config.values import rfc3339
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.sessions.machine import Result, SessionMachine, encode_open_session, encode_write
@@ -28,12 +30,22 @@ class LoggedCluster(FakeCluster):
     def __init__(self, path: Path) -> None:
         super().__init__()
         self.second: int | None = 0
+        self.quota_bytes, self.retains_past = 1 << 30, True
         self.state = SessionMachine(self.machine)
         self._store = SnapshotStore(path, keep=99, wall_clock=lambda: BEGIN + self.second, cluster_id=self.cluster_id)
 
     @property
     def _time_ms(self) -> int:
         return 0 if self.second is None else (BEGIN + self.second) * 1000
+
+    def status(self, node_id: int) -> wire.NodeStatus:
+        return replace(
+            super().status(node_id),
+            level=self.machine.level,
+            quota=wire.QuotaStatus(self.machine.size_bytes, self.quota_bytes, "n1", self.quota_bytes, 0),
+            past_index=self.first_log_index - 1,
+            retains_past=self.retains_past,
+        )
 
     def write(self, *commands: kv.KvCommand, by: str = "", client: str = "") -> int:
         """Write as another client does, and return the last index."""

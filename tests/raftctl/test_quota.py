@@ -1,11 +1,16 @@
 """What the commands say about the quota, against scripted nodes."""
 
+from pathlib import Path
+
 import pytest
 from msgspec.structs import replace
 
 from raftnode.wire import client as wire
+from raftnode.wire import kv
 from raftnode.wire.codes import Refusal
 from tests.raftctl.conftest import Cli
+from tests.raftctl.keys import FIVE, export_of
+from tests.raftctl.past import LoggedCluster
 from tests.support.fake_node import FakeCluster
 
 
@@ -46,3 +51,14 @@ def test_a_refused_write_does_not_blame_the_disk(cluster: FakeCluster, cli: Cli)
     cluster.interfere = lambda node, request: refusal if isinstance(request, wire.Write) else None
     outcome = cli("kv put a b")
     assert (outcome.error, outcome.advice) == ("E_QUOTA", ["doctor"])
+
+
+def test_an_import_that_does_not_fit_writes_nothing(logged: LoggedCluster, cli: Cli, tmp_path: Path) -> None:
+    """Keys that the cluster already has need no room, and the last one may cross the quota."""
+    file = export_of(tmp_path / "keys", FIVE)
+    logged.write(*(kv.Put(item.key, item.value) for item in FIVE[:2]))
+    logged.quota_bytes = 2 * logged.machine.size_bytes
+    for option in ("", "--dry-run", "--if-absent"):
+        assert (cli(f"kv import {file} {option}").error, len(logged.log)) == ("E_QUOTA", 2)
+    logged.quota_bytes += 1
+    assert [cli(f"kv import {file} -o json").json["written"] for _ in range(2)] == [3, 0]

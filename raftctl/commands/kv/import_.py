@@ -54,7 +54,8 @@ def import_(
 
     The whole file is validated first; a pipe is buffered in TMPDIR. Nothing is written if your credentials do not allow
     one of the keys, or if the file is invalid (exit code 3). That includes an export that was truncated, modified or
-    written by a later version. Files must be UTF-8, and may have CRLF line endings.
+    written by a later version. Files must be UTF-8, and may have CRLF line endings. Nothing is written either if the
+    keys do not fit into the quota (exit code 6).
 
     Consul's locks and etcd's leases need --expiring skip or permanent. Unlike an export, these formats have no
     checksums, and allow no duplicate key:

@@ -9,6 +9,7 @@ from raftctl.commands.kv.import_formats import UNKNOWN_TTL, FormatReader
 from raftctl.commands.kv.import_leases import GATEWAY_KEYS, MarkedLeases
 from raftctl.output.text import escape_key
 from raftnode.cli_common.errors import NotFound, UsageError
+from raftnode.machine.kv.growth import key_size
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 
@@ -32,6 +33,8 @@ class Selection:
         """The keys that changed during an export, each with the position of the item that counts."""
         self._position = self._count = 0
         self.skipped = 0
+        self.size_bytes = 0
+        """The most that the chosen keys add to the size of the store."""
         self.marked: dict[bytes, int] = {}
         """The keys that a gateway of 0.3.0 has marked, under their new names, with the TTLs of their leases."""
         self.shortest: kv.PutExpiring | None = None
@@ -75,6 +78,7 @@ class Selection:
 
     def _check_item(self, ctx: CommandContext, item: Item) -> None:
         key = self._renamed(item.key)
+        self.size_bytes += key_size(key, len(item.value or b""), has_ttl=item.ttl_ms != 0)
         if item.revision:
             self._last_change[item.key] = self._count
         if not 0 < len(key) <= kv.KEY_BYTES_MAX:

@@ -30,11 +30,14 @@ from raftctl.commands.kv.store import evaluate, stopped_halfway
 from raftctl.commands.kv.values import kv_result
 from raftctl.output.text import escape_key
 from raftctl.view.keys import readable_prefixes
-from raftnode.cli_common.errors import CommandError, ConflictError, UsageError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, ConflictError, RefusedError, UsageError
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.deadline import Deadline
+from raftnode.machine.kv.growth import key_size
 from raftnode.wire import kv
-from raftnode.wire.counted import counted
+from raftnode.wire.client import NodeStatus, QuotaStatus
+from raftnode.wire.counted import counted, format_bytes
 from raftnode.wire.leases import LEASE_LEVEL
 from raftnode.wire.slots import Origin
 
@@ -111,13 +114,16 @@ class Importer:
         """Raises CommandError."""
         progress, again = self._ctx.progress(), "run it again for the rest: " + self._ctx.command_line()
         self._check_access(chosen)
-        level = self._level()
+        status = self._status()
+        level = status.level
         # If the level must rise, the first write does that. So a refusal comes before anything is written.
         self._in_transactions = level >= kv.LATER_LEVEL or chosen.shortest is not None
         if chosen.marked and not self._permanent and level < LEASE_LEVEL:
             self._marked = chosen.marked
         if chosen.shortest is not None:
             self._check_ttl(chosen.shortest)
+        if status.quota is not None:
+            self._check_quota(chosen, status.quota)
 
         def done() -> str:
             return f"after {counted(self.seen, 'key')}"
@@ -143,11 +149,11 @@ class Importer:
 
     def _has_transactions(self) -> bool:
         """Return whether the cluster's feature level allows transactions now."""
-        return self._level() >= kv.LATER_LEVEL
+        return self._status().level >= kv.LATER_LEVEL
 
-    def _level(self) -> int:
+    def _status(self) -> NodeStatus:
         self._cluster.deadline = Deadline(self._ctx.timeout)
-        return self._cluster.leader_status(self._ctx.timeout).level
+        return self._cluster.leader_status(self._ctx.timeout)
 
     def _check_access(self, chosen: Selection) -> None:
         """If a key is outside the caller's prefixes, let a node refuse it before anything is written."""
@@ -157,6 +163,34 @@ class Importer:
         self._cluster.deadline = Deadline(self._ctx.timeout)
         if outside is not None:
             evaluate(self._cluster, outside, kv.Put(outside, b""))
+
+    def _check_quota(self, chosen: Selection, quota: QuotaStatus) -> None:
+        """Refuse keys that the quota would stop halfway. They are compared with the cluster's only if room is short."""
+        room = max(quota.quota_bytes - quota.data_bytes, 0)
+        if chosen.size_bytes <= room:
+            return
+        total, fits, progress = 0, True, self._ctx.progress()
+        for batch in chosen.batches():
+            present = {each.record.key: each for each in self._present(sorted(item.key for item in batch))}
+            for item in batch:
+                growth = self._growth(item, present.get(item.key))
+                # The leader admits the write that crosses the quota.
+                fits &= growth <= 0 or quota.data_bytes + total < quota.quota_bytes
+                total += growth
+            progress(f"checking the quota: {chosen.share:.0%}", chosen.share)
+        if not fits:
+            raise RefusedError(
+                f"the keys need {format_bytes(max(total, room))}, and the quota leaves {format_bytes(room)}",
+                f"the quota of {quota.member} is {format_bytes(quota.quota_bytes)}; nothing was written",
+                advise("delete other keys, or raise limits.quota_bytes; see", "doctor"),
+                code="E_QUOTA",
+            )
+
+    def _growth(self, item: Item, present: TimedKey | None) -> int:
+        length = len(item.value or b"")
+        if present is None:
+            return key_size(item.key, length, has_ttl=item.ttl_ms != 0 and not self._permanent)
+        return 0 if self._if_absent else length - len(present.record.value)
 
     def _check_ttl(self, put: kv.PutExpiring) -> None:
         try:

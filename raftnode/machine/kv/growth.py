@@ -38,7 +38,7 @@ def most_growth(command: kv.KvCommand, state: State) -> int:
     Writes in flight may change its conditions, or delete the same keys. So all branches count, and no deletion does.
     """
     if isinstance(command, Grant):
-        return _size(lease_key(command.lease), len(command.owner.encode()), has_ttl=True)
+        return key_size(lease_key(command.lease), len(command.owner.encode()), has_ttl=True)
     return sum(max(_operation_growth(operation, state), 0) for operation in kv.operations_of(command))
 
 
@@ -94,7 +94,7 @@ def _operation_growth(operation: object, state: State) -> int:
             length = len(assigned) if assigned is not None else value_bytes(old) if old else 0
             lease = lease if lease is not None else lease_of(old) if old else 0
             has_ttl = not lease and bool(state.times.find(key)[0])
-            return _size(key, length, lease, has_ttl=has_ttl) - _present_size(key, state)
+            return key_size(key, length, lease, has_ttl=has_ttl) - _present_size(key, state)
     return 0
 
 
@@ -103,15 +103,15 @@ def _growth(change: KeyChange, state: State) -> int:
     if value is None:
         return -_present_size(key, state)
     has_ttl = bool(state.times.find(key)[0] if ttl_ms is None else ttl_ms)
-    return _size(key, len(value), lease, has_ttl=has_ttl) - _present_size(key, state)
+    return key_size(key, len(value), lease, has_ttl=has_ttl) - _present_size(key, state)
 
 
 def _present_size(key: bytes, state: State) -> int:
     old = state.records.get(key)
-    return 0 if old is None else _size(key, value_bytes(old), lease_of(old), has_ttl=bool(state.times.find(key)[0]))
+    return 0 if old is None else key_size(key, value_bytes(old), lease_of(old), has_ttl=bool(state.times.find(key)[0]))
 
 
-def _size(key: bytes, value_length: int, lease: int = 0, *, has_ttl: bool) -> int:
+def key_size(key: bytes, value_length: int, lease: int = 0, *, has_ttl: bool) -> int:
     """Return what a key counts in `KvMachine.size_bytes`."""
     size = len(name_of(key)) + len(NAME_END) + value_length + NUMBERS_BYTES + OVERHEAD_BYTES
     if has_ttl:
