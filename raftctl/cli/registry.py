@@ -76,6 +76,7 @@ COMMANDS: Final = {
     "kv history": Entry("kv.history:history", "Show the recent changes of a key, oldest first"),
     "kv export": Entry("kv.export:export", "Export the keys of one revision to standard output"),
     "kv import": Entry("kv.import_:import_", "Import keys from an export, or from Consul or etcd"),
+    "kv restore": Entry("kv.restore:restore", "Bring back the keys of the latest deletion under a prefix"),
     "lock": Entry("lock.commands:lock", "Run COMMAND on one host at a time, and exit with its exit code"),
     "elect": Entry("lock.commands:elect", "Run COMMAND whenever this host is elected"),
     "context list": Entry("context:list_contexts", "List the saved contexts"),

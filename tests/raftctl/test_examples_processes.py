@@ -34,6 +34,7 @@ ORDER = (
     "kv cas",
     "kv txn",
     "kv delete",
+    "kv restore",
     "kv watch",
     "kv export",
     "kv import",

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from raftctl.commands.kv.export_file import Item
 from raftnode.client import Client, NotAllowed
 from raftnode.wire import kv
 from raftnode.wire.client import KeepAlive, Write
@@ -15,6 +16,7 @@ from raftnode.wire.leases import FOREIGN, Grant, Revoke
 from raftnode.wire.txn import Aborted, Assign, Cause, Txn
 from tests.client.helpers import until
 from tests.raftctl.conftest import Cli
+from tests.raftctl.keys import export_of
 from tests.support.processes import free_ports
 
 
@@ -70,5 +72,28 @@ def test_a_shell_runs_the_undo_with_the_same_credentials(endpoint: str, tmp_path
             client.put(key, "v")
             message = shell(f"raftctl kv delete --prefix --yes -e {endpoint} --credentials pki/a --hex {key.hex()}")
             assert client.get(key) is None
-            shell(message.partition(": ")[2])
+            shell(message.splitlines()[-1].partition(": ")[2])
             assert client.get(key).value == b"v"
+
+
+def test_each_role_reads_the_past_as_far_as_it_may_without_a_denial(endpoint: str, cli: Cli) -> None:
+    cli("tls client keeper --role backup")
+    tenant, keeper, admin = (
+        f"-e {endpoint} --credentials pki/{name} --timeout 60s" for name in ("a", "keeper", "admin")
+    )
+    file = export_of(Path("keys"), (Item(b"a/%d" % n, b"") for n in range(1500)))
+    cli(f"kv import {file} {tenant}")
+    last = cli(f"kv delete --prefix a/ --yes {tenant} -o json").json["revision"]
+    assert "warning" in cli(f"kv export a/ --revision {last - 1} {tenant}").err
+    assert cli(f"kv export a/ --revision {last - 2} {keeper}").lines[-1]["keys"] == 1500
+    assert [cli(f"kv history a/1 {who} -o jsonl").lines[-1]["by"] for who in (tenant, admin)] == [None, "a"]
+    assert cli(f"kv restore a/ --yes {tenant}").code == 9
+    assert cli(f"kv restore a/ --revision {last - 2} --yes {tenant} -o json").json["written"] == 1500
+    assert cli(f"events list --type access.denied {admin} -o jsonl").out == ""
+
+    with Client(endpoint, credentials="pki/a", timeout=30) as client:
+        client.call(Write(0, 0, 0, 0, kv.encode(kv.Delete(b"a/1")), "billing"))
+    for command in ("snapshot trigger", "kv put b 1") * 3:
+        assert cli(f"{command} {admin}").code == 0
+    assert cli("cluster down").code == cli("cluster up").code == 0
+    assert cli(f"kv restore a/ --yes {admin}").out.startswith("billing via a deleted 1 key")

@@ -1,5 +1,7 @@
 """raftctl kv delete --prefix."""
 
+from collections.abc import Callable
+
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
 from raftctl.cluster import Cluster
@@ -9,6 +11,7 @@ from raftctl.commands.kv.store import read, resolve_prefix, stopped_halfway
 from raftctl.commands.kv.values import decode_key, kv_result
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key
+from raftctl.view.keys import may_read_log
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.interrupts import tell_if_interrupted
@@ -19,7 +22,7 @@ from raftnode.wire.gateway import OWN
 from raftnode.wire.leases import LEASE_LEVEL
 from raftnode.wire.txn import DeleteRange
 
-UNDO = "to undo this, while the history has the keys: "
+UNDO = "to undo this: "
 
 
 def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_: bool, dry_run: bool) -> None:
@@ -34,7 +37,7 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
     require_yes(
         yes or dry_run, "deleting by prefix needs --yes", "see how many keys: " + ctx.command_line(dry_run=True)
     )
-    undo = None
+    undo = advice = None
     with ctx.cluster() as cluster:
         prefix = resolve_prefix(cluster, prefix, "linearizable", hex_=hex_)
         spared = _count_gateway_keys(ctx, cluster, prefix)
@@ -42,20 +45,27 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
         limit = spared + 1 if yes and not dry_run else None
         count, revision = count_keys(ctx, cluster, kv.List(prefix), "linearizable", limit=limit)
         count = max(count - spared, 0)
+        if count:
+            status = cluster.leader_status(ctx.timeout)
+            can_restore = status.past_index is not None and may_read_log(cluster.call_any, named=cluster.uses_tls)
+            if not (can_restore and status.retains_past):
+                why = "these credentials cannot read the log" if status.retains_past else "the leader retains no past"
+                ctx.note(f"warning: this can be undone only for a short time or not at all, because {why}")
         if count and not dry_run:
             if not yes:
                 which = f"with the prefix '{escape_key(prefix)}'" if prefix else "(all keys)"
-                name = cluster.leader_status(ctx.timeout).cluster_name
-                confirm(f"Delete {counted(count, 'key')} {which} from cluster {name}? An undo may not be possible.")
-            count, revision, batches = _delete(ctx, cluster, prefix, spares_gateways=spared > 0)
-            if batches and _is_in_history(ctx, cluster, prefix, batches[0] - 1):
-                undo = _undo_line(prefix, batches)
+                confirm(f"Delete {counted(count, 'key')} {which} from cluster {status.cluster_name}?")
+            line = _restore_line if can_restore else _undo_line
+            count, revision, batches = _delete(ctx, cluster, prefix, line, spares_gateways=spared > 0)
+            if batches and (can_restore or _is_in_history(ctx, cluster, prefix, batches[0] - 1)):
+                # Scripts run the line in JSON, so that one must not ask.
+                undo, advice = _undo_line(prefix, batches), line(prefix, batches)
     text = f"{counted(count, 'key')} {'to delete' if dry_run else 'deleted'}  revision {revision}"
     record, title = ctx.changed(count > 0, text, count=count, revision=revision, undo=undo and ctx.render(undo))
     names = [escape_key(prefix)]
     ctx.output.emit(Report("kv.delete.prefix", {**bytes_field("prefix", prefix), **record}, title, names=names))
-    if undo:
-        ctx.note(UNDO + undo)
+    if advice:
+        ctx.note(UNDO + advice)
     elif count and not dry_run:
         ctx.note("warning: this cannot be undone, because the leader's history does not hold the keys", FROM_BACKUP)
 
@@ -67,8 +77,17 @@ def _count_gateway_keys(ctx: CommandContext, cluster: Cluster, prefix: bytes) ->
     return count_keys(ctx, cluster, kv.List(OWN), "linearizable", limit=None)[0]
 
 
+def _words(prefix: bytes) -> list[str]:
+    text = escape_key(prefix)
+    return [text] if text.encode() == prefix and not text.startswith("-") else ["--hex", prefix.hex()]
+
+
+def _restore_line(prefix: bytes, batches: list[int]) -> str:
+    return raftctl("kv restore", *_words(prefix), "--deletion", batches[0])
+
+
 def _undo_line(prefix: bytes, batches: list[int]) -> str:
-    """Return the commands that bring back what these revisions have deleted.
+    """Return the commands that bring back what these revisions have deleted, also without the right to read the log.
 
     Leased keys stay deleted: a client of etcd would take such a key for its lock, but its lease would not renew it.
     """
@@ -76,9 +95,7 @@ def _undo_line(prefix: bytes, batches: list[int]) -> str:
     if batches[-1] - batches[0] >= len(batches):
         # Other entries lie between the batches, and a later batch may have deleted what they wrote.
         options += ["--through", batches[-1] - 1]
-    text = escape_key(prefix)
-    words = [text] if text.encode() == prefix and not text.startswith("-") else ["--hex", prefix.hex()]
-    return raftctl("kv export", *words, *options, "--skip-leased") + " | " + raftctl("kv import - --if-absent")
+    return raftctl("kv export", *_words(prefix), *options, "--skip-leased") + " | " + raftctl("kv import - --if-absent")
 
 
 def _is_in_history(ctx: CommandContext, cluster: Cluster, prefix: bytes, revision: int) -> bool:
@@ -92,7 +109,12 @@ def _is_in_history(ctx: CommandContext, cluster: Cluster, prefix: bytes, revisio
 
 
 def _delete(
-    ctx: CommandContext, cluster: Cluster, prefix: bytes, *, spares_gateways: bool
+    ctx: CommandContext,
+    cluster: Cluster,
+    prefix: bytes,
+    undo_line: Callable[[bytes, list[int]], str],
+    *,
+    spares_gateways: bool,
 ) -> tuple[int, int, list[int]]:
     """Return how many keys were deleted, the last revision, and those of the batches. Raises CommandError."""
     progress, again = ctx.progress(), "run it again for the rest: " + ctx.command_line()
@@ -103,7 +125,7 @@ def _delete(
         return f"after at least {counted(count, 'key')}"
 
     def advice() -> str:
-        return again + "; or " + UNDO + _undo_line(prefix, batches) if batches else again
+        return again + "; or " + UNDO + undo_line(prefix, batches) if batches else again
 
     with tell_if_interrupted(
         lambda: (f"the deletion was interrupted {done()}", "some keys may remain", ctx.render(advice()))

@@ -71,9 +71,9 @@ def export(
             f"--through needs a --revision up to {through}", why, "pass such a revision, or omit --through"
         )
     wanted = decode_key(prefix, hex_=hex_) if prefix else b""
-    exporter = Exporter(ctx, skip_leased=skip_leased)
+    exporter = Exporter(ctx, ctx.output.emit_bytes, skip_leased=skip_leased)
     if snapshot is not None:
-        with _as_file(snapshot) as file:
+        with snapshot_file(snapshot) as file:
             exporter.from_snapshot(file, "standard input" if snapshot == "-" else file, wanted)
     elif revision is None and time is None:
         with ctx.cluster() as cluster:
@@ -92,7 +92,7 @@ def export(
 
 
 @contextmanager
-def _as_file(snapshot: str) -> Iterator[str]:
+def snapshot_file(snapshot: str) -> Iterator[str]:
     """Give the path of a snapshot, which is read several times."""
     if snapshot != "-":
         yield snapshot

@@ -10,7 +10,7 @@ from raftctl.commands.kv.export_sources import Exporter, history_lister
 from raftctl.commands.kv.paging import Lister
 from raftctl.commands.kv.store import read
 from raftctl.commands.log.source import LogSource, discarded, member_source
-from raftctl.commands.past.deletions import warn_if_inside_deletion
+from raftctl.commands.past.batches import warn_if_inside_deletion
 from raftctl.commands.past.moment import Moment, moment_of, revision_at
 from raftctl.commands.past.reach import Past, from_any_member
 from raftctl.commands.past.replay import Replay, lister, replay_to
@@ -49,21 +49,31 @@ class PastExport:
 
     def write(self, revision: int, through: int) -> Moment:
         """Write the keys of a revision, and the puts up to `through`."""
-        ctx, cluster = self._ctx, self._cluster
-        if not self._must_replay and self._is_in_history(revision):
-            list_keys = history_lister(ctx, cluster, revision)
-            self._exporter.from_history(cluster, self._resolve(list_keys), revision, through)
+        if (replay := self._replay_if_needed(revision, through)) is None:
+            list_keys = history_lister(self._ctx, self._cluster, revision)
+            self._exporter.from_history(self._cluster, self._resolve(list_keys), revision, through)
             return self._examine(None, list_keys, revision)
-
-        def replayed(past: Past) -> Replay:
-            past.base_of(through)
-            return replay_to(ctx, past, revision)
-
-        replay = from_any_member(ctx, cluster, replayed)
         prefix = self._resolve(list_keys := lister(replay.store))
         moment = self._examine(replay.source, list_keys, revision)
         self._exporter.from_replay(replay, prefix, through)
         return moment
+
+    def _replay_if_needed(self, revision: int, through: int) -> Replay | None:
+        """Return None if the history serves the export. Unlike a replay, it cannot tell a lock from a short TTL."""
+        is_in_history = not self._must_replay and self._is_in_history(revision)
+        if is_in_history and not (self._exporter.skip_locks and self._may_replay):
+            return None
+
+        def replayed(past: Past) -> Replay:
+            past.base_of(through)
+            return replay_to(self._ctx, past, revision)
+
+        try:
+            return from_any_member(self._ctx, self._cluster, replayed)
+        except NotFound:
+            if is_in_history:
+                return None
+            raise
 
     def _is_in_history(self, revision: int) -> bool:
         readable = next((each for each in self._names() if each.startswith(self._readable)), self._prefix)

@@ -1,6 +1,6 @@
 """Where `raftctl kv export` takes its keys from: the present store, its history, a replay, or a snapshot."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from itertools import takewhile
 from typing import Final
 
@@ -20,6 +20,8 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConditionFalse
 from raftnode.client.deadline import Deadline
 from raftnode.machine.kv.lease_table import ENDING_TTL_MS
+from raftnode.machine.kv.machine import KvMachine
+from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 from raftnode.wire.gateway import MARK, marked_key
@@ -37,10 +39,13 @@ class Exporter:
     The methods raise CommandError.
     """
 
-    def __init__(self, ctx: CommandContext, *, skip_leased: bool) -> None:
-        self.writer = ExportWriter(ctx.output.emit_bytes)
+    def __init__(
+        self, ctx: CommandContext, write: Callable[[bytes], None], *, skip_leased: bool, skip_locks: bool = False
+    ) -> None:
+        self.writer = ExportWriter(write)
+        self.skip_locks = skip_locks
         self.skipped = 0
-        """How many leased keys were left out. Keys that were written during the export do not count."""
+        """How many leased keys and locks were left out. Keys that were written during the export do not count."""
         self._ctx = ctx
         self._skip_leased = skip_leased
         self._progress = ctx.progress()
@@ -116,6 +121,13 @@ class Exporter:
         checked = read_snapshot(self._ctx, file)
         if machine := checked.contents.machine:
             raise keys_needed(name, machine, "use a snapshot of the key-value store")
+        if self.skip_locks:
+            # Only a loaded store gives the origins of its keys.
+            with opened(file) as (_, chunks):
+                SessionMachine(store := KvMachine()).restore(chunks)
+            self._write_keys(lister(store), checked.stored.cluster_id, prefix)
+            self.writer.end(store.revision)
+            return
         self.writer.begin(checked.stored.cluster_id, prefix)
         if checked.contents.level < LEASE_LEVEL:
             with opened(file) as (_, chunks):
@@ -160,6 +172,9 @@ class Exporter:
             if marked_key(record.key)[0]:
                 return
             lease = self._marks.get((record.key, record.mod_revision), lease)
+        if self.skip_locks and key.may_be_lock:
+            self.skipped += 1
+            return
         self._add(Item(record.key, record.value, self._leases.get(lease, ttl_ms) if lease else ttl_ms), lease)
 
     def _add(self, item: Item, lease: int) -> None:

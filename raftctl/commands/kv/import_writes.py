@@ -110,9 +110,9 @@ class Importer:
         self.still_expiring = KeyCount()
         """The keys that have a time to live in the cluster, but not in the file."""
 
-    def write_all(self, chosen: Selection) -> None:
-        """Raises CommandError."""
-        progress, again = self._ctx.progress(), "run it again for the rest: " + self._ctx.command_line()
+    def write_all(self, chosen: Selection, **repeat: object) -> None:
+        """Raises CommandError. Its advice repeats the command, with the options in `repeat`."""
+        progress, again = self._ctx.progress(), "run it again for the rest: " + self._ctx.command_line(**repeat)
         self._check_access(chosen)
         status = self._status()
         level = status.level
@@ -269,8 +269,7 @@ class Importer:
                 self.stale.add(item.key)
             return True
         is_leased = lease or (item.key in self._marked and not ttl_ms)
-        may_be_lock = origin == Origin.UNKNOWN and 0 < ttl_ms <= kv.SHORT_TTL_MS_MAX
-        if not (is_leased or (may_be_lock and differs)):
+        if not (is_leased or (present.may_be_lock and differs)):
             return False
         self.unchanged_expiring += 1
         if differs or self._permanent:

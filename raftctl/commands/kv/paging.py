@@ -141,6 +141,12 @@ class TimedKey(NamedTuple):
     lease: int
     origin: int = Origin.UNKNOWN
 
+    @property
+    def may_be_lock(self) -> bool:
+        """Whether it is a lock or a slot, or has the TTL of one and an unknown origin."""
+        is_doubtful = self.origin == Origin.UNKNOWN and 0 < self.ttl_ms <= kv.SHORT_TTL_MS_MAX
+        return is_doubtful or self.origin in (Origin.LOCK, Origin.SLOT)
+
 
 def timed_keys(part: Timed[kv.ListResult]) -> Iterator[TimedKey]:
     """Give the keys of a result."""

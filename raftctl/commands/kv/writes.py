@@ -81,8 +81,8 @@ def delete(
     again. The first use of --prefix raises the feature level, which prevents a downgrade. --locked works only without
     --prefix.
 
-    In JSON, `undo` is the line that brings a prefix back, or null if the history does not hold its keys. See UNDO A
-    DELETION in raft-operations(7).
+    It prints the command that brings a prefix back, and warns beforehand if that may not be possible. In JSON, `undo`
+    is such a line that does not ask, or null. See UNDO A DELETION in raft-operations(7).
 
     Example: raftctl kv delete greeting --if-exists
       raftctl kv delete --prefix tmp/ --yes

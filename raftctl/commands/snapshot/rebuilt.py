@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.commands.events.time_range import chosen_moment
-from raftctl.commands.past.deletions import warn_if_inside_deletion
+from raftctl.commands.past.batches import warn_if_inside_deletion
 from raftctl.commands.past.moment import Moment, moment_of, revision_at
 from raftctl.commands.past.reach import Past, from_any_member, past_in
 from raftctl.commands.past.replay import lister, replay_to
