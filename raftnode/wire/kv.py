@@ -494,14 +494,6 @@ def written_keys(command: KvCommand) -> tuple[bytes, ...]:
     return (command.key,)
 
 
-def may_write(command: KvCommand, key: bytes) -> bool:
-    """Return whether `command` may set, change or delete `key`. The end of a lease does not name its keys."""
-    if isinstance(command, DeletePrefix):
-        return key.startswith(command.prefix)
-    ranges = (operation for operation in operations_of(command) if isinstance(operation, DeleteRange))
-    return key in written_keys(command) or any(each.has(key) for each in ranges)
-
-
 def values_written(command: KvCommand) -> list[tuple[bytes, bytes]]:
     """Return the keys that `command` may set to a value that it contains, with these values."""
     writes = (each for each in operations_of(command) if isinstance(each, Put | PutExpiring | CompareAndSet | Assign))

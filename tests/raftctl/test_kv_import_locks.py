@@ -52,7 +52,9 @@ def before_each_write(cluster: FakeCluster, act: Callable[[kv.KvCommand], None])
     """Let another client act just before each write of the import that concerns the lock's key."""
 
     def interfere(_node: int, request: Any) -> None:
-        if isinstance(request, wire.Write) and kv.may_write(command := kv.decode_command(request.command), LOCK.key):
+        if isinstance(request, wire.Write) and LOCK.key in kv.written_keys(
+            command := kv.decode_command(request.command)
+        ):
             act(command)
 
     cluster.interfere = interfere

@@ -114,3 +114,10 @@ def test_the_history_has_each_cause_if_the_log_can_be_read(logged: LoggedCluster
 )
 def test_conditions_that_cannot_work_are_refused(logged: LoggedCluster, cli: Cli, words: str) -> None:
     assert cli(f"log {words}").code == 2
+
+
+def test_a_search_in_a_bundle_begins_at_its_first_entry(logged: LoggedCluster, cli: Cli, tmp_path: Path) -> None:
+    logged.write_at(1, 2, 3)
+    assert cli(f"bundle create {tmp_path}/b.zip --lines 2").code == 0
+    for line in ("tail --where kind=command", f"range --since {at(0)}"):
+        assert indexes(cli, f"{line} --bundle {tmp_path}/b.zip") == [2, 3]

@@ -123,7 +123,7 @@ def range_(
     chosen = entry_filter(ctx, where, term, key, prefix, session, by, (since, until), raw=raw)
     _check_range(lo, hi, chosen)
     with log_source(ctx, node, data_dir) as source:
-        lo, hi = lo or source.first_index, hi or source.last_index
+        lo, hi = lo or source.begins_at(), hi or source.last_index
         views = source.read(*chosen.narrow(ctx, source, lo, min(hi, source.last_index)))
         parts = (list(chosen.select(part)) for part in in_parts(views))
         values = 0
@@ -219,6 +219,9 @@ def tail(
     with ctx.cluster() as cluster:
         cluster.end_with(ctx.output.pipe)
         member = member_source(ctx, cluster, node)
+        if cluster.is_recorded:
+            # A bundle has only the end of the log that the status describes.
+            member.first_index, member.last_index = member.log.extent()
         ranges = _last_ranges(ctx, member, chosen, from_, count)
         if follow:
             ranges.append((max(from_ or 0, member.last_index + 1), WHOLE_MAX))
@@ -366,7 +369,7 @@ def export(
     _check_range(lo, hi, chosen)
     _check_output(ctx, file, force=force)
     with log_source(ctx, node, data_dir) as source:
-        lo, hi = lo or source.first_index, hi or source.last_index
+        lo, hi = lo or source.begins_at(), hi or source.last_index
         source.check_range(lo)
         last = min(hi, source.last_index)
         selected = {"filter": chosen.record} if chosen.active else {}

@@ -6,6 +6,8 @@ from typing import NamedTuple
 from raftctl.commands.log.source import LogSource, from_first
 from raftctl.offline.log_entries import command_of
 from raftctl.offline.snapshot_contents import read_records
+from raftctl.output.output import note
+from raftnode.cli_common.errors import CommandError
 from raftnode.wire import kv
 from raftnode.wire.leases import Grant, Revoke, lease_named
 from raftnode.wire.txn import Assign, DeleteRange, Txn
@@ -86,16 +88,23 @@ class LeaseEnds:
 
     def _read(self, first: int, index: int) -> None:
         source = self._source
-        if not self._next and first > 1 and self._has_snapshots and (bases := source.bases()):
-            # A key may be older than the log.
-            for record in read_records(source.snapshot_chunks(min(bases))):
-                if record.lease and record.mod_revision < first:
-                    self._attach(record.key, record.lease)
+        if not self._next and first > 1 and self._has_snapshots:
+            self._attach_older_keys(first)
         for view in source.read(max(first, self._next), max(index, source.last_index)):
             command = command_of(view)
             if command is not None and (type(command) is not kv.Put or command.key in self._leases):
                 self._follow(view.entry.index, command)
             self._next = view.entry.index + 1
+
+    def _attach_older_keys(self, first: int) -> None:
+        """Take the keys that were written before entry `first` from the oldest snapshot."""
+        try:
+            if base := min(self._source.bases(), default=0):
+                for record in read_records(self._source.snapshot_chunks(base)):
+                    if record.lease and record.mod_revision < first:
+                        self._attach(record.key, record.lease)
+        except CommandError as error:
+            note(f"warning: the end of a lease from before entry {first} may be missing: {error.what}")
 
     def _follow(self, index: int, command: kv.KvCommand) -> None:
         # The keys stay attached here, because a lease with many keys takes several entries to end.

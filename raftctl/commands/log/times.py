@@ -27,8 +27,9 @@ def indexes_between(ctx: CommandContext, source: LogSource, first: int, last: in
         return bool(time_ms := stamp(view).time_ms) and since <= time_ms < until
 
     if times.since is not None:
-        views, may_be_cut, first = source.read(first, last), 1 < first == source.first_index, max(first, last + 1)
-        for view in views:
+        begin, first = first, max(first, last + 1)
+        may_be_cut = 1 < begin == source.begins_at()
+        for view in source.read(begin, last):
             if not (time_ms := stamp(view).time_ms):
                 untimed += view.entry.is_command
             elif time_ms < since:
@@ -37,7 +38,7 @@ def indexes_between(ctx: CommandContext, source: LogSource, first: int, last: in
                 first = view.entry.index
                 break
         if may_be_cut:
-            ctx.note(f"the log may not reach back that far: it begins at entry {source.first_index}")
+            ctx.note(f"the log may not reach back that far: it begins at entry {begin}")
     if times.until is not None:
         found = ([view.entry.index for view in page if is_within(view)] for page in pages_backward(source, first, last))
         end = next(filter(None, found), [first - 1])[-1]
