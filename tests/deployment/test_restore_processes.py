@@ -10,6 +10,7 @@ import pytest
 from raftctl.deploy import runner
 from raftctl.deploy.steps import DeployStep, Do
 from raftctl.recovery.dated_id import INDEXES_PER_S
+from raftnode.config.values import rfc3339
 from tests.deployment.loopback import Loopback
 
 
@@ -47,10 +48,12 @@ def test_a_lost_majority_is_recovered_from_the_best_survivor(site: Loopback, wai
 
 
 def test_a_restore_is_undone_with_the_command_that_it_prints(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
-    """That includes a write between the backup of the live cluster and its stop."""
+    """That includes a write between the backup of the live cluster and its stop. The restore is to a point in time."""
     site.form(1)
-    site.raftctl("snapshot save empty.snap")
+    site.raftctl("kv delete early --if-exists")
+    before = rfc3339(time.time())
     site.raftctl("kv put early write")
+    site.raftctl(f"snapshot save empty.snap --at {before}")
     take = runner.Runner.take
 
     def write_before_the_stop(self: runner.Runner, step: DeployStep) -> None:

@@ -47,6 +47,7 @@ def test_the_replayed_state_equals_the_recorded_one(logged: LoggedCluster, cli: 
         option = rng.choice([f"--revision {revision}", f"--at {at(second + 0.5)}"])
         saved = cli(f"snapshot save {tmp_path}/s --force {option} -o json").json
         assert (saved["revision"], saved["ts"], saved_state(tmp_path / "s")) == (revision, at(second), state)
+        assert read_head(f"{tmp_path}/s", RealFilesystem()).created_at == at(second)
         got = cli(f"kv export {option}")
         assert got.out == exported != ""
         assert f"revision {revision} of {at(second)}" in got.err

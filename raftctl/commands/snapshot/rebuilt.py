@@ -128,7 +128,8 @@ def _save(
     what = f"{escape_text(file)}: index {state.index}, term {state.term}"
     saved = ""
     if not dry_run:
-        created_at = rfc3339(time.time())
+        # A restore shows this as the age of the data.
+        created_at = facts.get("ts") or rfc3339(time.time())
         with destination(ctx.output, file, replace=replace, mode=mode) as write:
             size = _write(state, created_at, write)
         facts |= {"size_bytes": size, "sha256": write.sha256, "created_at": created_at}
