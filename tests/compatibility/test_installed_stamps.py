@@ -18,8 +18,10 @@ def test_a_release_ignores_the_time_of_an_entry(release: Path, tmp_path: Path) -
             cluster.run(name, None if name == "n1" else release)
         cluster.lead("n1")
         cluster.must(release, "kv incr n")
-        cluster.replace("n2", release)
-        cluster.lead("n2")
+        for line in ("kv put other 1", "snapshot trigger --node n1") * 3:
+            cluster.must(None, line)
+        cluster.replace("n1", release)
+        cluster.lead("n1")
         cluster.must(None, "kv cas n 1 2")
         cluster.must(None, "cluster verify")
         first, _ = map(json.loads, cluster.raftctl_of(None, "log tail --key n --node n2").stdout.splitlines())

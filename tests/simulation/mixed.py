@@ -31,7 +31,7 @@ class MixedVersions(Observer):
     """One run: a seed gives the same one each time. It counts in `happened` what came about."""
 
     def __init__(self, seed: int, voters: int = 3) -> None:
-        settings = replace(SETTINGS, snapshot_entries=16, snapshot_trailing=2)
+        settings = replace(SETTINGS, snapshot_entries=16, snapshot_trailing=2, snapshot_retain=30.0 * (seed % 4 == 3))
         self.cluster = Cluster(voters, seed=seed, settings=settings)
         self.cluster.observer = self
         self.rng = self.cluster.rng
