@@ -1,20 +1,16 @@
 """raftctl kv export."""
 
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
 from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.events.time_range import chosen_moment
 from raftctl.commands.kv.export_past import PastExport
-from raftctl.commands.kv.export_sources import Exporter
-from raftctl.commands.kv.input_file import Copy
+from raftctl.commands.kv.export_sources import Exporter, snapshot_file
 from raftctl.commands.kv.revisions import REVISION
 from raftctl.commands.kv.store import resolve_prefix
 from raftctl.commands.kv.values import decode_key
 from raftctl.commands.past.moment import AT, require_one
-from raftctl.commands.snapshot.files import read_standard_input
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftnode.cli_common.advice import advise
@@ -49,6 +45,8 @@ def export(
 
     Clients may write during the export, and the leader may change. If the nodes discard changes that the export still
     needs, it exits with 3 and omits the last line, so that the file cannot be imported.
+
+    No client renews an imported key, which is unsafe for etcd's locks: leave them out with --skip-leased.
 
     To follow the keys from there, pass the last line's revision to `kv watch --after`.
 
@@ -89,15 +87,3 @@ def export(
         )
     elif wanted and not exporter.writer.keys:
         ctx.note(f"no key begins with '{escape_key(wanted)}'" + (f" at revision {revision}" if revision else ""))
-
-
-@contextmanager
-def snapshot_file(snapshot: str) -> Iterator[str]:
-    """Give the path of a snapshot, which is read several times."""
-    if snapshot != "-":
-        yield snapshot
-        return
-    with closing(Copy()) as copy:
-        # The copy stops at the first wrong block.
-        read_standard_input(copy=copy.append)
-        yield f"/proc/self/fd/{copy.descriptor}"

@@ -18,6 +18,7 @@ from raftctl.output.output import note
 from raftctl.output.text import key_shown_as
 from raftctl.view.keys import may_read_log, readable_prefixes
 from raftnode.cli_common.errors import CommandError, NotFound
+from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 
 RECENT: Final = 100
@@ -101,6 +102,7 @@ class PastExport:
 
     def _examine(self, source: LogSource | None, list_keys: Lister, revision: int) -> Moment:
         """Return the time of a revision, and warn if it lies inside a deletion. The export depends on neither."""
+        self._cluster.deadline = Deadline(self._ctx.timeout)
         try:
             if not self._may_replay:
                 if self._follows_full_batch(revision):

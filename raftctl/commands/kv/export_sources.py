@@ -1,6 +1,7 @@
 """Where `raftctl kv export` takes its keys from: the present store, its history, a replay, or a snapshot."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import closing, contextmanager
 from itertools import takewhile
 from typing import Final
 
@@ -9,10 +10,11 @@ from msgspec.structs import replace
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.export_file import ExportWriter, Item
+from raftctl.commands.kv.input_file import Copy
 from raftctl.commands.kv.paging import L, Lister, Timed, TimedKey, all_keys, read_past, read_with_ttls, timed_keys
 from raftctl.commands.kv.revisions import compacted
 from raftctl.commands.past.replay import Replay, lister
-from raftctl.commands.snapshot.files import opened, read_snapshot
+from raftctl.commands.snapshot.files import opened, read_snapshot, read_standard_input
 from raftctl.offline.log_entries import command_of
 from raftctl.offline.snapshot_contents import keys_needed, read_records, read_ttls
 from raftctl.view.keys import readable_prefixes
@@ -187,6 +189,18 @@ class Exporter:
             self.skipped += 1
         if not self.writer.keys % PROGRESS_KEYS:
             self._progress(f"exporting: {counted(self.writer.keys, 'key')}")
+
+
+@contextmanager
+def snapshot_file(snapshot: str) -> Iterator[str]:
+    """Give the path of a snapshot, which is read several times."""
+    if snapshot != "-":
+        yield snapshot
+        return
+    with closing(Copy()) as copy:
+        # The copy stops at the first wrong block.
+        read_standard_input(copy=copy.append)
+        yield f"/proc/self/fd/{copy.descriptor}"
 
 
 def history_lister(ctx: CommandContext, cluster: Cluster, revision: int) -> Lister:

@@ -8,10 +8,9 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, confirm, require_yes
 from raftctl.cluster import Cluster
 from raftctl.commands.events.time_range import chosen_moment
-from raftctl.commands.kv.export import snapshot_file
 from raftctl.commands.kv.export_file import ExportReader
 from raftctl.commands.kv.export_past import PastExport
-from raftctl.commands.kv.export_sources import Exporter
+from raftctl.commands.kv.export_sources import Exporter, snapshot_file
 from raftctl.commands.kv.import_selection import Selection
 from raftctl.commands.kv.import_writes import Importer
 from raftctl.commands.kv.input_file import Copy, open_input
