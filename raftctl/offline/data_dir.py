@@ -239,7 +239,7 @@ def rebuild(
 
 
 def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable[[int, int], None]) -> Rebuilt:
-    with DataDirReader(data_dir) as reader:
+    with DataDirReader(data_dir, skips_covered=True) as reader:
         found = reader.verify()
         damage = tuple(map(str, found.damage))
         if damage and not damaged:

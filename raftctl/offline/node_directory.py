@@ -77,7 +77,7 @@ def read_settings(data_dir: str) -> NodeSettings:
 
 def _find_damage(data_dir: str) -> str:
     try:
-        with DataDirReader(data_dir) as reader:
+        with DataDirReader(data_dir, skips_covered=True) as reader:
             return "; ".join(map(str, reader.damage))
     except (DataDirError, StorageError) as error:
         return str(error)

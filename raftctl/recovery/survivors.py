@@ -81,7 +81,7 @@ def read_survivor(data_dir: str, fs: Filesystem | None = None) -> Survivor:
 
 
 def _read(data_dir: str, fs: Filesystem | None) -> Survivor:
-    with DataDirReader(data_dir, fs) as reader:
+    with DataDirReader(data_dir, fs, skips_covered=True) as reader:
         found = reader.verify()
         reasons = tuple(map(str, found.damage))
         is_whole = any(damage.is_whole for damage in found.damage)

@@ -28,6 +28,7 @@ from raftnode.storage.data_dir import (
 from raftnode.storage.filesystem import PART_SUFFIX, Filesystem, MissingFileError, RealFilesystem, StrPath
 from raftnode.storage.segment import OtherFormat
 from raftnode.storage.snapshot_file import SnapshotDamaged, StoredSnapshot, read_chunks, read_head
+from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Cut, Wal, WalDamaged
 
 __all__ = [
@@ -107,13 +108,16 @@ def check_place(path: str, fs: Filesystem) -> None:
 class DataDirReader:
     """The contents of a data directory. The log is read up to the first damage, which is listed in `damage`."""
 
-    def __init__(self, path: StrPath, fs: Filesystem | None = None) -> None:
+    def __init__(self, path: StrPath, fs: Filesystem | None = None, *, skips_covered: bool = False) -> None:
         """Read the identity, the log's batches and the snapshots' heads.
+
+        `skips_covered`: as a node does, leave out damaged segments that the newest snapshot covers.
 
         Raises DataDirError if it is not a data directory, StorageError if it cannot be listed or read.
         """
         self.path = fspath(path)
         self._fs = fs or RealFilesystem()
+        self._skips_covered = skips_covered
         self.damage: list[Damage] = []
         check_place(self.path, self._fs)
         self.identity = self._document(data_files.IDENTITY, read_identity)
@@ -205,11 +209,22 @@ class DataDirReader:
             time.sleep(REREAD_DELAY_S)
         else:
             wal, stopped = Wal.examine(path, self._fs)
+        if isinstance(stopped, WalDamaged) and self._skips_covered and (rest := self._after_covered_damage(path)):
+            wal.close()
+            return rest
         if stopped is not None:
             self._add_damage(path, stopped)
         elif not wal.recovery.segments:
             self.damage.append(Damage(path, 0, 0, "the log is missing: there is no segment", NEW_MEMBER))
         return wal
+
+    def _after_covered_damage(self, path: str) -> Wal | None:
+        """Return the log after its damage; None if the state needs the damaged part."""
+        store = SnapshotStore(posixpath.join(self.path, data_files.SNAPSHOTS), self._fs, read_only=True)
+        try:
+            return Wal.open(path, self._fs, read_only=True, covered=store.verified_index)
+        except StorageError:
+            return None
 
     def _snapshot_heads(self) -> list[StoredSnapshot]:
         directory = posixpath.join(self.path, data_files.SNAPSHOTS)

@@ -1,5 +1,6 @@
 """kv export and snapshot save give the state of any moment that a member still has."""
 
+from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -10,11 +11,12 @@ from msgspec.structs import replace
 from raftctl.offline.data_dir import chunks_of
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.snapshot_file import read_head
+from raftnode.storage.wal import Wal
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.machine.lease_commands import Commands
 from tests.raftctl.conftest import Cli
-from tests.raftctl.data_dirs import make_data_dir
+from tests.raftctl.data_dirs import SEGMENT, flip, make_data_dir, middle
 from tests.raftctl.past import LoggedCluster, at
 from tests.support.fake_node import Reply
 
@@ -142,3 +144,14 @@ def test_a_data_directory_gives_its_committed_past(cli: Cli, tmp_path: Path) -> 
 )
 def test_options_that_name_no_moment_are_refused(logged: LoggedCluster, cli: Cli, line: str) -> None:
     assert cli(line).code == 2
+
+
+def test_damage_in_the_past_costs_a_rescue_no_write(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(Wal, "open", partial(Wal.open, segment_bytes=1024))
+        data_dir = make_data_dir(tmp_path / "n1", entries=40, snapshot=30, commit=40)
+    intact = cli(f"recover {data_dir} -o json").json["directories"]
+    flip(data_dir / SEGMENT, middle(data_dir))
+    assert cli(f"snapshot save {tmp_path}/s --data-dir {data_dir} -o json").json["index"] == 40
+    assert cli(f"recover {data_dir} -o json").json["directories"] == intact
+    assert cli(f"log verify --data-dir {data_dir}").error == "E_DAMAGED"
