@@ -266,9 +266,10 @@ def _nobody(failures: dict[int, CommandError], reasons: Sequence[str]) -> Comman
     """Return the error for a snapshot that no member can give. `reasons` has a text for each of the failures."""
     for error in failures.values():
         if not isinstance(error, MemberLost):
-            error.details = [
-                reason for each, reason in zip(failures.values(), reasons, strict=True) if each is not error
-            ]
+            pairs = zip(failures.values(), reasons, strict=True)
+            error.details = [reason for each, reason in pairs if each.what != error.what]
+            if (same := len(failures) - len(error.details)) > 1:
+                error.what += f" (on {same} members)"
             return error
     return Unreachable(
         "no member can provide a snapshot",
