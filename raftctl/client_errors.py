@@ -181,7 +181,7 @@ def _refused(error: client.Refused) -> CommandError:
         case ErrorCode.NO_SPACE if error.reason_code == Refusal.QUOTA:
             what, remedy = legacy.what_and_why(message)
             why = "writes that add data are refused; reads, deletions, renewals and locks still work"
-            return RefusedError(what, why, advise(f"{remedy}; see", "doctor"), code="E_QUOTA")
+            return RefusedError(what, why, advise(f"{remedy}; see what fills the store", "kv usage"), code="E_QUOTA")
         case ErrorCode.NO_SPACE:
             return RefusedError(
                 message,

@@ -24,6 +24,8 @@ _OTHER_NAMES: Final = {
     "kv txn": ("transaction", "multi", "batch"),
     "kv incr": ("inc", "increment"),
     "kv watch": ("subscribe", "follow", "tail"),
+    "kv usage": ("du", "size"),
+    "lease show": ("timetolive",),
     "kv history": ("versions", "revisions"),
     "kv export": ("dump",),
     "kv import": ("load",),

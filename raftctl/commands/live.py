@@ -22,6 +22,8 @@ from raftctl.output.table import column_widths
 from raftctl.output.terminal import padded
 from raftctl.output.text import escape_text, human_duration, local_time
 from raftctl.view.cluster_view import View
+from raftctl.view.gateway_health import gateway_problems
+from raftctl.view.quota import quota_problems
 from raftctl.view.top import IMPORTANCE, ORDERS, Sample, Sampler, top_report
 from raftnode.cli_common.errors import CommandError, Unreachable
 from raftnode.config.values import rfc3339
@@ -155,6 +157,7 @@ def page(watcher: SamplingThread, order: str, now: float, clock: float) -> Page:
     taken, sample = watcher.latest
     sample = sample.older(now - taken)
     notes += [f"reason: {reason}" for reason in sample.view.reasons]
+    notes += [f"warning: {each.fact}" for each in (*quota_problems(sample.view), *gateway_problems(sample.gateways))]
     notes += [watcher.events_missing] if watcher.events_missing else []
     report = top_report(sample, order).after(silent)
     title = f"{report.title}  {today[11:19]}  answered {human_duration(sample.age)} ago"

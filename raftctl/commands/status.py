@@ -4,7 +4,7 @@ Once the leader and a majority have answered, the command waits only briefly for
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
@@ -13,16 +13,13 @@ from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import positive_duration
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem, present_access
-from raftctl.view.cluster_view import HEALTHY, View, status_report, view_of
+from raftctl.view.cluster_view import View, status_report, view_of
+from raftctl.view.gateway_summary import gateways_of, with_gateways
 from raftctl.view.quota import quota_problems
 from raftnode.cli_common.advice import advise
-from raftnode.wire.counted import counted
 
 if TYPE_CHECKING:
     from raftctl.view.gateway_health import Gateway
-
-GATEWAYS_S: Final = 1.0
-"""How long to wait for the gateways."""
 
 
 @command("status", connects=True, from_bundle=True, timeout=2.0)
@@ -106,14 +103,8 @@ def fetch(ctx: CommandContext) -> tuple[View, list["Gateway"], Report]:
             ctx.note(
                 advise(f"warning: {status.node_name} was removed from the cluster, but is still running; see", "doctor")
             )
-    report, gateways = status_report(view, asked.reasons), []
-    if view.gateway_urls and not cluster.is_recorded:
-        from raftctl.view.gateway_health import ask_gateways
-
-        gateways = ask_gateways(view, cluster.authorities, GATEWAYS_S)
-    if states := [each.state for each in gateways if each.member and each.state != "unknown"]:
-        report = report._replace(title=f"{report.title}, {states.count(HEALTHY)}/{counted(len(states), 'gateway')} up")
-    return view, gateways, report._replace(data={**report.data, "gateways": [each.record() for each in gateways]})
+    gateways = gateways_of(cluster, view)
+    return view, gateways, with_gateways(status_report(view, asked.reasons), gateways)
 
 
 def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emit: Callable[[Report], None]) -> None:
@@ -124,7 +115,7 @@ def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emi
         for reason in view.reasons:
             note(f"reason: {reason}")
         for problem in quota_problems(view):
-            note(f"warning: {problem.text}")
+            ctx.note("warning: " + problem.text)
         statuses = [member.status for member in view.members if member.status is not None]
         if warning := inherited_problem(statuses):
             note(f"warning: {warning}")

@@ -31,7 +31,7 @@ def top(
     """Show members, throughput and recent events live.
 
     Press q to quit, p to pause, and s to sort by another column. The last events are below the table; only -o wide
-    shows the routine ones.
+    shows the routine ones. The headline shows how much of the quota is used, and how many etcd gateways are up.
 
     Besides the columns of `raftctl status`, the table has each member's commits and reads per second, its memory, and
     these:

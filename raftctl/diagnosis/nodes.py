@@ -7,11 +7,12 @@ from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Seve
 from raftctl.output.text import format_bytes, human_duration
 from raftctl.view.cluster_view import FULL
 from raftctl.view.quota import EXCEEDED, quota_problems
-from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.text import quote
 from raftnode.config.values import parse_duration, rfc3339
 from raftnode.wire import legacy
 from raftnode.wire.client import QuotaStatus
+from raftnode.wire.counted import counted
 from raftnode.wire.details import Durations, NodeDetails
 
 ROOM_SHARE: Final = 0.1
@@ -70,8 +71,17 @@ def find_large_data(facts: Facts) -> Iterator[Finding]:
     """Data that has reached a quota, or nearly."""
     for problem in quota_problems(facts.view):
         severity = Severity.CRITICAL if problem.code == EXCEEDED else Severity.WARNING
-        evidence = (*_quota_sources(facts), problem.advice, f"see THE QUOTA IS REACHED in {MANUAL_PAGE}")
-        yield Finding(severity, problem.code, problem.subject, problem.fact, MANUAL, evidence=evidence)
+        manual = f"see THE QUOTA IS REACHED in {MANUAL_PAGE}"
+        evidence = (*_contents(facts.view.quota), *_quota_sources(facts), manual, problem.advice)
+        yield Finding(
+            severity, problem.code, problem.subject, problem.fact, problem.command or MANUAL, evidence=evidence
+        )
+
+
+def _contents(quota: QuotaStatus | None) -> Iterator[str]:
+    if quota and quota.lease_count:
+        keys, leases = counted(quota.key_count or 0, "key"), counted(quota.lease_count, "lease")
+        yield advise(f"the store has {keys} and {leases}", "lease list")
 
 
 def _quota_sources(facts: Facts) -> Iterator[str]:

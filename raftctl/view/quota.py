@@ -9,6 +9,7 @@ from typing import Final
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import View
 from raftctl.view.problems import Problem
+from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.text import name_list
 
 EXCEEDED: Final = "quota.exceeded"
@@ -38,11 +39,13 @@ def quota_problems(view: View) -> Iterator[Problem]:
     advice = _advice(sorted({quota.member, *small}))
     if any(member.name == quota.member and member.status is None for member in view.members):
         advice += escape_text(f"; the quota of {quota.member} applies until it is restarted or removed")
+    advice, usage = f"{advice}; see what fills the store", raftctl("kv usage")
     if quota.is_exceeded:
-        yield Problem(EXCEEDED, quota.member, f"{fact}, so writes that add data are refused", advice)
+        yield Problem(EXCEEDED, quota.member, f"{fact}, so writes that add data are refused", advice, usage)
     else:
-        yield Problem("quota.nearly-full", quota.member, fact, advice)
+        yield Problem("quota.nearly-full", quota.member, fact, advice, usage)
 
 
 def _advice(names: list[str]) -> str:
-    return escape_text(f"delete keys, or restart {name_list(names)} with more memory or a higher limits.quota_bytes")
+    restart = f"restart {name_list(names)} with more memory or a higher limits.quota_bytes"
+    return escape_text(f"delete keys or revoke leases, or {restart}")

@@ -1,7 +1,7 @@
 """Builds the contents of `raftctl top` from the nodes' answers: the cluster's view, and the speed of each node."""
 
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from raftctl.cluster import Cluster
@@ -9,6 +9,8 @@ from raftctl.output.report import Column, Report
 from raftctl.output.text import format_bytes, human_duration
 from raftctl.view.cluster_view import HEALTHY, Member, View, status_report
 from raftctl.view.fetch import fetch_view, take_details
+from raftctl.view.gateway_health import Gateway
+from raftctl.view.gateway_summary import gateways_of, with_gateways
 from raftnode.cli_common.errors import Unreachable
 from raftnode.client.deadline import Deadline
 from raftnode.config.values import rfc3339
@@ -47,6 +49,7 @@ class Sample(NamedTuple):
     ages: Mapping[int, float]
     taken_at: str
     """RFC 3339, UTC."""
+    gateways: Sequence[Gateway] = ()
 
     def older(self, seconds: float) -> "Sample":
         """Return the sample after this further time without an answer."""
@@ -181,9 +184,10 @@ class Sampler:
         self._answers |= answers
         # Use the time of the request: an answer is not older than that, but may have waited for slower nodes.
         self._answered |= dict.fromkeys(answers, begun)
+        gateways = gateways_of(self.cluster, view)
         now = time.monotonic()
         ages = {m.id: now - self._answered[m.id] for m in view.members if m.id in self._answered}
-        return Sample(view, figures, ages, rfc3339(time.time()))
+        return Sample(view, figures, ages, rfc3339(time.time()), gateways)
 
     def limit_more(self) -> None:
         """Give the next requests little time, because the nodes have just answered."""
@@ -228,7 +232,7 @@ ORDERS: Final[Mapping[str, Callable[[Member, TopFigures], float | None]]] = {
 
 def top_report(sample: Sample, order: str = "id") -> Report:
     """Return the table of members with their figures, and the JSON."""
-    status = status_report(sample.view, {})
+    status = with_gateways(status_report(sample.view, {})._replace(data=sample.record()), sample.gateways)
     names = [column.name for column in status.columns] + [*FIGURES, AGE]
     rows: list[tuple[float, list[str | None]]] = []
     for member, row in zip(sample.view.members, status.rows, strict=True):
@@ -242,7 +246,7 @@ def top_report(sample: Sample, order: str = "id") -> Report:
     rows.sort(key=lambda item: -item[0])
     return Report(
         schema="top",
-        data=sample.record(),
+        data=status.data,
         title=f"{status.title}\n{headline(sample)}",
         columns=[Column(name, wide=name not in ALWAYS) for name in names],
         rows=[row for _, row in rows],
@@ -254,9 +258,12 @@ def top_report(sample: Sample, order: str = "id") -> Report:
 def headline(sample: Sample) -> str:
     """Return the figures of the whole cluster."""
     clients = _whole(sample.total("clients")) or "-"
+    used = ""
+    if quota := sample.view.quota:
+        used = f"  quota {quota.data_bytes * 100 // quota.quota_bytes}% of {format_bytes(quota.quota_bytes)}"
     return (
         f"{rate(sample.commits_per_second) or '-'} commits/s  {rate(sample.total('reads_per_second')) or '-'} reads/s  "
-        f"{clients} {'client' if clients == '1' else 'clients'}"
+        f"{clients} {'client' if clients == '1' else 'clients'}{used}"
     )
 
 

@@ -14,6 +14,7 @@ from raftnode.core.types import INDEX_MAX, LogEntry, Number
 from raftnode.wire.frame import UNREADABLE, FrameError, beginning_of, decode_as
 from raftnode.wire.hello import Declarations, MachineTuple
 from raftnode.wire.kv import KeyValue
+from raftnode.wire.leases import DESCRIBED_LEASES_MAX, LeaseId, LeaseInfo
 from raftnode.wire.slots import SLOTS_MAX
 from raftnode.wire.tolerance import LAGGING_ENTRIES as LAGGING_ENTRIES
 from raftnode.wire.tolerance import MemberState as MemberState
@@ -301,6 +302,19 @@ class GetTtl(Request["KeyTtl"], frozen=True, array_like=True, gc=False, tag=27):
     with_value: bool = False
 
 
+class GetLeases(Request["LeasesResult"], frozen=True, array_like=True, gc=False, tag=28):
+    """Describe leases in the order of their names, from `start` on (0: from the first). Leader only, linearizable."""
+
+    right: ClassVar = Right.READ
+    leader_only: ClassVar = True
+    uses_keys: ClassVar = True
+    shows_all_keys: ClassVar = True
+    is_later: ClassVar = True
+
+    start: LeaseId = 0
+    limit: Count = DESCRIBED_LEASES_MAX
+
+
 class GetLog(Request["LogResult"], frozen=True, array_like=True, gc=False, tag=31):
     """Ask for the committed entries `first`..`last`, both included. Waits up to `wait_ms` for `first` to commit.
 
@@ -516,6 +530,7 @@ AnyRequest = (
     | KeepAlive
     | AwaitLock
     | GetTtl
+    | GetLeases
     | GetStatus
     | GetLog
     | GetEvents
@@ -610,6 +625,9 @@ class QuotaStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """This node's quota."""
     memory_limit_bytes: int
     """The memory that this node may use; 0: unknown."""
+    key_count: int | None = None
+    lease_count: int | None = None
+    """Both are None if the node is older than 0.5.0."""
 
     @property
     def is_exceeded(self) -> bool:
@@ -783,6 +801,16 @@ class KeyTtl(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=77):
     revision: int
     ttl_ms: int
     remaining_ms: int
+    lease: int | None = None
+    """The key's lease; 0: it has none; None: the node is older than 0.5.0."""
+
+
+class LeasesResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=78):
+    """Some leases, and the `start` of the following ones (0: there are none)."""
+
+    id: int
+    leases: list[LeaseInfo]
+    following: int
 
 
 class LogResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=64):
@@ -959,6 +987,7 @@ Answer = (
     | KeptAlive
     | LockTurn
     | KeyTtl
+    | LeasesResult
     | Failed
 )
 

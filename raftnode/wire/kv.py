@@ -15,9 +15,10 @@ import msgspec
 from raftnode.core.errors import SerializationError
 from raftnode.wire.counted import counted
 from raftnode.wire.frame import decode_as
-from raftnode.wire.leases import LEASE_LEVEL, Grant, LeaseList, ListLeases, Revoke, lease_named
+from raftnode.wire.leases import LEASE_LEVEL, Grant, LeaseList, ListAttached, ListLeases, Revoke, lease_named
 from raftnode.wire.replay import Replay, Replayed, Scan, Scanned
 from raftnode.wire.txn import Aborted, Assign, Decided, DeleteRange, RequireRevision, Step, Txn, parts_of
+from raftnode.wire.usage import Measured, MeasureKeys
 
 KEY_BYTES_MAX: Final = 64 * 1024
 VALUE_BYTES_MAX: Final = 8 * 1024 * 1024
@@ -294,7 +295,7 @@ class WithTtls(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=4):
     keys: Annotated[list[bytes], msgspec.Meta(max_length=LIST_ITEMS_MAX)] | None = None
 
 
-KvQuery = Get | List | Changes | WithTtls | Scan | Replay | ListLeases
+KvQuery = Get | List | Changes | WithTtls | Scan | Replay | ListLeases | MeasureKeys | ListAttached
 
 
 # Results.
@@ -430,6 +431,7 @@ KvResult = (
     | Scanned
     | Replayed
     | LeaseList
+    | Measured
 )
 
 encode: Final[Callable[[msgspec.Struct], bytes]] = msgspec.msgpack.Encoder().encode

@@ -14,6 +14,8 @@ LEASE: Final = b"\0etcd/lease/"
 """The prefix of the names of leases. Below LEASE_LEVEL, gateways stored each lease as a key with that name."""
 
 OWNER_LENGTH_MAX: Final = 1024
+DESCRIBED_LEASES_MAX: Final = 500
+"""The most leases in one answer to GetLeases."""
 FOREIGN: Final = -1
 """The TTL in the answer to a renewal of a lease that has another owner."""
 NEEDS_LOG: Final = -2
@@ -63,3 +65,23 @@ class LeaseList(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=16):
     leases: list[int]
     following: int
     revision: int
+
+
+class ListAttached(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=9):
+    """Read the keys of a lease, from `start` on. The result is a ListResult without values."""
+
+    lease: LeaseId
+    start: bytes = b""
+
+
+class LeaseInfo(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """A lease as an operator sees it."""
+
+    lease: int
+    owner: str
+    ttl_ms: int
+    """0: it has ended, and the leader is still deleting its keys."""
+    remaining_ms: int
+    key_count: int
+    size_bytes: int
+    """What it counts toward the quota, without its keys."""

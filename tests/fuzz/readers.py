@@ -194,6 +194,7 @@ NO_READERS = {
     "raftnode.config.memory_limit:_read": "reads what the kernel says of this process",
     "raftnode.storage.mount_options:unsafe_options": "reads what the kernel says of a disk",
     "raftnode.daemon.details:_memory": "reads what the kernel says of this process",
+    "raftnode.machine.kv.usage:describe_leases": "makes text of any bytes",
     "raftctl.pki.certificates:Signer.__init__": "reads what the authority's owner has written",
     "raftctl.pki.certificates:_load": "reads what the authority's owner has written",
     "raftctl.pki.directory:Pki.add_access": "reads what the authority's owner has written",

@@ -9,9 +9,10 @@ from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.wire import kv, txn
 from raftnode.wire.gateway import COMPACTED, MARK, member_key
-from raftnode.wire.leases import Grant, ListLeases, Revoke, lease_key
+from raftnode.wire.leases import Grant, ListAttached, ListLeases, Revoke, lease_key
 from raftnode.wire.replay import Replay, Scan
 from raftnode.wire.txn import Assign, Compare, DeleteRange, Relation, RequireRevision, Txn
+from raftnode.wire.usage import MeasureKeys
 from tests.fuzz.target import Target
 
 OLD_GATEWAY = [
@@ -41,6 +42,8 @@ QUERIES = [
     Replay(11, 1),
     Replay(0, former=True),
     ListLeases(2),
+    ListAttached(2),
+    MeasureKeys(b""),
 ]
 
 

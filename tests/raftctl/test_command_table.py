@@ -54,7 +54,7 @@ def test_a_list_of_commands_fits_on_one_screen(group: str, capsys: pytest.Captur
     """Each command's summary takes one line."""
     assert run([*group.split(), "--help"]) == 0
     shown = capsys.readouterr().out
-    assert len(shown.splitlines()) <= (23 if group else 25)
+    assert len(shown.splitlines()) <= (23 if group else 26)
     # Scripts find the options and the commands by these lines.
     assert "\n  -h, --help  " in shown.partition("\nCommands:\n")[0]
     assert "\nCommands:\n" in shown

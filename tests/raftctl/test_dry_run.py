@@ -52,6 +52,9 @@ READS = {
     "kv watch",
     "kv history",
     "kv export",
+    "kv usage",
+    "lease list",
+    "lease show",
     "lock",
     "elect",
 }

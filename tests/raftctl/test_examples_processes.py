@@ -11,7 +11,11 @@ from pathlib import Path
 import pytest
 
 from raftctl.cli import help_screen, registry
+from raftctl.cluster import Cluster
 from raftctl.local.cluster_files import load_cluster_file
+from raftnode.client.deadline import Deadline
+from raftnode.wire import kv
+from raftnode.wire.leases import Grant
 from tests.support.processes import READY_SECONDS, free_ports, neighboring_ports, python_module
 
 ORDER = (
@@ -38,6 +42,10 @@ ORDER = (
     "kv watch",
     "kv export",
     "kv import",
+    "kv usage",
+    "lease list",
+    "lease show",
+    "lease revoke",
     "lock",
     "elect",
     "log info",
@@ -210,6 +218,9 @@ def prepare(shell: Shell, path: str) -> None:
     match path:
         case "kv watch":
             shell.run("raftctl kv put users/1 anna")
+        case "lease list":
+            with Cluster([f"127.0.0.1:{shell.base}"], Deadline(READY_SECONDS)) as cluster:
+                cluster.write(kv.encode(Grant(0x694D77AA9E38260F, 600_000)))
         case "snapshot save":
             (shell.path / "backups").mkdir()
         case "snapshot restore":

@@ -34,6 +34,7 @@ def test_a_value_that_was_put_is_read_back(cluster: FakeCluster, cli: Cli) -> No
         "version": 1,
         "ttl_ms": 0,
         "ttl_remaining_ms": None,
+        "lease": None,
     }
 
 

@@ -15,12 +15,12 @@ def shown(cli: Cli, words: str) -> tuple[object, ...]:
 
 
 def test_the_value_and_the_time_come_from_one_answer(cluster: FakeCluster, cli: Cli) -> None:
-    answer = wire.KeyTtl(0, KeyValue(b"k", b"v", 1, 1, 1), 1, 90_000, 12_500)
+    answer = wire.KeyTtl(0, KeyValue(b"k", b"v", 1, 1, 1), 1, 90_000, 12_500, 0)
     cluster.interfere = lambda _node, request: answer if isinstance(request, wire.GetTtl) else None
     assert shown(cli, "k") == ("v", 90_000, 12_500)
-    assert [line.split()[-2:] for line in cli("kv get k -o wide").out.splitlines()] == [
-        ["TTL", "REMAINING"],
-        ["1m30s", "12.5s"],
+    assert [line.split()[-3:] for line in cli("kv get k -o wide").out.splitlines()] == [
+        ["TTL", "REMAINING", "LEASE"],
+        ["1m30s", "12.5s", "-"],
     ]
     assert cluster.count(wire.Read) == 0
 

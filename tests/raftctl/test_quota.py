@@ -30,7 +30,7 @@ def test_status_doctor_and_metrics_show_the_quota(
     def with_quota(node: int, request: wire.AnyRequest) -> wire.StatusResult | None:
         if not isinstance(request, wire.GetStatus):
             return None
-        quota = wire.QuotaStatus(size, 100, "n2", own if node == 3 else 100, 1000)
+        quota = wire.QuotaStatus(size, 100, "n2", own if node == 3 else 100, 1000, 0, 12)
         return wire.StatusResult(0, replace(cluster.status(node), quota=quota))
 
     cluster.interfere = with_quota
@@ -42,6 +42,8 @@ def test_status_doctor_and_metrics_show_the_quota(
     assert [(each["code"], each["subject"], each["severity"]) for each in findings] == expected
     assert ("limits.quota_bytes" in cli("cluster health").err) == (is_near := size >= 0.8 * min(own, 100))
     assert cli("cluster health --check").code == (2 if size >= 100 else int(is_near))
+    assert ("12 leases: raftctl lease list" in cli("doctor").out) == is_near
+    assert f"quota {size}% of 100 B" in cli("top -n 1 --every 10ms -o table").out
     samples = {each["name"]: each["value"] for each in cli("metrics -o json").json["samples"]}
     assert (samples["raftnode_data_bytes"], samples["raftnode_quota_bytes"]) == (size, 100)
 
@@ -50,7 +52,7 @@ def test_a_refused_write_does_not_blame_the_disk(cluster: FakeCluster, cli: Cli)
     refusal = wire.Failed(0, wire.ErrorCode.NO_SPACE, "too much: delete keys", reason_code=Refusal.QUOTA)
     cluster.interfere = lambda node, request: refusal if isinstance(request, wire.Write) else None
     outcome = cli("kv put a b")
-    assert (outcome.error, outcome.advice) == ("E_QUOTA", ["doctor"])
+    assert (outcome.error, outcome.advice) == ("E_QUOTA", ["kv usage"])
 
 
 def test_an_import_that_does_not_fit_writes_nothing(logged: LoggedCluster, cli: Cli, tmp_path: Path) -> None:

@@ -14,6 +14,8 @@ from raftnode.wire import client as wire
 from raftnode.wire import kv, legacy
 from raftnode.wire.client import NOT_DONE, AnyRequest, ErrorCode, EventRecord, Failed
 from raftnode.wire.identity import NODE, ROLES
+from raftnode.wire.leases import ListAttached
+from raftnode.wire.usage import MeasureKeys
 from tests.replica.access import ALL, ALLOWED, PUT, SAMPLES, caller, denied, join
 from tests.support.recorder import Recorder
 from tests.support.replicas import (
@@ -61,6 +63,10 @@ def test_prefixes_hold_for_every_key_of_a_transaction_a_deletion_and_a_renewal()
         denied(client.ask(1, wire.EvaluateWrite(client.next_id(), kv.encode(command))))
     denied(client.ask(1, wire.KeepAlive(client.next_id(), [(b"app/a", 1), (b"x", 1)])))
     denied(client.ask(1, wire.GetTtl(client.next_id(), b"x")))
+    denied(client.ask(1, wire.GetLeases(client.next_id())))
+    for query in (MeasureKeys(b"", b"app/"), ListAttached(1, b"app/")):
+        denied(client.ask(1, wire.Read(client.next_id(), kv.encode(query))))
+    assert isinstance(client.ask(1, wire.Read(client.next_id(), kv.encode(MeasureKeys(b"app/")))), wire.ReadResult)
     assert isinstance(client.ask(1, wire.GetTtl(client.next_id(), b"app/a")), wire.KeyTtl)
     assert not cluster.levels
     allowed = kv.encode(kv.DeletePrefix(b"app/"))

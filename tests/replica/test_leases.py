@@ -4,7 +4,7 @@ import pytest
 
 from raftnode.machine.kv import lease_plans
 from raftnode.wire import kv
-from raftnode.wire.client import GetTtl, KeepAlive, Watch, Write
+from raftnode.wire.client import GetLeases, GetTtl, KeepAlive, Watch, Write
 from raftnode.wire.gateway import member_key
 from raftnode.wire.leases import FOREIGN, NEEDS_LOG, Grant
 from raftnode.wire.txn import Assign, Txn
@@ -39,6 +39,9 @@ def test_only_its_owner_renews_a_lease_and_that_needs_no_log_entry():
     cluster.run_for(4.0)
     assert renew(cluster, client, (7, "other")) == [FOREIGN]
     assert client.ask(cluster.leader(), GetTtl(client.next_id(), b"7/0")).remaining_ms == pytest.approx(2000, abs=200)
+    assert client.ask(cluster.leader(), GetTtl(client.next_id(), b"7/0")).lease == 7
+    (shown,) = client.ask(cluster.leader(), GetLeases(client.next_id())).leases
+    assert (shown.owner, shown.key_count, shown.remaining_ms) == ("app", 3, pytest.approx(2000, abs=200))
     assert (node.last_log_index, len(store_of(cluster))) == (last, 3)
     cluster.run_for(2.6)
     assert (node.last_log_index, len(store_of(cluster))) == (last + 1, 0)

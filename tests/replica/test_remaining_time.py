@@ -21,7 +21,7 @@ def test_a_key_without_a_ttl_differs_from_a_missing_key() -> None:
     client = cluster.client()
     at = ask(cluster, client, Put(b"k", b"v"))
     found = read(cluster, client, b"k", with_value=True)
-    assert found == KeyTtl(found.id, KeyValue(b"k", b"v", at, at, 1), at, 0, 0)
+    assert found == KeyTtl(found.id, KeyValue(b"k", b"v", at, at, 1), at, 0, 0, 0)
     assert read(cluster, client, b"k").item == KeyValue(b"k", b"", at, at, 1)
     assert read(cluster, client, b"other").item is None
     for key, code in ((b"", ErrorCode.BAD_REQUEST), (bytes(KEY_BYTES_MAX + 1), ErrorCode.TOO_LARGE)):

@@ -21,6 +21,7 @@ from raftnode import __version__
 from raftnode.client.deadline import Deadline
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.kv.slots import Slots
+from raftnode.machine.kv.usage import describe_leases
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.details import NodeDetails, encode_details
@@ -36,7 +37,7 @@ from raftnode.wire.hello import (
     Welcome,
     decode_hello,
 )
-from raftnode.wire.leases import NEEDS_LOG
+from raftnode.wire.leases import NEEDS_LOG, lease_named
 from raftnode.wire.tls import HANDSHAKE_BYTE, Credentials, TlsError, TlsStream
 from tests.support.shared_machine import SharedMachine
 
@@ -440,8 +441,11 @@ class FakeCluster:
             case wire.GetTtl(key=key):
                 with self.machine.lock:
                     item = self.machine.lookup(key, with_value=request.with_value)
-                    ttl_ms = self.machine.times.find(self.machine.ttl_name(key))[0]
-                    return wire.KeyTtl(0, item, self.machine.revision, ttl_ms, ttl_ms)
+                    ttl_ms = self.machine.times.find(name := self.machine.ttl_name(key))[0]
+                    return wire.KeyTtl(0, item, self.machine.revision, ttl_ms, ttl_ms, lease_named(name))
+            case wire.GetLeases():
+                with self.machine.lock:
+                    return describe_leases(request, self.machine.leases, lambda name: self.machine.times.find(name)[0])
             case wire.ChangeMembers() | wire.TransferLeadership():
                 return self._decide(request)
         raise AssertionError(f"no script for {request}")

@@ -62,6 +62,7 @@ def any_request(rng: random.Random, request_id: int) -> wire.AnyRequest:
         wire.Write(request_id, n(), n(), n(), some_bytes(rng)),
         wire.Read(request_id, some_bytes(rng), rng.choice(list(wire.Consistency))),
         wire.Watch(request_id, some_bytes(rng), n()),
+        wire.GetLeases(request_id, rng.randrange(100)),
         wire.GetTtl(request_id, some_bytes(rng), rng.random() < 0.5),
         wire.KeepAlive(request_id, [(some_bytes(rng), n()) for _ in range(rng.randrange(3))]),
         wire.AwaitLock(request_id, some_bytes(rng), rng.choice([1, 2, 1000]), n(), (n(), n()), n(), rng.random() < 0.5),

@@ -69,7 +69,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota: delete keys or add memory; run raftctl doctor."
+          summary: "{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota: make room or add memory; run raftctl doctor."
       - alert: RaftQuotaExceeded
         expr: max by (cluster) (raftnode_data_bytes / raftnode_quota_bytes) >= 1
         labels: {severity: critical}

@@ -43,7 +43,7 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
     }
     ctx.output.emit(Report("cluster.health", data, view.health, names=[view.health]))
     for problem in quota_problems(view):
-        ctx.note(f"warning: {problem.fact}: {problem.advice}")
+        ctx.note("warning: " + problem.text)
     if view.health == HEALTHY:
         return
     kind = ConditionFalse if view.leader is not None and view.voters_up >= view.quorum else NoLeaderError

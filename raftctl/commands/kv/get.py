@@ -3,6 +3,8 @@
 import sys
 from typing import Annotated
 
+from msgspec.structs import replace
+
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
@@ -31,8 +33,9 @@ def get(
 
     - ttl_ms: The full TTL in milliseconds; 0 if the key has none. A leased key has the TTL of its lease.
     - ttl_remaining_ms: The time until the key expires; null if it has no TTL.
+    - lease: The id of its lease, for `raftctl lease show`; null if it has none.
 
-    Both are null with --consistency local, for a value that was replaced, and if the leader is too old.
+    All are null with --consistency local, for a value that was replaced, and if the leader is too old.
 
     With --revision, the exit code is also 3 if that value is no longer available: see `raftctl kv history`.
 
@@ -98,11 +101,18 @@ def _time_of(ctx: CommandContext, item: kv.KeyValue) -> KeyTtl | None:
 def _read_ttl(cluster: Cluster, key: bytes, *, with_value: bool) -> KeyTtl | None:
     """Return a key with its TTL; None if the leader is too old for that. Raises CommandError."""
     try:
-        return cluster.call(GetTtl(0, key, with_value))
+        time = cluster.call(GetTtl(0, key, with_value))
     except UsageError as error:
         if error.code != "E_VERSION":
             raise
         return None
+    if time.item is None or not time.ttl_ms or time.lease is not None:
+        return time
+    from raftctl.commands.kv.paging import read_with_ttls
+
+    # A leader of 0.4.0 names a lease only in a list.
+    listed = read_with_ttls(cluster, kv.List(key, b"", 1, True, time.revision), kv.ListResult)
+    return replace(time, lease=listed.leases[0]) if listed.result.revision == time.revision else time
 
 
 def _emit_report(ctx: CommandContext, item: kv.KeyValue, shown: str, time: KeyTtl | None) -> None:
@@ -110,11 +120,12 @@ def _emit_report(ctx: CommandContext, item: kv.KeyValue, shown: str, time: KeyTt
     from raftctl.output.report import Column, Report
 
     key = escape_key(item.key)
-    columns = [Column(name) for name in ("KEY", "VALUE", "REVISION", "CREATED", "VERSION", "TTL", "REMAINING")]
+    columns = [Column(name) for name in ("KEY", "VALUE", "REVISION", "CREATED", "VERSION", "TTL", "REMAINING", "LEASE")]
     since = (str(item.create_revision), str(item.version)) if item.version else (None, None)
     ttl_ms = None if time is None else time.ttl_ms
     remaining_ms = time.remaining_ms if time is not None and ttl_ms else None
     times = [None if ms is None else human_duration(ms / 1000) for ms in (ttl_ms, remaining_ms)]
-    row = [key, shown, str(item.mod_revision), *since, "none" if ttl_ms == 0 else times[0], times[1]]
-    record = {**pair_record(item), "ttl_ms": ttl_ms, "ttl_remaining_ms": remaining_ms}
+    lease = f"{time.lease:x}" if time and time.lease else None
+    row = [key, shown, str(item.mod_revision), *since, "none" if ttl_ms == 0 else times[0], times[1], lease]
+    record = {**pair_record(item), "ttl_ms": ttl_ms, "ttl_remaining_ms": remaining_ms, "lease": lease}
     ctx.output.emit(Report("kv.get", record, columns=columns, rows=[row], names=[key]))

@@ -182,7 +182,7 @@ class Importer:
             raise RefusedError(
                 f"the keys need {format_bytes(max(total, room))}, and the quota leaves {format_bytes(room)}",
                 f"the quota of {quota.member} is {format_bytes(quota.quota_bytes)}; nothing was written",
-                advise("delete other keys, or raise limits.quota_bytes; see", "doctor"),
+                advise("make room, or raise limits.quota_bytes; see what fills the store", "kv usage"),
                 code="E_QUOTA",
             )
 

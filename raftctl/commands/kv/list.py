@@ -1,20 +1,26 @@
 """raftctl kv list."""
 
 from collections.abc import Iterator
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 from msgspec.structs import replace
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.commands.kv.paging import count_keys, read_parts
+from raftctl.commands.kv.paging import count_keys, read_parts, read_with_ttls
 from raftctl.commands.kv.revisions import REVISION, require_leader
 from raftctl.commands.kv.store import CONSISTENCY, resolve_prefix, same_looking_key, similar_key
 from raftctl.commands.kv.values import HEX, ValueCells, decode_key, pair_record
 from raftctl.output.report import Column, Report, StreamedList
-from raftctl.output.text import bytes_field, escape_key
+from raftctl.output.text import bytes_field, escape_key, human_duration
+from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
+
+_Cells = tuple[str | None, str | None]
+"""A key's TTL and lease in a table."""
+_Row = tuple[kv.KeyValue, _Cells]
+_UNKNOWN: Final[_Cells] = None, None
 
 
 @command("kv list", connects=True)
@@ -32,7 +38,8 @@ def list_keys(
 ) -> None:
     """List keys in byte order, with their values.
 
-    A table shows at most the first 256 bytes of a value, then its length; JSON has all of it.
+    A table shows at most the first 256 bytes of a value, then its length; JSON has all of it. -o wide adds each
+    key's full TTL and its lease, except with --consistency local.
 
     All pages of 1,000 keys show one revision, or the command exits with 3: see READS in raft-operations(7).
 
@@ -54,18 +61,20 @@ def list_keys(
         *([] if keys_only else [Column("VALUE")]),
         Column("REVISION"),
         Column("VERSION", True),
+        Column("TTL", True),
+        Column("LEASE", True),
     ]
     values = ValueCells(ctx, hex_=hex_)
-    listing = StreamedList[kv.KeyValue](
+
+    def cells(item: kv.KeyValue, expiry: _Cells) -> list[str | None]:
+        value = [] if keys_only else [values.show(item.value)]
+        return [show(item.key), *value, str(item.mod_revision), str(item.version), *expiry]
+
+    listing = StreamedList[_Row](
         Report("kv.list", {"items": []}, columns=columns, items="items", item_schema="kv.item"),
-        record=lambda item: _record(item, keys_only=keys_only),
-        row=lambda item: [
-            show(item.key),
-            *([] if keys_only else [values.show(item.value)]),
-            str(item.mod_revision),
-            str(item.version),
-        ],
-        name=lambda item: show(item.key),
+        record=lambda row: _record(row[0], keys_only=keys_only),
+        row=lambda row: cells(*row),
+        name=lambda row: show(row[0].key),
     )
     parts = _listed(ctx, query, limit, consistency, hex_=hex_)
     if ctx.output.emit_list(listing, parts):
@@ -79,23 +88,37 @@ def _record(item: kv.KeyValue, *, keys_only: bool) -> dict[str, Any]:
 
 def _listed(
     ctx: CommandContext, query: kv.List, limit: int | None, consistency: str, *, hex_: bool
-) -> Iterator[list[kv.KeyValue]]:
+) -> Iterator[list[_Row]]:
     """Give the keys part by part, and say if there are none. Raises CommandError."""
     if limit == 0:
         return
-    is_empty = True
+    is_empty, shows_ttls = True, ctx.output.format == "wide" and consistency != "local"
     with ctx.cluster() as cluster:
         query = _resolved(cluster, query, consistency, hex_=hex_)
         for part in read_parts(ctx, cluster, query, limit, consistency):
             if part.items:
                 is_empty = False
-                yield part.items
+                ttls = _ttl_cells(ctx, cluster, query.prefix, part) if shows_ttls else {}
+                yield [(item, ttls.get((item.key, item.mod_revision), _UNKNOWN)) for item in part.items]
             del part
     if query.prefix and is_empty and not query.start:
         if query.revision:
             ctx.note(f"no key began with '{escape_key(query.prefix)}' at revision {query.revision}")
         else:
             _note_nothing_found(ctx, query.prefix)
+
+
+def _ttl_cells(
+    ctx: CommandContext, cluster: Cluster, prefix: bytes, part: kv.ListResult
+) -> dict[tuple[bytes, int], _Cells]:
+    """Return the cells for a part of the list, by key and revision. Raises CommandError."""
+    cluster.deadline = Deadline(ctx.timeout)
+    query = kv.List(prefix, part.items[0].key, len(part.items), True, part.revision)
+    found = read_with_ttls(cluster, query, kv.ListResult)
+    return {
+        (item.key, item.mod_revision): (human_duration(ms / 1000) if ms else "none", f"{lease:x}" if lease else None)
+        for item, ms, lease in zip(found.result.items, found.ttls_ms, found.leases, strict=True)
+    }
 
 
 def _resolved(cluster: Cluster, query: kv.List, consistency: str, *, hex_: bool) -> kv.List:

@@ -1,4 +1,4 @@
-"""Reads the keys of a prefix part by part, all at one revision."""
+"""Reads the store part by part: the keys of a prefix, all at one revision, and the leases."""
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -17,8 +17,9 @@ from raftnode.client.dispatch.blocking import run
 from raftnode.client.errors import Compacted, Refused
 from raftnode.client.keys.paging import Paginator
 from raftnode.wire import kv
-from raftnode.wire.client import ErrorCode
+from raftnode.wire.client import ErrorCode, GetLeases, LeasesResult
 from raftnode.wire.counted import counted
+from raftnode.wire.leases import LeaseInfo
 from raftnode.wire.replay import Record
 from raftnode.wire.slots import Origin
 
@@ -161,3 +162,24 @@ def all_keys(list_keys: Lister, query: kv.List) -> Iterator[TimedKey]:
         if not part.result.more:
             return
         query = replace(query, start=part.result.items[-1].key + b"\0")
+
+
+def read_leases(ctx: CommandContext, cluster: Cluster) -> Iterator[list[LeaseInfo]]:
+    """Yield all leases part by part, each under its own deadline. Raises CommandError."""
+    start = 0
+    while True:
+        found = ask_leases(ctx, cluster, GetLeases(0, start))
+        yield found.leases
+        if not (start := found.following):
+            return
+
+
+def ask_leases(ctx: CommandContext, cluster: Cluster, request: GetLeases) -> LeasesResult:
+    """Return one part of the leases, under a new deadline. Raises CommandError."""
+    cluster.deadline = Deadline(ctx.timeout)
+    try:
+        return cluster.call(request)
+    except UsageError as error:
+        if error.code == "E_VERSION":
+            error.next_step = "upgrade the nodes, or use the lease commands of etcdctl with a gateway"
+        raise

@@ -38,7 +38,7 @@ def most_growth(command: kv.KvCommand, state: State) -> int:
     Writes in flight may change its conditions, or delete the same keys. So all branches count, and no deletion does.
     """
     if isinstance(command, Grant):
-        return key_size(lease_key(command.lease), len(command.owner.encode()), has_ttl=True)
+        return lease_size(command.lease, command.owner.encode())
     return sum(max(_operation_growth(operation, state), 0) for operation in kv.operations_of(command))
 
 
@@ -108,7 +108,17 @@ def _growth(change: KeyChange, state: State) -> int:
 
 def _present_size(key: bytes, state: State) -> int:
     old = state.records.get(key)
-    return 0 if old is None else key_size(key, value_bytes(old), lease_of(old), has_ttl=bool(state.times.find(key)[0]))
+    return 0 if old is None else stored_size(key, old, state)
+
+
+def stored_size(key: bytes, packed: bytes, state: State) -> int:
+    """Return what the present record of a key counts, with its TTL or its attachment to a lease."""
+    return key_size(key, value_bytes(packed), lease_of(packed), has_ttl=bool(state.times.find(key)[0]))
+
+
+def lease_size(lease: int, owner: bytes) -> int:
+    """Return what a lease counts, without its keys."""
+    return key_size(lease_key(lease), len(owner), has_ttl=True)
 
 
 def key_size(key: bytes, value_length: int, lease: int = 0, *, has_ttl: bool) -> int:

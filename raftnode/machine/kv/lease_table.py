@@ -54,10 +54,10 @@ class LeaseTable:
         """Undo `attach()`."""
         self.attached.delete(_prefix(lease) + key)
 
-    def keys_of(self, lease: int) -> Iterator[bytes]:
-        """Iterate over the keys of a lease, in their order."""
+    def keys_of(self, lease: int, start: bytes = b"") -> Iterator[bytes]:
+        """Iterate over the keys of a lease from `start` on, in their order."""
         prefix = _prefix(lease)
-        return (key_of(entry)[len(prefix) :] for entry in self.attached.between(prefix, prefix_end(prefix)))
+        return (key_of(entry)[len(prefix) :] for entry in self.attached.between(prefix + start, prefix_end(prefix)))
 
     def count_keys(self, lease: int, most: int) -> int:
         """Return how many keys a lease has, up to `most`."""

@@ -88,6 +88,7 @@ from raftnode.wire.leases import LEASE, LEASE_LEVEL, Grant, Revoke, lease_key
 from raftnode.wire.replay import Replay
 from raftnode.wire.slots import Origin, origin_of
 from raftnode.wire.txn import DELETED_KEYS_MAX, DeleteRange, Txn
+from raftnode.wire.usage import MeasureKeys
 
 LARGE_READ_BYTES: Final = 4096
 """From this size on, `check()` counts what a transaction reads."""
@@ -526,3 +527,5 @@ def _check_query(query: KvQuery) -> None:
         _check_query(query.query)
     elif isinstance(query, List | Changes) and query.limit < 1:
         raise CommandRefused(f"the limit is {query.limit}; the least is 1")
+    elif isinstance(query, MeasureKeys) and not query.separator:
+        raise CommandRefused("the separator is empty")

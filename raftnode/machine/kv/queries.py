@@ -16,6 +16,7 @@ from raftnode.machine.kv.record import (
 )
 from raftnode.machine.kv.snapshot import RECORD_OVERHEAD_BYTES
 from raftnode.machine.kv.state import State
+from raftnode.machine.kv.usage import KEYS_AT_ONCE, measure_keys
 from raftnode.wire.kv import (
     ANSWER_BYTES_MAX,
     LIST_ITEMS_MAX,
@@ -29,11 +30,12 @@ from raftnode.wire.kv import (
     WithTtls,
     prefix_end,
 )
-from raftnode.wire.leases import LeaseList, ListLeases, lease_key, lease_named
+from raftnode.wire.leases import LeaseList, ListAttached, ListLeases, lease_key, lease_named
 from raftnode.wire.replay import Replay, Scan, Scanned
 from raftnode.wire.slots import Origin
+from raftnode.wire.usage import MeasureKeys
 
-BulkQuery = List | Changes | WithTtls | Scan | Replay | ListLeases
+BulkQuery = List | Changes | WithTtls | Scan | Replay | ListLeases | MeasureKeys | ListAttached
 
 
 def answer(query: BulkQuery, state: State, history: ChangeHistory) -> KvResult:
@@ -50,6 +52,12 @@ def answer(query: BulkQuery, state: State, history: ChangeHistory) -> KvResult:
             return Scanned(list(map(whole_record, page)), more, state.revision)
         case ListLeases(start=first):
             return _leases(first, state)
+        case MeasureKeys():
+            return measure_keys(query, state)
+        case ListAttached(lease=lease, start=start):
+            attached = filter(None, map(state.records.get, state.leases.keys_of(lease, start)))
+            page, more = _page(attached, KEYS_AT_ONCE, keys_only=True)
+            return ListResult(list(map(without_value, page)), more, state.revision)
         case WithTtls(query=inner, keys=keys):
             return _with_ttls(inner, keys, state, history)
 

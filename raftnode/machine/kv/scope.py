@@ -10,6 +10,7 @@ from raftnode.wire import kv
 from raftnode.wire.leases import Grant, Revoke
 from raftnode.wire.slots import slot_keys
 from raftnode.wire.txn import Assign, Compare, DeleteRange, Txn, parts_of
+from raftnode.wire.usage import MeasureKeys
 
 ALL_KEYS: Final = (b"",)
 
@@ -50,7 +51,7 @@ def query_scope(query: kv.KvQuery) -> tuple[bytes, ...]:
     match query:
         case kv.Get(key=key):
             return (key,)
-        case kv.List(prefix=prefix) | kv.Changes(prefix=prefix):
+        case kv.List(prefix=prefix) | kv.Changes(prefix=prefix) | MeasureKeys(prefix=prefix):
             return (prefix,)
         case kv.WithTtls(query=inner):
             return (inner.prefix,)

@@ -28,6 +28,7 @@ from raftnode.core.types import NodeRole
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.kv.pages import PagesLeft
 from raftnode.machine.kv.record import key_of
+from raftnode.machine.kv.usage import describe_leases
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine, encode_write
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
@@ -35,7 +36,7 @@ from raftnode.replica.requests.cluster_clock import ClusterClock
 from raftnode.replica.requests.inflight import Inflight
 from raftnode.replica.requests.writes import ENTRY_OVERHEAD_BYTES
 from raftnode.storage.wal import LogFullError
-from raftnode.wire.client import ErrorCode, Failed, GetTtl, KeepAlive, KeptAlive, KeyTtl
+from raftnode.wire.client import ErrorCode, Failed, GetLeases, GetTtl, KeepAlive, KeptAlive, KeyTtl, LeasesResult
 from raftnode.wire.kv import (
     CHANGED_KEY_BYTES_MAX,
     CHANGED_KEYS_MAX,
@@ -291,24 +292,31 @@ class Expiry(Component):
 
     # The remaining time.
 
-    def read_ttl(self, request: GetTtl) -> KeyTtl | Failed:
-        """Answer a GetTtl, now that a quorum has confirmed this leader. Raises CommandRefused."""
+    def read_ttl(self, request: GetTtl | GetLeases) -> KeyTtl | LeasesResult | Failed:
+        """Answer with the remaining times, now that a quorum has confirmed this leader. Raises CommandRefused."""
         if not self._leads():
             return Failed(request.id, ErrorCode.NOT_LEADER, f"{self._address_book.own_name} is no longer the leader")
+        if isinstance(request, GetLeases):
+            return describe_leases(request, self._machine.leases, self._remaining_ms)
         machine, key = self._machine, self._machine.ttl_name(request.key)
         item = machine.lookup(request.key, with_value=request.with_value)
+        lease = 0 if key == request.key else lease_named(key)
+        return KeyTtl(request.id, item, machine.revision, machine.times.find(key)[0], self._remaining_ms(key), lease)
+
+    def _remaining_ms(self, key: bytes) -> int:
+        machine = self._machine
         ttl_ms, deadline = machine.times.find(key)
         if deadline:
             now_ms = self._cluster_clock.now_ms(self._now)
             left = min(self._long_begun.get(key, now_ms) + ttl_ms, deadline) - now_ms
         elif (short_end := self._short.get(key)) is not None:
             left = round((short_end - self._now) * 1000)
-        elif item is not None and self._under_way.get(key, NO_ENDING).mod_revision == machine.revisions(key)[1]:
+        elif self._under_way.get(key, NO_ENDING).mod_revision == machine.revisions(key)[1]:
             left = 0
         else:
             # The TTL has yet to begin: this leader has not read it, or a write has overtaken the key's Expire.
             left = ttl_ms
-        return KeyTtl(request.id, item, machine.revision, ttl_ms, max(left, 0))
+        return max(left, 0)
 
     # Ends.
 

@@ -63,7 +63,9 @@ class Quota(Component):
         if self._store is None or not limit:
             return None
         name = self._address_book.name_of(voter) or str(voter)
-        return QuotaStatus(self._store.size_bytes, limit, name, self.budget.quota_bytes, self.budget.memory_bytes)
+        store, own = self._store, self.budget
+        counts = len(store), len(store.leases.pages)
+        return QuotaStatus(store.size_bytes, limit, name, own.quota_bytes, own.memory_bytes, *counts)
 
     def admit(self, write: Write) -> Failed | None:
         """Count a valid write for this turn's batch, or return why it cannot be proposed."""
@@ -135,10 +137,11 @@ class Quota(Component):
             return growth
         if used < ceiling:
             return Failed(request.id, ErrorCode.BUSY, "the writes in progress may use up the quota")
-        name = self._address_book.name_of(voter)
+        name, leases = self._address_book.name_of(voter), len(self._store.leases.pages)
+        free = f"delete keys, revoke leases (the store has {leases})" if leases else "delete keys"
         message = (
             f"the data takes {format_bytes(used)}, and the quota is {format_bytes(limit)}: "
-            f"delete keys, or restart {name} with more memory or a higher limits.quota_bytes"
+            f"{free}, or restart {name} with more memory or a higher limits.quota_bytes"
         )
         return Failed(request.id, ErrorCode.NO_SPACE, message, reason_code=Refusal.QUOTA.value)
 

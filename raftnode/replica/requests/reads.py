@@ -29,9 +29,9 @@ from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.replies import Replies, memory_short, refusal
 from raftnode.storage.wal import LogFullError
-from raftnode.wire.client import Answer, ErrorCode, EvaluateWrite, GetTtl, KeepAlive, Read, ReadResult
+from raftnode.wire.client import Answer, ErrorCode, EvaluateWrite, GetLeases, GetTtl, KeepAlive, Read, ReadResult
 
-LinearizableRequest = Read | EvaluateWrite | KeepAlive | GetTtl
+LinearizableRequest = Read | EvaluateWrite | KeepAlive | GetTtl | GetLeases
 
 
 class WaitingRead(msgspec.Struct, gc=False):
@@ -141,7 +141,7 @@ class Reads(Component):
                 result = self._machine.query(request.query)
             elif isinstance(request, KeepAlive):
                 return self._expiry.answer(request)
-            elif isinstance(request, GetTtl):
+            elif isinstance(request, GetTtl | GetLeases):
                 return self._expiry.read_ttl(request)
             else:
                 result = self._machine.evaluate(request.command)

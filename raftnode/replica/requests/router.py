@@ -267,7 +267,7 @@ class Router(Component):
         elif isinstance(request, wire.KeepAlive):
             self.expiry.renew(request)
             self.reads.add(client, request, since)
-        elif isinstance(request, wire.GetTtl):
+        elif isinstance(request, wire.GetTtl | wire.GetLeases):
             self.reads.add(client, request, since)
         else:
             self._handlers[type(request)](client, request)
