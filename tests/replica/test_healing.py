@@ -10,7 +10,9 @@ import pytest
 from raftnode.core.errors import StorageError
 from raftnode.core.types import LogEntry
 from raftnode.replica import shutdown
+from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.snapshots import scrubbing
+from raftnode.storage.event_files import EventFiles
 from raftnode.storage.snapshots import SnapshotWriter
 from raftnode.storage.wal import Wal, WalDamaged
 from raftnode.wire import client as wire
@@ -130,6 +132,26 @@ def test_a_scrub_keeps_its_interval_and_its_rate(monkeypatch):
     assert first == second
     assert first["bytes"] > 30_000
     assert first["seconds"] == pytest.approx(first["bytes"] / 10_000, abs=0.2)
+
+
+def test_restarts_neither_postpone_a_scrub_nor_add_one():
+    cluster, _ = filled()
+    for _ in range(9):
+        cluster.run_for(0.3 * INTERVAL)
+        cluster.kill(1)
+        cluster.restart(1)
+    assert len(cluster.replica(1).events.after("", "storage.scrubbed")[0]) == 2
+
+
+def test_a_lost_event_or_one_from_the_future_counts_as_long_ago():
+    times = [100.0]
+    log = EventLog("n1", 1, 1, lambda: times[-1], EventFiles(file_bytes=1, files_max=2))
+    log.emit("storage.scrubbed", 1)
+    times.append(50.0)
+    assert log.seconds_since("storage.scrubbed") == float("inf")
+    for _ in range(2):
+        log.emit("node.started", 1)
+    assert log.seconds_since("storage.scrubbed") == float("inf")
 
 
 def test_scrubs_are_switched_off_and_on_without_a_restart():

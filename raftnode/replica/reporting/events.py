@@ -5,8 +5,10 @@ the run, so it also grows at a restart, even if the last events before it were l
 """
 
 from collections.abc import Callable, Collection
+from datetime import datetime
 from fnmatch import fnmatchcase
 from functools import cache
+from math import inf
 from typing import Final
 
 import msgspec
@@ -111,6 +113,20 @@ class EventLog:
     def newest(self, types: Collection[str]) -> EventRecord | None:
         """Return the newest event that has one of these types."""
         return next((self._record(event) for event in self._files.newest_first() if event.type in types), None)
+
+    def seconds_since(self, type: str) -> float:
+        """Return the age of the newest event of a type, or else of the node's first start; infinity: unknown."""
+        newest, oldest = self.newest([type]), next(self._files.after(0), None)
+        if oldest is None:
+            return 0.0 if self.previous_end == "first" else inf
+        if newest is None and self.complete_since:
+            return inf
+        try:
+            age = self._wall_clock() - datetime.fromisoformat((newest or oldest.event).ts).timestamp()
+        except ValueError:
+            return inf
+        # Times are rounded. An event that is further ahead shows that the clock was set back.
+        return max(age, 0.0) if age > -1 else inf
 
     @property
     def complete_since(self) -> str:

@@ -26,7 +26,7 @@ EXTRA_SCRUB_SECONDS: Final = 60.0
 class Scrubber(Component):
     """Checks every file once in `storage.scrub_interval`, at `storage.scrub_rate`. `healing.py` acts on the damage.
 
-    The first scrub begins one interval after the start, because a start reads the log and the newest snapshot.
+    The interval continues across restarts, from the last scrub in the node's events.
     """
 
     def __init__(self, context: ReplicaContext, *, wal: Wal, store: SnapshotStore, snapshots: Snapshots) -> None:
@@ -35,7 +35,9 @@ class Scrubber(Component):
         self._store = store
         self._snapshots = snapshots
         self._timer = context.timers.timer(self._step)
-        self._began = context.clock()
+        self._began = context.clock() - min(
+            self._events.seconds_since("storage.scrubbed"), self._settings.scrub_interval
+        )
         """When the last scrub began."""
         self._unread: Iterator[int] | None = None
         """The rest of the scrub that is under way, as sizes in bytes."""
@@ -85,7 +87,8 @@ class Scrubber(Component):
         # The log reports its own damage.
         scrubs = [self._wal.scrub(number) for number in self._wal.segment_numbers()]
         try:
-            scrubs += map(self._scrub_snapshot, self._store.paths())
+            # Old snapshots come first. If a restart ends the scrub, the start reads the newest one and the log.
+            scrubs[:0] = map(self._scrub_snapshot, reversed(self._store.paths()))
         except StorageError:
             # The directory cannot be read now, which proves nothing about its files.
             self._is_requested = True
