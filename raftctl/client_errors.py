@@ -211,6 +211,9 @@ def _checked(refusal: str, what: str, why: str) -> RefusedError:
         case Refusal.OLD_MEMBER:
             needs = "the command needs a feature that not all members support; nothing was done"
             return RefusedError(what, needs, advise(f"{why}; see", "status -o wide"))
+        case Refusal.SMALL_QUOTA:
+            restart = "restart that member with more memory or a higher limits.quota_bytes"
+            return RefusedError(what, why, advise(f"{restart}, or make room", "kv usage"), code="E_QUOTA")
         case Refusal.NOT_CAUGHT_UP:
             return NotCaughtUpError(what, why, next_step)
         case _:

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 
 from raftctl.output.text import with_article
 from raftctl.view.cluster_view import View
+from raftctl.view.quota import own_quotas
 from raftnode.cli_common.errors import ConflictError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.wire.address import same_address
@@ -42,6 +43,8 @@ class Step:
     after: Tolerance
     is_safe: bool
     """Whether the cluster tolerates as many failures after the step as before it, or as at the end."""
+    quota_bytes: tuple[int, int] = (0, 0)
+    """The cluster's quota before and after the step; 0: none. A node that does not run yet is not counted."""
 
     def __str__(self) -> str:
         match self.action:
@@ -65,6 +68,7 @@ class _Member:
     up: bool = True
     leads: bool = False
     drained: bool = False
+    quota_bytes: int = 0
 
 
 _Members = Mapping[str, _Member]
@@ -78,9 +82,10 @@ def plan_steps(nodes: Sequence[ClusterNode], view: View) -> list[Step]:
     their addresses.
     """
     wanted = {name: replace(node, name=name) for name, node in by_member_name(nodes, view).items()}
+    quotas = own_quotas(view)
     # Members that a current change removes no longer count.
     members: _Members = {
-        m.name: _Member(m.name, m.kind, m.address, m.up, m.role == "leader", m.drained)
+        m.name: _Member(m.name, m.kind, m.address, m.up, m.role == "leader", m.drained, quotas.get(m.name, 0))
         for m in view.members
         if m.kind != "outgoing"
     }
@@ -93,7 +98,9 @@ def plan_steps(nodes: Sequence[ClusterNode], view: View) -> list[Step]:
         kind = member.kind if member.name in after else ""
         old, new = _votes(members), _votes(after)
         is_safe = new.tolerates >= min(old.tolerates, in_the_end)
-        steps.append(Step(action, member.name, kind, member.address, old, new, is_safe))
+        steps.append(
+            Step(action, member.name, kind, member.address, old, new, is_safe, (_quota(members), _quota(after)))
+        )
         members = after
     if blocked := [m.name for m in members.values() if not same_address(m.address, wanted[m.name].address)]:
         raise ConflictError(
@@ -236,3 +243,7 @@ def _after(members: _Members, action: Action, member: _Member) -> _Members:
 def _votes(members: _Members) -> Tolerance:
     voters = [m for m in members.values() if m.kind == "voter"]
     return Tolerance(len(voters), sum(m.up for m in voters))
+
+
+def _quota(members: _Members) -> int:
+    return min((m.quota_bytes for m in members.values() if m.kind == "voter" and m.quota_bytes), default=0)

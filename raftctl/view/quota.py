@@ -46,6 +46,19 @@ def quota_problems(view: View) -> Iterator[Problem]:
         yield Problem("quota.nearly-full", quota.member, fact, advice, usage)
 
 
+def own_quotas(view: View) -> dict[str, int]:
+    """Return the members' quotas by name, as far as they are known."""
+    known = {m.name: m.status.quota.own_quota_bytes for m in view.members if m.status and m.status.quota}
+    return ({view.quota.member: view.quota.quota_bytes} if view.quota else {}) | known
+
+
+def falling_quota(before: int, after: int) -> str:
+    """Return a change of the quota for a plan; empty unless it falls. 0 means no quota."""
+    if not after or 0 < before <= after:
+        return ""
+    return f"{format_bytes(before) if before else 'none'} -> {format_bytes(after)}"
+
+
 def _advice(names: list[str]) -> str:
     restart = f"restart {name_list(names)} with more memory or a higher limits.quota_bytes"
     return escape_text(f"delete keys or revoke leases, or {restart}")

@@ -889,6 +889,9 @@ class MembersChanged(msgspec.Struct, frozen=True, array_like=True, gc=False, tag
     tolerates_before: int
     """How many more voters may fail, counted from those that are up now; negative: quorum is lost."""
     tolerates_after: int
+    quota_before: int = 0
+    quota_after: int = 0
+    """The cluster's quota in bytes, without nodes that have never run; 0: there is none, or the leader does not say."""
 
 
 class LeadershipTransferred(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=67):

@@ -34,6 +34,8 @@ class Refusal(StrEnum):
     """The loss of the quorum was accepted for a cluster with another name."""
     NOT_CAUGHT_UP = "not-caught-up"
     """A learner is too far behind to get a vote. The same request may be granted later."""
+    SMALL_QUOTA = "small-quota"
+    """A new voter would lower the cluster's quota to the size of the data, or below."""
     TAKEN = "taken"
     """Another member has the name or the address."""
     INVALID = "invalid"

@@ -68,7 +68,7 @@ class World:
         self.machines[machine] = replace(self.machines[machine], **fields)
 
     def view(self, cluster_id: str) -> View | None:
-        members, status = [], SimpleNamespace(level=self.level, tls=None, version="0.5.0")
+        members, status = [], SimpleNamespace(level=self.level, tls=None, quota=None, version="0.5.0")
         for one in self.clusters.get(cluster_id, {}).values():
             machine = self.machines[place_of(one).host]
             is_own = machine.identity == DataOwner(cluster_id, "prod", one.id, one.name)

@@ -64,3 +64,22 @@ def test_an_import_that_does_not_fit_writes_nothing(logged: LoggedCluster, cli: 
         assert (cli(f"kv import {file} {option}").error, len(logged.log)) == ("E_QUOTA", 2)
     logged.quota_bytes += 1
     assert [cli(f"kv import {file} -o json").json["written"] for _ in range(2)] == [3, 0]
+
+
+@pytest.mark.parametrize("own", [60, 200])
+def test_plans_show_a_falling_quota(cluster: FakeCluster, cli: Cli, tmp_path: Path, own: int) -> None:
+    def with_quota(node: int, request: wire.AnyRequest) -> wire.Answer | None:
+        if isinstance(request, wire.ChangeMembers):
+            return wire.MembersChanged(0, True, 1, cluster.status(node).members, 2, 3, 2, 2, 0, 1, 100, min(own, 100))
+        quota = wire.QuotaStatus(10, 100, "n2", own if node == 3 else 100, 1000)
+        status = wire.StatusResult(0, replace(cluster.status(node), quota=quota))
+        return status if isinstance(request, wire.GetStatus) else None
+
+    members = cluster.status(1).members
+    nodes = "".join(f'[[node]]\nid = {m.id}\nname = "{m.name}"\naddress = "{m.address}"\n' for m in members)
+    (file := tmp_path / "cluster.toml").write_text(f'[cluster]\nname = "demo"\n{nodes}')
+    assert cli("member demote n3").code == 0
+    cluster.interfere = with_quota
+    for words in (f"cluster plan -f {file}", "member promote n3 --dry-run", "member promote n3 --no-wait"):
+        outcome = cli(words)
+        assert (outcome.code, "100 B -> " in outcome.out + outcome.err) == (0, own < 100)

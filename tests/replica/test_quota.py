@@ -183,6 +183,27 @@ def test_a_learner_counts_once_it_votes_and_a_restart_raises_its_quota() -> None
     assert cluster.quota.quota_bytes == 10 * QUOTA, "as after a return to an older version"
 
 
+@pytest.mark.parametrize(
+    ("own", "options", "is_refused"),
+    [
+        (QUOTA, {}, True),
+        (QUOTA, {"dry_run": True, "force": True, "wait_ms": 1}, True),
+        (QUOTA, {"force": True}, False),
+        (2 * QUOTA, {}, False),
+    ],
+)
+def test_a_promotion_must_not_lower_the_quota_below_the_data(own: int, options: dict, is_refused: bool) -> None:
+    cluster = Limited(3, 2 * QUOTA)
+    cluster.fill()
+    cluster.take_in(cluster.user, cluster.leader(), 4)
+    cluster.restart_with(4, own)
+    answer = cluster.user.ask(cluster.leader(), wire.ChangeMembers(cluster.user.next_id(), [promote(4)], **options))
+    if is_refused:
+        assert (failed(answer).reason_code, cluster.quota.quota_bytes) == (Refusal.SMALL_QUOTA, 2 * QUOTA)
+    else:
+        assert (answer.changed, answer.quota_before, answer.quota_after) == (True, 2 * QUOTA, own)
+
+
 def test_a_lower_quota_applies_to_the_very_next_write() -> None:
     cluster = Limited(3, 1 << 30)
     assert cluster.admits(kv.Put(b"large", bytes(QUOTA)))

@@ -25,10 +25,11 @@ from raftctl.commands.member.operations import (
 )
 from raftctl.local.cluster_files import CLUSTER_FILE, data_dir_of, load_compared_file, local_credentials
 from raftctl.output.report import Report
-from raftctl.output.text import escape_text
+from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import DOWN, Member, View, find_one_member
 from raftctl.view.fetch import POLL_S, view_with_leader
 from raftctl.view.plan import Action, Step, by_member_name, plan_steps, wrong_names_and_ids
+from raftctl.view.quota import falling_quota
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import printable, quote
@@ -98,6 +99,7 @@ def plan_record(ctx: CommandContext, file: ClusterFile, view: View, steps: Seque
                 "voters": {"before": step.before.voters, "after": step.after.voters},
                 "quorum": {"before": step.before.quorum, "after": step.after.quorum},
                 "tolerates": {"before": max(0, step.before.tolerates), "after": max(0, step.after.tolerates)},
+                "quota_bytes": {"before": step.quota_bytes[0] or None, "after": step.quota_bytes[1] or None},
                 "safe": step.is_safe,
                 "on": step.address if step.action is Action.JOIN else None,
                 "commands": step_commands(ctx, file, view, step),
@@ -118,6 +120,8 @@ def plan_text(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequenc
         lines += ["", printable(f"{number}. {step}{arithmetic(step)}")]
         if not step.is_safe:
             lines.append("   cluster apply stops here: this step would reduce fault tolerance")
+        if view.quota and falling_quota(*step.quota_bytes):
+            lines.append(f"   the data takes {format_bytes(view.quota.data_bytes)}, and must fit into the new quota")
         if step.action is Action.JOIN:
             lines += [f"   {line}" for line in joining_lines(ctx, file, view, step)]
         else:
@@ -130,9 +134,8 @@ def arithmetic(step: Step) -> str:
     old, new = step.before, step.after
     if old == new:
         return ""
-    return ": " + effect_text(
-        MembersChanged(0, True, 0, [], old.voters, new.voters, old.quorum, new.quorum, old.tolerates, new.tolerates)
-    )
+    votes = old.voters, new.voters, old.quorum, new.quorum, old.tolerates, new.tolerates
+    return ": " + effect_text(MembersChanged(0, True, 0, [], *votes, *step.quota_bytes))
 
 
 def joining_lines(ctx: CommandContext, file: ClusterFile, view: View, step: Step) -> list[str]:
@@ -199,6 +202,7 @@ def apply(
     If it stops early, the steps already taken are not undone. The exit codes are then:
 
     - 6: After the next step, the cluster would tolerate fewer failures than it does now and than it will at the end.
+      Or a new voter's quota is too small for the data.
     - 7: The command timed out, or you must start a new or moved node on its machine; the output says how.
 
     Example: raftctl cluster apply -f demo/cluster.toml --dry-run

@@ -14,6 +14,7 @@ from raftctl.output.report import Report
 from raftctl.view.certificates import access_problem, present_access
 from raftctl.view.cluster_view import View, build_view, view_of
 from raftctl.view.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
+from raftctl.view.quota import falling_quota
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import (
     CommandError,
@@ -30,7 +31,7 @@ from raftnode.wire.client import ChangeMembers, MemberOperation, MembersChanged,
 
 DRY_RUN: Final = Opt("--dry-run", "Let the leader evaluate the change, but do not make it.")
 WAIT: Final = Opt("--wait", "Wait until every member that is up has the change (the default).", negative="--no-wait")
-FORCE: Final = Opt("--force", "Do not check whether the members have caught up.")
+FORCE: Final = Opt("--force", "Do not check whether the members have caught up, and have room for the data.")
 ACCEPT: Final = Opt(
     "--accept-quorum-loss",
     "Make the change even if fewer voters than a quorum will answer, so that writes become impossible. NAME "
@@ -42,7 +43,7 @@ FOLLOW: Final = advise("follow it", "status --watch")
 
 
 class Checks(NamedTuple):
-    """Turns safety checks off: `force` the lag check, and the cluster's name the quorum check."""
+    """Turns safety checks off: `force` those of lag and quota, and the cluster's name the quorum check."""
 
     force: bool = False
     accept_quorum_loss: str = ""
@@ -96,9 +97,12 @@ class MemberChange(NamedTuple):
         """
         # After the change, an endpoint may belong to a node of another cluster.
         self.ctx.save_cluster_id(self.cluster.cluster_id)
-        return self.cluster.call_leader(
+        done = self.cluster.call_leader(
             self._request(force=self.checks.force, wait_ms=math.ceil(wait_s * 1000)), wait_s + LEADER_S
         )
+        if falls := falling_quota(done.quota_before, done.quota_after):
+            self.ctx.note(f"warning: {self.what} lowers the cluster's quota: {falls}")
+        return done
 
     def was_made(self, view: View) -> bool:
         """Return whether the change is committed, according to a leader's view."""
@@ -244,6 +248,9 @@ def emit_evaluation(ctx: CommandContext, schema: str, member: str, result: Membe
         f"  quorum     {result.quorum_before} -> {result.quorum_after}\n"
         f"  tolerates  {tolerance_text(result)}"
     )
+    if falls := falling_quota(result.quota_before, result.quota_after):
+        data["quota_bytes"] = {"before": result.quota_before or None, "after": result.quota_after}
+        text += f"\n  quota      {falls}"
     ctx.output.emit(Report(schema, data, text, names=[member]))
     if after < 0:
         ctx.note("the cluster would have no quorum: nothing could be written, and no member could be changed")
@@ -251,9 +258,10 @@ def emit_evaluation(ctx: CommandContext, schema: str, member: str, result: Membe
 
 def effect_text(effect: MembersChanged) -> str:
     """Return a change's effect on the voters, from the leader's answer."""
+    falls = falling_quota(effect.quota_before, effect.quota_after)
     return (
         f"voters {effect.voters_before} -> {effect.voters_after}, quorum {effect.quorum_before} -> "
-        f"{effect.quorum_after}, tolerates {tolerance_text(effect)}"
+        f"{effect.quorum_after}, tolerates {tolerance_text(effect)}{falls and f', quota {falls}'}"
     )
 
 

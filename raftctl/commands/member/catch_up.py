@@ -163,7 +163,8 @@ def change_when_caught_up(
                 # The next status shows the reason.
                 pass
             except RefusedError as error:
-                raise RefusedError(error.what, error.why, _go_on(name, again), code=error.code) from error
+                remedy = error.next_step + "; then " if error.code == "E_QUOTA" else ""
+                raise RefusedError(error.what, error.why, remedy + _go_on(name, again), code=error.code) from error
             if not cluster.deadline.pause(min(POLL_S, slice_.remaining()) if slice_.seconds else POLL_S):
                 break
             found = _look_again(cluster, member)

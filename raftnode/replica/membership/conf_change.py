@@ -55,6 +55,8 @@ class MemberPlan:
     target: Configuration
     before: Tolerance
     after: Tolerance
+    quota_bytes: tuple[int, int] = (0, 0)
+    """The cluster's quota before and after the change."""
 
 
 class _Entry:

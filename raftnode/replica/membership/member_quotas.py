@@ -3,6 +3,8 @@
 Every node dials every other node, and learns its quota from the Welcome. So a new leader already has all quotas.
 """
 
+from collections.abc import Iterable
+
 from raftnode.core.membership import Configuration
 from raftnode.core.types import NodeId
 from raftnode.replica.component import Component, ReplicaContext
@@ -37,6 +39,9 @@ class MemberQuotas(Component):
         """Return the cluster's quota, and the voter that has it; 0 and 0: no voter has a quota."""
         configuration = self._node.configuration
         if configuration is not self._smallest_in:
-            found = ((quota, voter) for voter in configuration.voter_union() if (quota := self._quotas.get(voter)))
-            self._smallest, self._smallest_in = min(found, default=(0, 0)), configuration
+            self._smallest, self._smallest_in = self.smallest_of(configuration.voter_union()), configuration
         return self._smallest
+
+    def smallest_of(self, voters: Iterable[NodeId]) -> tuple[int, NodeId]:
+        """Return what `smallest()` would be with these voters."""
+        return min(((quota, voter) for voter in voters if (quota := self._quotas.get(voter))), default=(0, 0))

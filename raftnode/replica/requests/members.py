@@ -4,7 +4,7 @@ A membership change takes a few turns. The answer is done, not done, or unknown 
 """
 
 from collections.abc import Hashable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from raftnode.core.errors import ProposalRejected
@@ -25,6 +25,7 @@ from raftnode.replica.membership.conf_change import (
 from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.polls import WAIT_MS_MAX
 from raftnode.replica.requests.queued import PendingAdminRequest, PendingAdminRequests
+from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.replies import Replies
 from raftnode.wire import client as wire
 from raftnode.wire.client import UNKNOWN, ErrorCode
@@ -55,11 +56,18 @@ class MemberRequests(PendingRequests[_Change]):
     unanswered = UNKNOWN
 
     def __init__(
-        self, context: ReplicaContext, *, admin_requests: PendingAdminRequests, durability: Durability, replies: Replies
+        self,
+        context: ReplicaContext,
+        *,
+        admin_requests: PendingAdminRequests,
+        durability: Durability,
+        quota: Quota,
+        replies: Replies,
     ) -> None:
         super().__init__(context, replies)
         self._admin_requests = admin_requests
         self._durability = durability
+        self._quota = quota
 
     def change(self, client: Hashable, request: wire.ChangeMembers) -> None:
         """Change the members and answer when the change is committed, or answer at once why it is refused.
@@ -104,14 +112,16 @@ class MemberRequests(PendingRequests[_Change]):
 
     def _plan(self, request: wire.ChangeMembers, status: RaftStatus, member_health: HealthByMember) -> MemberPlan:
         """Return the effect of the request. Raises MemberUnknown, ChangeRefused and ProposalRejected."""
-        return plan_change(
+        caught_up = request.dry_run and request.force and request.wait_ms > 0
+        plan = plan_change(
             request.operations,
             status,
             {node for node, health in member_health.items() if health.up},
             force=request.force,
             accept_quorum_loss=self._accepts_quorum_loss(request),
-            caught_up=request.dry_run and request.force and request.wait_ms > 0,
+            caught_up=caught_up,
         )
+        return replace(plan, quota_bytes=self._quota.check_voters(plan.target, force=request.force and not caught_up))
 
     def _accepts_quorum_loss(self, request: wire.ChangeMembers) -> bool:
         """Return whether the operator accepts a quorum loss. Raises ChangeRefused for another cluster's name."""
@@ -184,6 +194,7 @@ class MemberRequests(PendingRequests[_Change]):
                 plan.after.quorum,
                 plan.before.tolerates,
                 plan.after.tolerates,
+                *plan.quota_bytes,
             ),
         )
 

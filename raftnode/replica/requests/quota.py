@@ -13,10 +13,12 @@ from typing import Final
 
 from raftnode.config.memory_budget import MemoryBudget
 from raftnode.config.values import WHOLE_MAX
+from raftnode.core.membership import Configuration
 from raftnode.machine.kv.growth import GROWTH_PER_BYTE_MAX, Priority
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import COMMAND_BYTES_MAX, SessionMachine
 from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.membership.conf_change import ChangeRefused
 from raftnode.replica.membership.member_quotas import MemberQuotas
 from raftnode.replica.requests.inflight import Inflight
 from raftnode.wire.client import ErrorCode, EvaluateWrite, Failed, QuotaStatus, Write
@@ -66,6 +68,23 @@ class Quota(Component):
         store, own = self._store, self.budget
         counts = len(store), len(store.leases.pages)
         return QuotaStatus(store.size_bytes, limit, name, own.quota_bytes, own.memory_bytes, *counts)
+
+    def check_voters(self, target: Configuration, *, force: bool) -> tuple[int, int]:
+        """Return the quota before and after a membership change. Raises ChangeRefused if it falls below the data.
+
+        A change that does not lower the quota is allowed, so that a full cluster can replace a voter.
+        """
+        if self._store is None:
+            return 0, 0
+        before, used = self._members.smallest()[0], self._store.size_bytes
+        after, voter = self._members.smallest_of(target.voters)
+        if 0 < after < (before or WHOLE_MAX) and after <= used and not force:
+            raise ChangeRefused(
+                Refusal.SMALL_QUOTA,
+                f"with {self._address_book.name_of(voter)} as a voter, the cluster would refuse new data: "
+                f"its quota is {format_bytes(after)}, and the data takes {format_bytes(used)}",
+            )
+        return before, after
 
     def admit(self, write: Write) -> Failed | None:
         """Count a valid write for this turn's batch, or return why it cannot be proposed."""

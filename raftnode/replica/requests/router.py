@@ -82,7 +82,9 @@ class Router(Component):
         self._admin_requests = admin_requests = PendingAdminRequests(
             context, failure_detector=failure_detector, replies=replies
         )
-        self.members = MemberRequests(context, admin_requests=admin_requests, durability=durability, replies=replies)
+        self.members = MemberRequests(
+            context, admin_requests=admin_requests, durability=durability, quota=quota, replies=replies
+        )
         self._leadership = LeadershipRequests(
             context, admin_requests=admin_requests, replies=replies, transferees=transferees, transfers=transfers
         )

@@ -193,7 +193,7 @@ class Parts:
         self.timers.expire(self.now)
 
 
-HANDED_IN = ("admin_requests", "durability", "replies")
+HANDED_IN = ("admin_requests", "durability", "quota", "replies")
 
 
 ADD = [MemberOperation(MemberAction.ADD_LEARNER, 0, "n2", "h2:1")]
