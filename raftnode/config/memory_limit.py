@@ -16,7 +16,9 @@ _LIMIT_FILES: Final = {"cgroup": ("memory.limit_in_bytes",), "cgroup2": ("memory
 def memory_limit(process: Path = Path("/proc/self")) -> int:
     """Return the limit in bytes, rounded down to whole MiB. Swap does not count."""
     machine = os.sysconf("SC_PHYS_PAGES") * resource.getpagesize()
-    return max(min([machine, *_cgroup_limits(process), *_rlimits(process)]) // _MIB, 1) * _MIB
+    # A system container hides its cgroup's limit, and shows it here instead.
+    shown = [int(kib) << 10 for kib in re.findall(r"MemTotal:\s+([1-9]\d*) kB", _read(process.parent / "meminfo"))]
+    return max(min([machine, *shown, *_cgroup_limits(process), *_rlimits(process)]) // _MIB, 1) * _MIB
 
 
 def _rlimits(process: Path) -> Iterator[int]:

@@ -20,15 +20,21 @@ from raftnode.wire.replay import Record, Replay, Replayed, Scan, Scanned
 async def load_mirror(read: Reader) -> Mirror:
     """Return a mirror that has every write that ended before this call. Raises the errors of `read`."""
     while True:
-        page = await read(Scan(), Scanned)
-        mirror, first_revision = Mirror(page.records, 0), page.revision
-        while page.more:
-            page = await read(Scan(page.records[-1].key + b"\0"), Scanned)
-            mirror.fill(page.records)
-        new = await replay_through(read, Replay(0), page.revision)
-        former = await replay_through(read, Replay(new.lost_before, former=True), new.through)
-        if (oldest := max(new.lost_before, former.lost_before)) <= first_revision:
-            break
+        if (mirror := await _try_loading(read)) is not None:
+            return mirror
+
+
+async def _try_loading(read: Reader) -> Mirror | None:
+    """Return None, and so free everything, if the history no longer reaches back to the first page."""
+    page = await read(Scan(), Scanned)
+    mirror, first_revision = Mirror(page.records, 0), page.revision
+    while page.more:
+        page = await read(Scan(page.records[-1].key + b"\0"), Scanned)
+        mirror.fill(page.records)
+    new = await replay_through(read, Replay(0), page.revision)
+    former = await replay_through(read, Replay(new.lost_before, former=True), new.through)
+    if (oldest := max(new.lost_before, former.lost_before)) > first_revision:
+        return None
     # With a full history, each of these steps would delay the renewals by up to a second.
     await asyncio.to_thread(mirror.rewind, oldest, new.records, former.records)
     await asyncio.to_thread(mirror.apply, new.records, new.through, new.history_bytes)

@@ -6,6 +6,7 @@ from heapq import merge
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from raftnode.gateway.errors import still_copying
 from raftnode.gateway.keys import Span
 from raftnode.gateway.messages import KeyValue
 from raftnode.wire.gateway import COMPACTED, GATEWAY, OWN, compacted_revision, registered_gateways
@@ -49,6 +50,7 @@ class Mirror:
         self._sorted = sorted(self.keys)
         self._log: list[Change] = []
         self._log_bytes = 0
+        self._is_dropped = False
 
     # Loading.
 
@@ -63,6 +65,15 @@ class Mirror:
         self.fill(record for record in former if record.mod_revision <= revision)
         self._sorted = sorted(self.keys)
         self.revision = self.readable_from = revision
+
+    def drop(self) -> None:
+        """Free the keys and the changes, to make room for another mirror. Reads of keys then raise EtcdError."""
+        self.keys, self._attached, self._sorted, self._log = {}, {}, [], []
+        self._is_dropped, self._log_bytes, self.readable_from = True, 0, self.revision
+
+    def _require_keys(self) -> None:
+        if self._is_dropped:
+            raise still_copying()
 
     # Changes.
 
@@ -142,6 +153,7 @@ class Mirror:
 
     def attached(self, lease: int, revision: int = 0) -> list[KeyValue]:
         """Return the keys of a lease in their order: now, or at a revision from `readable_from` on."""
+        self._require_keys()
         revision = revision or self.revision
         items = [self.keys[key] for key in self._attached.get(lease, ())]
         items += (old for _, _, old in self.changes_after(revision) if old and old.lease == lease)
@@ -168,6 +180,7 @@ class Mirror:
 
         `written` overrides keys, and None deletes one. Only the keys that the caller takes are read.
         """
+        self._require_keys()
         different = {key: item for key, item in written.items() if span.has(key)}
         for _, new, old in self.changes_after(revision):
             if span.has(new.key):

@@ -38,20 +38,17 @@ class Service:
         self._was_denied = False
         self._checked_at = self._recovers_until = 0.0
 
-    async def open(self, unless: str = "", *, copies_first: bool = False) -> bool:
+    async def open(self, unless: str = "") -> bool:
         """Register with the node's cluster, unless it has this id. Return whether `store` is new.
 
-        `run()` copies the keys, unless `copies_first` is set. Raises ClientError or CredentialsError.
+        `run()` copies the keys. Raises ClientError or CredentialsError.
         """
         async with AsyncExitStack() as cleanup:
             client = await cleanup.enter_async_context(self._connect())
             status = (await client.call(GetStatus(0), timeout=TIMEOUT_S)).status
             if status.cluster_id == unless:
                 return False
-            store = await Store.open(client, status, self._member(status, status.node_id), self._url)
-            if copies_first:
-                await store.sync()
-            self.store = store
+            self.store = await Store.open(client, status, self._member(status, status.node_id), self._url)
             cleanup.pop_all()
         return True
 
@@ -125,7 +122,7 @@ class Service:
                 raise
         else:
             if self._member(status, old.member) != old.member or old.member not in old.mirror.urls:
-                await self.open(copies_first=True)
+                await self.open()
         if (new := self.store) is not old:
             if old.is_replaced or new.status.cluster_id != old.status.cluster_id:
                 old.watches.cancel_all(new.watches.latest)

@@ -78,7 +78,7 @@ class Store:
         self.renewals = Renewals(self._call_ahead, logged=Renewals(self._call_ahead))
         self.pacer = Pacer()
         self.copied = asyncio.Event()
-        """Set when the first `sync()` has filled the mirror. Renewals and plain writes work before that."""
+        """Clear until `sync()` has filled the mirror, also in a reload. Renewals and plain writes do not need it."""
         self.lease_count = 0
         self.failure = ""
         """Why the last background request failed."""
@@ -112,6 +112,7 @@ class Store:
         await self.client.close()
         await asyncio.gather(*filter(None, (self._syncing, self._next_sync)), return_exceptions=True)
         await self.renewals.drain()
+        self._drop_mirror()
 
     def problem(self) -> str:
         """Return why the gateway cannot serve all requests; empty if it can."""
@@ -227,14 +228,18 @@ class Store:
 
     def _apply(self, found: Replayed) -> bool:
         """Return False if the answer lacks changes that the mirror needs."""
-        if found.skip or found.lost_before > self.mirror.revision:
+        if not self.copied.is_set() or found.skip or found.lost_before > self.mirror.revision:
             return False
         self.watches.notify(self.mirror.apply(found.records, found.through, found.history_bytes))
         return True
 
     async def _load(self) -> None:
-        mirror = await load_mirror(self._read_ahead)
-        if mirror.revision > self.mirror.revision:
-            self.mirror = mirror
-            self.watches.continue_in(mirror)
+        self._drop_mirror()
+        self.mirror = await load_mirror(self._read_ahead)
+        self.watches.continue_in(self.mirror)
         self.copied.set()
+
+    def _drop_mirror(self) -> None:
+        """Free a mirror that cannot catch up. The memory budget has room for only one."""
+        self.copied.clear()
+        self.mirror.drop()

@@ -50,6 +50,11 @@ def test_the_lowest_limit_of_a_cgroup_and_its_parents_counts(
     assert memory_limit(tmp_path) == expected
 
 
+def test_a_system_container_shows_its_limit_only_in_meminfo(tmp_path: Path) -> None:
+    (tmp_path / "meminfo").write_text("MemTotal:         524288 kB\nMemFree:            1024 kB\n")
+    assert memory_limit(tmp_path / "self") == 512 * MIB
+
+
 def test_an_rlimit_counts_without_the_reserved_address_space(tmp_path: Path, rlimits: dict[int, int]) -> None:
     assert memory_limit(tmp_path) == MACHINE
     (tmp_path / "status").write_text("VmSize:\t  102400 kB\nVmRSS:\t 30720 kB\nVmData:\t 40960 kB\n")
