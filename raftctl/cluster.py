@@ -123,7 +123,8 @@ class Cluster:
         self.asked = found = _run(self._dispatcher.survey(deadline, probe=probe))
         statuses = {a.status.node_id: a.status for a in found.answers.values()}
         if not statuses:
-            raise command_error(NoNodeAnswers(found.failures))
+            silence = NoNodeAnswers(found.failures)
+            raise command_error(silence) from silence
         if probe and not self.is_recorded and not any(status.role == "leader" for status in statuses.values()):
             self._look_for_leader(found, began, deadline)
         return [statuses[i] for i in sorted(statuses)], found

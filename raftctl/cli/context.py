@@ -127,11 +127,14 @@ class CommandContext:
 
     def context_advice(self, error: CommandError) -> str:
         """Return the advice for a context that does not fit the nodes; "" if it may fit."""
-        from raftnode.client.errors import WrongCluster
+        from raftnode.client.errors import NoNodeAnswers, WrongCluster
 
         cause = error.__cause__
         if isinstance(error, Unreachable) and "source" in self.__dict__ and not self.names_endpoints and needs_sudo():
             return "to ask this machine's node, repeat the command with sudo"
+        is_silent = isinstance(error, Unreachable) and isinstance(cause, NoNodeAnswers)
+        if is_silent and (file := self.deployment):
+            return advise("start any stopped nodes", "deploy", file)
         if "source" not in self.__dict__ or not (isinstance(cause, WrongCluster) or error.code in _OTHER_CREDENTIALS):
             return ""
         origin = self.endpoint_origin
@@ -365,6 +368,15 @@ class CommandContext:
         credentials = self.source.credentials if "source" in self.__dict__ else ""
         pki = os.path.dirname(os.path.abspath(credentials)) if credentials else ""
         return pki if pki and os.path.exists(os.path.join(pki, "ca.key")) else ""
+
+    @property
+    def deployment(self) -> str:
+        """The cluster file of `raftctl deploy`, if the credentials in use show it; empty: not known."""
+        if "source" not in self.__dict__ or not self.source.credentials:
+            return ""
+        from raftctl.local.deployment import deployment_of
+
+        return deployment_of(self.source.credentials)
 
     def at_authority(self, command: str) -> str:
         """Return the end of an advice: where to run a command that needs the authority, and the command."""

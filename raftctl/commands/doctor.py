@@ -21,6 +21,7 @@ from raftctl.diagnosis.findings import Facts, Finding, Severity, count_findings,
 from raftctl.diagnosis.gather import gather
 from raftctl.diagnosis.local_node import ask_occupant, ask_running_node
 from raftctl.local.cluster_files import load_compared_file
+from raftctl.local.deployment import is_deployment
 from raftctl.offline.node_directory import read_node_directory
 from raftctl.output.output import note
 from raftctl.output.shell_commands import terminal_width, wrap
@@ -81,7 +82,8 @@ def doctor(
         return
 
     def ask(cluster: Cluster) -> Facts:
-        return gather(cluster, file, present_access(ctx.authority), _unstopped(ctx, cluster_file))
+        deployment = str(file.path) if file and is_deployment(file.path.parent) else ctx.deployment
+        return gather(cluster, file, present_access(ctx.authority), _unstopped(ctx, cluster_file), deployment)
 
     if check:
         run_check(ctx, ask)

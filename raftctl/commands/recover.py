@@ -16,7 +16,7 @@ from raftctl.offline.data_dir import of_later_version, storage_errors
 from raftctl.offline.node_directory import read_settings
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
-from raftctl.recovery.rescue import HOST, OldNodes, RescueStep, deployed_from, rescue_steps
+from raftctl.recovery.rescue import HOST, OldNodes, RescueStep, rescue_steps
 from raftctl.recovery.survivors import (
     Survivor,
     Voters,
@@ -27,8 +27,10 @@ from raftctl.recovery.survivors import (
     remarks,
     voters_of,
 )
+from raftctl.view.remedies import Deployed
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotFound, RefusedError
+from raftnode.config.deployed import deployed_from
 from raftnode.config.settings import SettingsError
 from raftnode.wire.address import normal_address, parse_address, same_address
 
@@ -96,7 +98,7 @@ def recover(
             + raftctl("snapshot restore BACKUP -f cluster.toml --name NODE"),
             code="E_EMPTY",
         )
-    if not voters.quorum and not deployed_from(survivors):
+    if not voters.quorum and not deployed_from(*(each.data_dir for each in survivors)):
         ctx.note(advise("the new cluster gets a new id; then, for each context", "context set NAME --cluster-id", ""))
         warnings = list(_moves(ranked))
         steps[:0] = (RescueStep(warning, ()) for warning in warnings)
@@ -181,11 +183,13 @@ def _script(steps: list[RescueStep], *, runs: bool) -> Iterator[str]:
 
 
 def _steps(ordered: list[Survivor], voters: Voters, records: list[dict[str, Any]]) -> list[RescueStep]:
-    if file := deployed_from(ordered):
+    if file := deployed_from(*(each.data_dir for each in ordered)):
         if voters.quorum:
-            return [RescueStep("These directories form a quorum. Start their nodes:", (raftctl("deploy", file),))]
+            return [
+                RescueStep("These directories form a quorum. Start their nodes:", (Deployed(file).deploy().command,))
+            ]
         purpose = "Run this on the machine that has the cluster file. Replace the lost machines in that file first."
-        return [RescueStep(purpose, (raftctl("deploy", file, "--recover"),))]
+        return [RescueStep(purpose, (Deployed(file).recover(()).command,))]
     best = ordered[0]
     name = f"{best.cluster_name or 'cluster'}-recovered"
     folder = next(f for f in chain([name], (f"{name}-{n}" for n in count(2))) if not os.path.lexists(f))

@@ -13,8 +13,9 @@ from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import positive_duration
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem, present_access
-from raftctl.view.cluster_view import View, status_report, view_of
+from raftctl.view.cluster_view import DOWN, View, status_report, view_of
 from raftctl.view.gateway_summary import gateways_of, with_gateways
+from raftctl.view.problems import Problem
 from raftctl.view.quota import quota_problems
 from raftnode.cli_common.advice import advise
 
@@ -112,15 +113,14 @@ def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emi
     view, gateways, report = fetched
     emit(report)
     if ctx.output.format in ("table", "wide"):
-        for reason in view.reasons:
-            note(f"reason: {reason}")
+        statuses = [member.status for member in view.members if member.status is not None]
+        differing = access_problem(statuses, present_access(ctx.authority))
+        if view.reasons or differing:
+            _explain(ctx, view, differing)
         for problem in quota_problems(view):
             ctx.note("warning: " + problem.text)
-        statuses = [member.status for member in view.members if member.status is not None]
         if warning := inherited_problem(statuses):
             note(f"warning: {warning}")
-        if (differing := access_problem(statuses, present_access(ctx.authority))) is not None:
-            ctx.note("warning: " + differing.text)
         for problem in client_problems(statuses, ctx.now, (end for each in gateways for end in each.ending)):
             if problem.subject != ctx.owner:
                 ctx.note("warning: " + problem.text)
@@ -129,3 +129,16 @@ def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emi
 
             for problem in gateway_problems(gateways):
                 ctx.note("warning: " + problem.text)
+
+
+def _explain(ctx: CommandContext, view: View, warning: Problem | None) -> None:
+    """Print why the cluster is not healthy, with the remedies in the form for this cluster."""
+    from raftctl.view.remedies import Deployed, find_remedies
+
+    remedies = find_remedies(is_embedded=view.is_embedded, deployment=ctx.deployment)
+    for reason in view._replace(problems=tuple(map(remedies.adapt, view.problems))).reasons:
+        note(f"reason: {reason}")
+    if isinstance(remedies, Deployed) and any(member.state == DOWN for member in view.members):
+        ctx.note(advise("see why", "doctor") + remedies.deploy().advice("; or start any stopped nodes"))
+    if warning:
+        ctx.note("warning: " + remedies.adapt(warning).text)

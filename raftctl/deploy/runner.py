@@ -21,11 +21,11 @@ from raftctl.deploy.steps import DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
 from raftctl.deploy.upkeep import settled
 from raftctl.recovery.dated_id import dated_id
-from raftctl.recovery.rescue import DEPLOYED_FROM
 from raftctl.remote.ssh import Files
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted
+from raftnode.config.data_files import DEPLOYED_FROM
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 PLAIN: Final = {

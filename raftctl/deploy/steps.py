@@ -12,9 +12,9 @@ from raftctl.deploy.facts import Facts, MachineReport, Wishes
 from raftctl.deploy.state import Placement, State
 from raftctl.deploy.versions import fits, programs_of, running_version
 from raftctl.pki.rules import check_no_lockout
-from raftctl.recovery.rescue import DEPLOYED_FROM
 from raftnode.cli_common.errors import RefusedError
 from raftnode.cli_common.text import quote
+from raftnode.config.data_files import DEPLOYED_FROM
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 ADMIN: Final = "admin"

@@ -13,15 +13,10 @@ from raftctl.diagnosis.findings import (
     MANUAL_PAGE,
     Finding,
     Severity,
-    Step,
     about_revocation,
     by_urgency,
-    edit_settings,
     find_large_files,
-    recover_step,
     renew_before_joining,
-    start_node,
-    start_step,
 )
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.diagnosis.local_node import RunningNode, address_taken, diagnose_running
@@ -30,6 +25,7 @@ from raftctl.local.processes import locked_by
 from raftctl.offline.node_directory import REVOKED, NodeDirectory, NodeProcess
 from raftctl.output.text import format_bytes
 from raftctl.recovery.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
+from raftctl.view.remedies import Deployed, Embedded, Manual, Step, Target, find_remedies
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.cli_common.errors import system_error
 from raftnode.cli_common.text import quote, quote_path
@@ -78,6 +74,14 @@ def _name(directory: NodeDirectory) -> str:
     return directory.content.node or directory.content.data_dir
 
 
+def _target(directory: NodeDirectory) -> Target:
+    return Target(_name(directory), (directory.process or directory.content).data_dir)
+
+
+def _remedies(directory: NodeDirectory) -> Manual:
+    return find_remedies(directory.content.data_dir, is_embedded=(directory.process or directory.content).is_embedded)
+
+
 def _copies(directories: Sequence[NodeDirectory]) -> Iterator[Finding]:
     """Two directories of one member: only one of them may ever run."""
     seen: dict[tuple[str, int | None], str] = {}
@@ -86,7 +90,8 @@ def _copies(directories: Sequence[NodeDirectory]) -> Iterator[Finding]:
         key, path = (content.cluster_id, content.id), content.data_dir
         if content.id is not None and key in seen:
             text = f"{seen[key]} and {path} both belong to {content.node}: never run both"
-            step = recover_step((seen[key], path), is_embedded=content.is_embedded)
+            # By hand, that remedy only compares the directories.
+            step = (Embedded() if content.is_embedded else Manual()).recover((seen[key], path))
             yield Finding(Severity.CRITICAL, "identity.twice", _name(directory), text).with_step(step)
         seen.setdefault(key, path)
 
@@ -101,7 +106,9 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
     if directory.missing is not None:
         state = "has no data" if os.path.isdir(content.data_dir) else "does not exist"
         advice = [*directory.missing]
-        if os.path.isdir(Path(content.data_dir, data_files.TLS)):
+        if isinstance(remedies := _remedies(directory), Deployed):
+            advice = [remedies.deploy().advice("if its data is gone for good, this command says how to rebuild it")]
+        elif os.path.isdir(Path(content.data_dir, data_files.TLS)):
             advice.append(f"a new member gets its data with raftnode join: see ADD A NODE in {MANUAL_PAGE}")
         text = f"{content.data_dir} {state}: its disk may be new or not mounted, or the path is wrong"
         evidence: tuple[str, ...] = (*advice, "list the disks and their mount points")
@@ -124,8 +131,9 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         text = f"{name} cannot start with these settings: {directory.settings_problem}"
         # If access.toml is refused, it must be copied again, not edited here.
         check = f"raftnode config check --data-dir {quote(content.data_dir)}"
-        command = check if directory.is_access_refused else edit_settings(content.data_dir)
-        yield Finding(Severity.CRITICAL, "settings.refused", name, text, command)
+        remedies = _remedies(directory)
+        step = remedies.renew(check) if directory.is_access_refused else remedies.change_settings(_target(directory))
+        yield Finding(Severity.CRITICAL, "settings.refused", name, text).with_step(step)
 
 
 def _disk(directory: NodeDirectory) -> Iterator[Finding]:
@@ -149,38 +157,37 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
     error, name = directory.obstacle, _name(directory)
     if error is None:
         return
-    path, command = directory.content.data_dir, ""
+    remedies, step = _remedies(directory), Step("")
     evidence = [*error.details, error.next_step]
     if error.code in TLS_ERRORS:
-        evidence.append(AT_AUTHORITY)
-        command = raftctl("tls node", name)
+        step = remedies.renew(raftctl("tls node", name), AT_AUTHORITY)
     elif system_error(error) == errno.EADDRINUSE:
-        command = "ss -ltnp"
+        step = Step("ss -ltnp")
     elif error.code in LISTEN_ERRORS:
-        command = edit_settings(path)
+        step = remedies.change_settings(_target(directory))
+    evidence += step.instructions
     severity, verb = Severity.WARNING, "is running, but would fail to restart"
     if directory.process is None or directory.process.process is None:
         severity, verb = Severity.CRITICAL, "cannot start"
-        is_embedded = directory.process is not None and directory.process.is_embedded
-        evidence.append(advise_shell("then start the node", start_node(path, is_embedded=is_embedded)))
+        evidence.append(remedies.start(_target(directory)).advice("then start the node"))
     text = f"{name} {verb}: {error.what}: {error.why}"
-    yield Finding(severity, "start.refused", name, text, command, evidence=tuple(evidence))
+    yield Finding(severity, "start.refused", name, text, step.command, evidence=tuple(evidence))
 
 
 def _certificate(directory: NodeDirectory, now: float) -> Iterator[Finding]:
     name, certificate = _name(directory), directory.certificate
-    renew = raftctl("tls renew", name)
+    renew = _remedies(directory).renew(raftctl("tls renew", name), AT_AUTHORITY)
     if directory.certificate_problem:
         text = f"the certificate of {name} cannot be used: {directory.certificate_problem}"
         is_revoked = directory.certificate_problem == REVOKED
-        command, evidence = about_revocation(name) if is_revoked else (renew, (AT_AUTHORITY,))
+        command, evidence = about_revocation(name) if is_revoked else (renew.command, renew.instructions)
         yield Finding(Severity.CRITICAL, "certificate.unusable", name, text, command, evidence=evidence)
     elif certificate is not None and now > certificate.renew_at:
         until = certificate.not_after
         ended = until < now
         severity, code = (Severity.CRITICAL, "certificate.ended") if ended else (Severity.WARNING, "certificate.ends")
         text = f"{name}'s certificate {'expired' if ended else 'expires'} on {rfc3339(until)[:10]}"
-        yield Finding(severity, code, name, text, renew, evidence=(AT_AUTHORITY,))
+        yield Finding(severity, code, name, text).with_step(renew)
 
 
 def _removed(directory: NodeDirectory, process: NodeProcess) -> Finding:
@@ -189,12 +196,15 @@ def _removed(directory: NodeDirectory, process: NodeProcess) -> Finding:
     members = [voter.address for voter in voters_of(directory.content.members)] if directory.content.members else []
     others = [address for address in members if address and not same_address(address, process.address)]
     join = join_command(others or ["HOST:PORT"], name, process.listen or process.address, Path(path))
-    stop = f"kill {process.process}" if process.process is not None else ""
-    moved = advise_shell(f"{'stop it, and ' if stop else ''}move its data away", move_away(Path(path)))
+    pid, remedies = process.process or 0, _remedies(directory)
+    moved = advise_shell(f"{'stop it, and ' if pid else ''}move its data away", move_away(Path(path)))
     evidence: list[str] = ["to let it join again as a new member, " + moved + advise_shell("; then", join)]
     if directory.certificate is not None:
         evidence.append(renew_before_joining(name))
-    return Finding(Severity.WARNING, "node.removed", name, directory.removed, stop, evidence=tuple(evidence))
+    step = Step("", "", tuple(evidence))
+    if pid or isinstance(remedies, Deployed):
+        step = remedies.stop_removed(_target(directory), pid, evidence)
+    return Finding(Severity.WARNING, "node.removed", name, directory.removed).with_step(step)
 
 
 def _run(directory: NodeDirectory) -> Iterator[Finding]:
@@ -203,7 +213,7 @@ def _run(directory: NodeDirectory) -> Iterator[Finding]:
     if process is None:
         return
     can_start = directory.obstacle is None and not directory.settings_problem and directory.content.state != DAMAGED
-    run = start_step(process.data_dir, is_embedded=process.is_embedded) if can_start else Step("")
+    run = _remedies(directory).start(_target(directory)) if can_start else Step("")
     if directory.removed:
         yield _removed(directory, process)
         return

@@ -13,8 +13,9 @@ from raftctl.output.report import Highlight, Report
 from raftctl.output.shell_commands import wrap, wrap_advice
 from raftctl.view.cluster_view import Member, View, headline, verdict
 from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
+from raftctl.view.remedies import LOST_DIRECTORY, Embedded, Manual, Step, Target
 from raftnode.cli_common.advice import raftctl
-from raftnode.cli_common.text import path_word, printable, quote, quote_path
+from raftnode.cli_common.text import printable, quote
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.client import EventRecord, Failed, NodeStatus
@@ -26,8 +27,6 @@ if TYPE_CHECKING:
 MANUAL_PAGE: Final = "raft-operations(7)"
 MANUAL: Final = "man raft-operations"
 """The next step for findings that one command cannot solve."""
-
-LOST_DIRECTORY: Final = "A LOST DIRECTORY in raftnode-embedded(7)"
 
 AT_AUTHORITY: Final = "run the next command on the machine that has the CA, next to its pki directory or with --pki DIR"
 """The place where certificates are made, which is seldom a node's machine."""
@@ -55,11 +54,6 @@ def about_revocation(name: str) -> tuple[str, tuple[str, ...]]:
 def find_large_files(directory: str) -> str:
     """Return the command that shows what fills the disk of a directory."""
     return f'du -axh "$(df --output=target {quote(directory)} | tail -n 1)" | sort -h | tail'
-
-
-def edit_settings(data_dir: str) -> str:
-    """Return the command that opens the settings of a node."""
-    return f'"${{EDITOR:-vi}}" {quote_path(os.path.join(data_dir, data_files.SETTINGS))}'
 
 
 def usual_clock(nodes: Iterable[NodeReport]) -> float:
@@ -117,6 +111,22 @@ class Facts:
     gateways: Sequence["Gateway"] = ()
     replaced: Mapping[str, NodeStatus] = field(default_factory=dict)
     """The running nodes of a cluster that this one has replaced, by their addresses."""
+    setup: Manual = field(default_factory=Manual)
+    """How the daemons are operated."""
+
+    @property
+    def remedies(self) -> Manual:
+        """The remedies in the form for this cluster."""
+        return Embedded() if self.view.is_embedded else self.setup
+
+    def target(self, name: str) -> Target:
+        """Return a member as a remedy needs it."""
+        return Target(name, self.data_dir(name), self.machine_of(name))
+
+    def change_settings(self, name: str, *, needs_restart: bool = False) -> Step:
+        """Return the step that changes the settings of a node that gave its details."""
+        file = self.nodes[name].details.settings_file
+        return self.remedies.change_settings(self.target(name), file, needs_restart=needs_restart)
 
     def member(self, name: str) -> Member | None:
         """Return the member with this name."""
@@ -184,43 +194,6 @@ SEVERITIES: Final = tuple(Severity)
 """The most urgent first."""
 
 
-class Step(NamedTuple):
-    """The next step of a finding."""
-
-    command: str
-    on: str = ""
-    """The member on whose machine to run it; empty: here."""
-    instruction: str = ""
-    """What to do if no command can do it, such as starting the program that embeds a node."""
-
-
-def start_node(data_dir: str, *, is_embedded: bool) -> str:
-    """Return the command that starts the daemon on a data directory, or the instruction for an embedded node."""
-    if is_embedded:
-        return f"run the program that embeds the node, on {quote_path(data_dir)}"
-    return f"raftnode run --data-dir {quote_path(data_dir)}"
-
-
-def start_step(data_dir: str, on: str = "", *, is_embedded: bool) -> Step:
-    """Return the step that starts a node."""
-    start = start_node(data_dir, is_embedded=is_embedded)
-    return Step("", on, start) if is_embedded else Step(start, on)
-
-
-def service_step(verb: str, on: str, *, is_embedded: bool) -> Step:
-    """Return the step that stops or restarts a node's service."""
-    if is_embedded:
-        return Step("", on, f"{verb} the program that embeds the node")
-    return Step(f"systemctl {verb} raftnode", on)
-
-
-def recover_step(directories: Iterable[str], on: str = "", *, is_embedded: bool) -> Step:
-    """Return the step that finds the best of these data directories."""
-    if is_embedded:
-        return Step("man raftnode-embedded", on, f"keep the directories, and see {LOST_DIRECTORY}")
-    return Step(raftctl("recover", *map(path_word, directories)), on)
-
-
 class Finding(NamedTuple):
     """One thing that was found, with what to do about it."""
 
@@ -240,8 +213,7 @@ class Finding(NamedTuple):
 
     def with_step(self, step: Step) -> "Finding":
         """Return the finding with this next step."""
-        evidence = (*self.evidence, step.instruction) if step.instruction else self.evidence
-        return self._replace(next=step.command, on=step.on, evidence=evidence)
+        return self._replace(next=step.command, on=step.on, evidence=(*self.evidence, *step.instructions))
 
     def record(self) -> dict[str, Any]:
         """Return the finding as JSON."""

@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator
 
-from raftctl.diagnosis.findings import Facts, Finding, Severity, Step
+from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.view.cluster_view import DOWN, HEALTHY
 from raftctl.view.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gateway_problems
+from raftctl.view.remedies import Deployed, Step
 
 
 def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
@@ -13,15 +14,16 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
     for problem in gateway_problems(facts.gateways):
         code, name, fact = problem.code, problem.subject, problem.fact
         if code == REMOVED:
-            stop = Step("", instruction="on its machine: systemctl disable --now raftnode-gateway")
+            stop = Step("", instructions=("on its machine: systemctl disable --now raftnode-gateway",))
             revoke = "it can still read and write all keys: revoke its certificate, if it has one"
             yield Finding(Severity.WARNING, code, name, fact, evidence=(revoke,)).with_step(stop)
             continue
         is_down = code == f"gateway.{DOWN}"
-        step = "systemctl start raftnode-gateway" if is_down else "journalctl -u raftnode-gateway -n 50"
+        node = facts.target(name)
+        step = facts.remedies.start_gateway(node) if is_down else Step("journalctl -u raftnode-gateway -n 50", node.on)
         evidence = ["if it was retired on purpose: " + problem.command] if problem.command else []
-        if is_down and facts.is_on_one_machine:
+        if is_down and facts.is_on_one_machine and not isinstance(facts.remedies, Deployed):
             evidence.append("in a test cluster, start it by cluster up with --gateway")
         # A firewall may keep only this machine from the gateways.
         severity = Severity.WARNING if may_serve or code == f"gateway.{UNREACHABLE}" else Severity.CRITICAL
-        yield Finding(severity, code, name, fact, step, facts.machine_of(name), tuple(evidence))
+        yield Finding(severity, code, name, fact, evidence=tuple(evidence)).with_step(step)

@@ -16,6 +16,7 @@ from raftctl.offline.node_directory import NodeProcess, find_process
 from raftctl.view.cluster_view import Member, View, view_of
 from raftctl.view.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
 from raftctl.view.gateway_health import ask_gateways
+from raftctl.view.remedies import find_remedies
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
 from raftnode.config.cluster_file import ClusterFile
@@ -33,11 +34,16 @@ DATES: Final = (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET)
 
 
 def gather(
-    cluster: Cluster, cluster_file: ClusterFile | None = None, access: str = "", unstopped: Iterable[str] = ()
+    cluster: Cluster,
+    cluster_file: ClusterFile | None = None,
+    access: str = "",
+    unstopped: Iterable[str] = (),
+    deployment: str = "",
 ) -> Facts:
     """Ask every node for its status, its details and its events. Raises Unreachable if none answers.
 
     `access` is that of `Facts`. `unstopped` adds to `NodeDetails.unstopped`, which nodes of 0.4.0 lack.
+    `deployment` is the caller's cluster file of `raftctl deploy`, which overrides the one that the nodes name.
     """
     begun = cluster.now
     statuses, asked = cluster.statuses(ROUND_S)
@@ -65,10 +71,13 @@ def gather(
     here = {name: (d.process, d.data_dir) for name, d in described.items() if machine and d.machine == machine}
     here |= {name: (found.process, found.data_dir) for name, found in processes.items() if found.process is not None}
     ahead = usual_clock(nodes.values())
+    deployment = deployment or next(filter(None, (node.details.deployed_from for node in nodes.values())), "")
+    remedies = find_remedies(*(path for _, path in here.values()), is_embedded=view.is_embedded, deployment=deployment)
     return Facts(
         now=cluster.now + ahead,
         asked_at=answered_at + ahead,
-        view=view,
+        view=view._replace(problems=tuple(map(remedies.adapt, view.problems))),
+        setup=remedies,
         nodes=nodes,
         failures=asked.reasons,
         undescribed={name: silent[address] for name, address in places.items() if address in silent},

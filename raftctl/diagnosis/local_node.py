@@ -22,7 +22,6 @@ from raftctl.diagnosis.findings import (
     Finding,
     Severity,
     about_revocation,
-    edit_settings,
     find_large_files,
 )
 from raftctl.diagnosis.members import member_findings
@@ -33,13 +32,14 @@ from raftctl.recovery.survivors import voters_of
 from raftctl.view.cluster_view import build_view
 from raftctl.view.fetch import NodeReport
 from raftctl.view.problems import COPIED, COPY_ADVICE, HEARD_MS, describe_copies, hosts_of
-from raftnode.cli_common.advice import Advice, Arguments, advise, advise_shell, raftctl, render
+from raftctl.view.remedies import Manual, Target, find_remedies
+from raftnode.cli_common.advice import Advice, Arguments, advise, raftctl, render
 from raftnode.cli_common.errors import CommandError, system_error
 from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config import data_files
-from raftnode.config.cluster_file import join_command, move_away
+from raftnode.config.cluster_file import join_command
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.config.values import parse_duration
 from raftnode.storage.address_overrides import read_overrides
@@ -266,6 +266,10 @@ def own_address(towards: Sequence[str], port: int) -> str:
 # Judge.
 
 
+def _remedies(process: NodeProcess) -> Manual:
+    return find_remedies(process.data_dir, is_embedded=process.is_embedded)
+
+
 def diagnose_running(directory: NodeDirectory, node: RunningNode) -> Iterator[Finding]:
     """Give the problems of a running node."""
     status, process = node.status, directory.process
@@ -340,8 +344,8 @@ def _silent(directory: NodeDirectory, process: NodeProcess, node: RunningNode) -
             advise("then update its address in the cluster", "member update", name, "--address", new, *reach),
             f"full procedure: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
         )
-        edit = edit_settings(process.data_dir)
-        return Finding(Severity.CRITICAL, "address.gone", name, text, edit, name, evidence)
+        edit = _remedies(process).change_settings(Target(name, process.data_dir, name))
+        return Finding(Severity.CRITICAL, "address.gone", name, text, evidence=evidence).with_step(edit)
     look = raftctl("status -e", node.address, *_with(node))
     return Finding(Severity.WARNING, "node.silent", name, text, look, name, (looked,))
 
@@ -362,6 +366,7 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
         if code := dial_refusal(status, member.id):
             found.setdefault((code, status.cannot_dial[member.id]), []).append(member)
     name, others = status.node_name, [m.address for m in node.others]
+    remedies, target = _remedies(process), Target(name, process.data_dir)
     for (code, reason), members in found.items():
         names = ", ".join(m.name or str(m.id) for m in members)
         text, evidence = f"{name} and {names} reject each other: {reason}", tuple[str, ...]()
@@ -373,13 +378,9 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             text = f"{names} refuse{'s' * (len(members) == 1)} {name}: {reason}"
             address = _right_address(process, node) if node.unreachable else node.known_address
             join = join_command(others, name, address or "HOST:PORT", Path(process.data_dir))
-            evidence = (
-                advise_shell("then stop it and move its data away", move_away(Path(process.data_dir))),
-                advise_shell("then", join),
-            )
-            command = raftctl("member remove", name, *_reach(node))
+            command, _, evidence = remedies.rebuild(target, join, _reach(node))
             if code == REJECT_REMOVED:
-                command = f"kill {process.process}"
+                command = remedies.stop_removed(target, process.process or 0).command
         elif code in (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET):
             command, evidence = nodes.SET_CLOCK, ("if the clocks are right, renew the expired certificate",)
         elif code == REJECT_DENIED:
@@ -390,7 +391,7 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             if sum(dial_refusal(status, m.id) in DISTRUST for m in node.others) == 1:
                 suspects.append(names)
                 evidence = (f"the invalid certificate may belong to {name} or to {names}", AT_AUTHORITY)
-            command = raftctl("tls renew", *suspects)
+            command, _, evidence = remedies.renew(raftctl("tls renew", *suspects), *evidence)
         else:
             command = raftctl("status -e", members[0].address, *_with(node))
         severity = Severity.WARNING if node.is_in_touch else Severity.CRITICAL
@@ -434,8 +435,9 @@ def _moved(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Findi
         listen = _listen_at(node.known_address)
         if node.is_announced:
             evidence += [listen, "or update its address in the cluster: " + command]
-            edit = edit_settings(process.data_dir)
-            return Finding(Severity.CRITICAL, "address.unreachable", name, text, edit, name, tuple(evidence))
+            edit = _remedies(process).change_settings(Target(name, process.data_dir, name))
+            finding = Finding(Severity.CRITICAL, "address.unreachable", name, text, evidence=tuple(evidence))
+            return finding.with_step(edit)
         evidence.append(f"if it should answer at {node.known_address}: in its {data_files.SETTINGS}, {listen}")
     if is_alone:
         evidence.append("no other member answers; when one of them is the leader: " + command)
@@ -489,19 +491,20 @@ def _seen_by_leader(
 ) -> Iterator[Finding]:
     """Give the problems that only the leader can see, with the findings for a whole cluster."""
     name = status.node_name
-    facts = Facts(time.time(), build_view([leader, status]), processes={name: process})
+    facts = Facts(time.time(), build_view([leader, status]), processes={name: process}, setup=_remedies(process))
     for finding in member_findings(facts):
         if finding.subject == name and finding.code.rpartition(".")[2] in TOLD:
             # Without a quorum, the next step is about other members, whose directories are not known here.
             has_quorum = facts.view.voters_up >= facts.view.quorum
-            command = render(finding.next, lambda words: (*words, *_reach(node)))
+            command = render(finding.next, lambda words: words if words[0] == "deploy" else (*words, *_reach(node)))
             yield finding._replace(next=command if has_quorum else _ask_all_command(node), on="")
 
 
 def _own_findings(directory: NodeDirectory, status: NodeStatus, details: NodeDetails) -> Iterator[Finding]:
     """Give the findings about a node's machine and settings that the doctor also has for a whole cluster."""
     view = build_view([status])
-    facts = Facts(time.time(), view, {status.node_name: NodeReport(details)}, machine=details.machine)
+    setup = find_remedies(directory.content.data_dir, is_embedded=view.is_embedded)
+    facts = Facts(time.time(), view, {status.node_name: NodeReport(details)}, machine=details.machine, setup=setup)
     yield from nodes.find_slow_disks(facts)
     yield from settings.find_long_times(facts)
     if not directory.settings_problem:

@@ -8,19 +8,7 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from raftctl.diagnosis.findings import (
-    MANUAL,
-    MANUAL_PAGE,
-    Facts,
-    Finding,
-    Severity,
-    Step,
-    by_urgency,
-    find_large_files,
-    recover_step,
-    start_node,
-    start_step,
-)
+from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.output.text import human_duration
 from raftctl.view.certificates import ROTATE
 from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, SAVE_FIRST, Member, foreign_options
@@ -35,6 +23,7 @@ from raftctl.view.problems import (
     reach_table,
     replaced_data,
 )
+from raftctl.view.remedies import Deployed, Step
 from raftnode.cli_common.advice import advise, advise_shell, raftctl
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import join_command, move_away
@@ -146,6 +135,8 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
             evidence.insert(0, "; ".join(_known_state(facts, m) or f"{m.name} is {m.condition}" for m in missing))
         if any(p.code == "majority.lost" for p in view.problems):
             evidence.append(f"{SAVE_FIRST}: see {facts.recovery_section('THE MAJORITY IS LOST')}")
+            if isinstance(facts.remedies, Deployed):
+                evidence.append(facts.remedies.recover(()).advice("only then, form a new cluster from the survivors"))
         if cut_off is not None:
             step = _check_network(facts, cut_off)
         elif missing and problem.code == "quorum.lost":
@@ -183,8 +174,9 @@ def _file_finding(facts: Facts, problem: Problem) -> Finding:
         check = f"raftnode config check --data-dir {quote(facts.data_dir(name))}"
         return Finding(severity, problem.code, name, problem.text, check, facts.machine_of(name))
     there = f"{quote(facts.tls_dir(name))} on the machine of {name}" if name else "all nodes and clients"
-    evidence = (f"then copy the new files that the command lists to {there}; no restart is needed",)
-    return Finding(severity, problem.code, name, problem.fact, problem.command or ROTATE, evidence=evidence)
+    copy = f"then copy the new files that the command lists to {there}; no restart is needed"
+    step = facts.remedies.renew(problem.command, copy) if problem.command else Step(ROTATE, "", (copy,))
+    return Finding(severity, problem.code, name, problem.fact).with_step(step)
 
 
 def _is_about_election(facts: Facts, problem: Problem) -> bool:
@@ -207,7 +199,7 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     is_awaited = not member.has_run and name not in facts.processes
     if word == DOWN and (member.has_run or (is_awaited and member.address not in facts.not_listening)):
         text += f": {_why_down(facts, member)}"
-    if word == DOWN and is_awaited:
+    if word == DOWN and is_awaited and not isinstance(facts.remedies, Deployed):
         evidence += _not_joined(facts, member)
     if word == DOWN and member.has_run and member.drained:
         evidence.append(f"{name} is drained, so it may have been stopped for maintenance")
@@ -263,11 +255,12 @@ def _down_elsewhere(facts: Facts, member: Member) -> Iterator[str]:
     """Give the steps for a member that is down, and whose process cannot be seen from here."""
     if not member.has_run or member.name in facts.processes:
         return
-    if member.address in facts.not_listening:
-        start = start_node(facts.data_dir(member.name), is_embedded=facts.view.is_embedded)
-        yield advise_shell(
-            f"nothing listens at {member.address}; if {member.name} is not running, start it on its machine", start
-        )
+    node = facts.target(member.name)
+    if _deploy_starts(facts, member):
+        yield advise("to see why it has stopped, run on its machine", "doctor --data-dir", node.data_dir)
+    elif member.address in facts.not_listening:
+        reason = f"nothing listens at {member.address}; if {member.name} is not running, start it"
+        yield facts.remedies.start(node).advice(reason)
     yield from _if_it_is_gone(facts, member)
 
 
@@ -280,24 +273,20 @@ def _foreign_node(facts: Facts, member: Member) -> Iterator[str]:
     name, own, other = member.name, facts.data_dir(member.name), facts.foreign_directories.get(member.address)
     yield advise("the node there has data of another cluster; see which one", "status", *foreign_options([member]))
     if _is_displaced(facts, member):
-        start = start_node(own, is_embedded=facts.view.is_embedded)
-        yield advise_shell(
-            f"it runs on {other}, not on the directory of {name}; to bring {name} back, stop that node, then", start
+        yield facts.remedies.start(facts.target(name)).advice(
+            f"it runs on {other}, not on the directory of {name}; to bring {name} back, stop that node, then"
         )
     elif facts.view.voters_up >= facts.view.quorum:
         if other != own:
             yield f"if it is not running on {own}, just stop it, and start {name}: its data may be intact"
         away = move_away(Path(own))
         yield advise_shell(f"to bring {name} back, first stop that node and move its data away, on its machine", away)
-        yield from _join_again(facts, member)
+        yield from _join_again(facts, member)[1:]
 
 
 def _lost_data(facts: Facts, member: Member) -> Iterator[str]:
     """Give the steps for a member that has lost its data."""
     if facts.view.voters_up >= facts.view.quorum:
-        yield advise_shell(
-            "then stop it and move its data away, on its machine", move_away(Path(facts.data_dir(member.name)))
-        )
         yield from _join_again(facts, member)
     else:
         down = ", ".join(m.name for m in _may_come_back(facts))
@@ -305,9 +294,14 @@ def _lost_data(facts: Facts, member: Member) -> Iterator[str]:
         yield f"it cannot be removed without a quorum: {first}see {facts.recovery_section('THE MAJORITY IS LOST')}"
 
 
-def _join_again(facts: Facts, member: Member) -> Iterator[str]:
-    yield advise_shell("then let it join again, on its machine", _join(facts, member))
-    yield f"full procedure: {facts.recovery_section('RECOVER FROM A DEAD DISK')}"
+def _join_again(facts: Facts, member: Member) -> list[str]:
+    """Return what follows the removal of a member. By hand, the first step moves its data away."""
+    manual = facts.recovery_section("RECOVER FROM A DEAD DISK")
+    return [*_rebuild(facts, member).instructions, f"full procedure: {manual}"]
+
+
+def _rebuild(facts: Facts, member: Member) -> Step:
+    return facts.remedies.rebuild(facts.target(member.name), _join(facts, member))
 
 
 _EVIDENCE: Final[Mapping[str, Callable[[Facts, Member], Iterator[str]]]] = {
@@ -327,15 +321,12 @@ def _if_it_is_gone(facts: Facts, member: Member) -> Iterator[str]:
         return
     gone = f"if the machine of {member.name} is permanently lost"
     if member.kind != "voter":
-        yield advise(f"{gone}, remove the member", "member remove", member.name)
+        yield f"{gone}, " + facts.remedies.replace(member.name)
         return
     names = (f"n{number}" for number in count(max(m.id for m in view.members) + 1))
     new = next(free for free in names if facts.member(free) is None)
-    yield (
-        f"{gone}, replace the member, with the new machine's address in place of HOST:PORT: "
-        + raftctl("member replace", member.name, new, "--address", "HOST:PORT")
-    )
-    yield f"that command explains how to start {new}; see also REPLACE A NODE in {MANUAL_PAGE}"
+    yield f"{gone}, " + facts.remedies.replace(member.name, new)
+    yield f"full procedure: REPLACE A NODE in {MANUAL_PAGE}"
 
 
 def _known_state(facts: Facts, member: Member) -> str:
@@ -392,7 +383,7 @@ def _replace(facts: Facts, member: Member) -> Step:
     """
     view = facts.view
     if view.voters_up >= view.quorum:
-        return Step(raftctl("member remove", member.name))
+        return Step(_rebuild(facts, member).command)
     other = next((m for m in _may_come_back(facts) if m is not member), None)
     return _save_the_rest(facts) if other is None else _start(facts, other)
 
@@ -414,8 +405,8 @@ def _save_the_rest(facts: Facts) -> Step:
     machines = {facts.machine_of(name) for name in holders}
     directories = dict.fromkeys(facts.data_dir(m.name) for m, _ in running if facts.machine_of(m.name) in machines)
     if len(machines) != 1 or UNKNOWN_DIR in directories:
-        return Step(MANUAL)
-    return recover_step(directories, machines.pop(), is_embedded=facts.view.is_embedded)
+        return facts.remedies.recover(())
+    return facts.remedies.recover(directories, machines.pop())
 
 
 def _replace_foreign(facts: Facts, member: Member) -> Step:
@@ -447,7 +438,7 @@ def _start(facts: Facts, member: Member) -> Step:
     on, directory = facts.machine_of(member.name), facts.data_dir(member.name)
     process = facts.processes.get(member.name)
     if process is None and not member.has_run:
-        return start_step(directory, on, is_embedded=facts.view.is_embedded)
+        return facts.remedies.start(facts.target(member.name))
     if process is not None and process.is_stopped:
         return Step(f"kill -CONT {process.process}", on)
     if process is not None and process.damage:
@@ -460,9 +451,14 @@ def _start(facts: Facts, member: Member) -> Step:
         if member.address in facts.unreached:
             return Step(raftctl("doctor --data-dir", directory), on)
         return Step(raftctl("events explain --data-dir", directory), on)
-    if process is not None:
-        return start_step(directory, on, is_embedded=facts.view.is_embedded)
+    if process is not None or _deploy_starts(facts, member):
+        return facts.remedies.start(facts.target(member.name))
     return Step(raftctl("doctor --data-dir", directory), on)
+
+
+def _deploy_starts(facts: Facts, member: Member) -> bool:
+    """Return whether to advise a start without seeing the process. `raftctl deploy` examines the machine first."""
+    return isinstance(facts.remedies, Deployed) and member.address in facts.not_listening
 
 
 def _check_connections(facts: Facts, member: Member) -> Step:

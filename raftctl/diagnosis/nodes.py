@@ -8,7 +8,6 @@ from raftctl.output.text import format_bytes, human_duration
 from raftctl.view.cluster_view import FULL
 from raftctl.view.quota import EXCEEDED, quota_problems
 from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.text import quote
 from raftnode.config.values import parse_duration, rfc3339
 from raftnode.wire import legacy
 from raftnode.wire.client import QuotaStatus
@@ -72,7 +71,9 @@ def find_large_data(facts: Facts) -> Iterator[Finding]:
     for problem in quota_problems(facts.view):
         severity = Severity.CRITICAL if problem.code == EXCEEDED else Severity.WARNING
         manual = f"see THE QUOTA IS REACHED in {MANUAL_PAGE}"
-        evidence = (*_contents(facts.view.quota), *_quota_sources(facts), manual, problem.advice)
+        setting = [facts.change_settings(problem.subject)] if problem.subject in facts.nodes else []
+        raising = [step.advice(f"to raise the quota of {problem.subject}, run") for step in setting]
+        evidence = (*_contents(facts.view.quota), *_quota_sources(facts), *raising, manual, problem.advice)
         yield Finding(
             severity, problem.code, problem.subject, problem.fact, problem.command or MANUAL, evidence=evidence
         )
@@ -94,7 +95,7 @@ def _quota_sources(facts: Facts) -> Iterator[str]:
 
 def find_large_quotas(facts: Facts) -> Iterator[Finding]:
     """Quotas that were set too high to protect a node."""
-    for name, details, quota in _quotas(facts):
+    for name, _, quota in _quotas(facts):
         if 0 < quota.memory_limit_bytes < 2 * quota.own_quota_bytes:
             yield Finding(
                 Severity.WARNING,
@@ -102,10 +103,8 @@ def find_large_quotas(facts: Facts) -> Iterator[Finding]:
                 name,
                 f"{name} has limits.quota_bytes = {format_bytes(quota.own_quota_bytes)}, but may use only "
                 f"{format_bytes(quota.memory_limit_bytes)} of memory",
-                f'"${{EDITOR:-vi}}" {quote(details.settings_file)}',
-                facts.machine_of(name),
-                ("a node holds the data twice while it receives a snapshot", "restart it after the change"),
-            )
+                evidence=("a node holds the data twice while it receives a snapshot",),
+            ).with_step(facts.change_settings(name, needs_restart=True))
 
 
 def _quotas(facts: Facts) -> Iterator[tuple[str, NodeDetails, QuotaStatus]]:
@@ -176,9 +175,7 @@ def find_slow_links(facts: Facts) -> Iterator[Finding]:
                     name,
                     f"the round trip from {name} to {names[peer]} takes {us / 1000:.0f} ms: too long for "
                     f"raft.election_timeout_min = {timeout:g}s, which should be {ROUND_TRIPS} times as long",
-                    f'"${{EDITOR:-vi}}" {quote(node.details.settings_file)}',
-                    facts.machine_of(name),
-                )
+                ).with_step(facts.change_settings(name))
 
 
 def _seconds(setting: str) -> float:
@@ -234,7 +231,7 @@ def find_versions(facts: Facts) -> Iterator[Finding]:
     if len(versions) > 1:
         told = "; ".join(f"{version} on {', '.join(names)}" for version, names in sorted(versions.items()))
         text = f"the nodes run {len(versions)} versions: {told}"
-        yield Finding(Severity.WARNING, "version.mixed", "", text, raftctl("status -o wide"))
+        yield Finding(Severity.WARNING, "version.mixed", "", text).with_step(facts.remedies.finish_upgrade())
 
 
 def find_undescribed(facts: Facts) -> Iterator[Finding]:

@@ -4,11 +4,12 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from raftctl.diagnosis.findings import Facts, Finding, Severity, Step, service_step, start_node
+from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.nodes import find_slow_links
 from raftctl.view.certificates import access_problem, client_problems, inherited_problem
 from raftctl.view.plan import plan_steps
-from raftnode.cli_common.advice import Advice, ShellCommand, raftctl
+from raftctl.view.remedies import Deployed, Step
+from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.text import quote
 from raftnode.config.settings import SETTINGS, TIMES_MAX, long_times
@@ -51,10 +52,7 @@ def find_different_settings(facts: Facts) -> Iterator[Finding]:
                 name,
                 f"{name} has settings that differ from the other nodes: "
                 + ", ".join(f"{key} = {will_have[key]} instead of {usual[key]}" for key in odd),
-                f'"${{EDITOR:-vi}}" {quote(node.details.settings_file)}',
-                facts.machine_of(name),
-                ("restart it after the change",) if restart else (),
-            )
+            ).with_step(facts.change_settings(name, needs_restart=restart))
 
 
 def _settings_to_come(details: NodeDetails) -> dict[str, str]:
@@ -106,9 +104,9 @@ def find_long_times(facts: Facts) -> Iterator[Finding]:
         times = {key: _seconds(text) for key, text in settings.items() if key in TIMES_MAX}
         if found := dict(long_times(times)):
             text = f"{name} has unusually long time settings: " + ", ".join(f"{key} = {settings[key]}" for key in found)
-            edit = f'"${{EDITOR:-vi}}" {quote(node.details.settings_file)}'
             reasons = tuple(dict.fromkeys(found.values()))
-            yield Finding(Severity.WARNING, "settings.long-time", name, text, edit, facts.machine_of(name), reasons)
+            finding = Finding(Severity.WARNING, "settings.long-time", name, text, evidence=reasons)
+            yield finding.with_step(facts.change_settings(name))
 
 
 def _seconds(text: str) -> float:
@@ -146,14 +144,8 @@ def find_unused_files(facts: Facts) -> Iterator[Finding]:
 
 def _restart(facts: Facts, name: str) -> Step:
     """Return the step that restarts a node: with its systemd unit, or by hand if several nodes share a machine."""
-    details, on, is_embedded = facts.nodes[name].details, facts.machine_of(name), facts.view.is_embedded
-    if len(facts.nodes) == 1 or not facts.is_on_one_machine:
-        return service_step("restart", on, is_embedded=is_embedded)
-    stop = f"kill {details.process} && tail --pid={details.process} -f /dev/null"
-    start = start_node(details.data_dir, is_embedded=is_embedded)
-    return (
-        Step("", on, Advice(ShellCommand(stop), f"; then {start}")) if is_embedded else Step(f"{stop} && {start}", on)
-    )
+    is_shared = len(facts.nodes) > 1 and facts.is_on_one_machine
+    return facts.remedies.restart(facts.target(name), facts.nodes[name].details.process if is_shared else 0)
 
 
 def find_plain_connections(facts: Facts) -> Iterator[Finding]:
@@ -171,7 +163,8 @@ def find_plain_connections(facts: Facts) -> Iterator[Finding]:
         text = f"{', '.join(plain)} {verb} clients without TLS: anyone who can reach the port has full access"
         yield Finding(Severity.NOTE, "tls.plain", "", text, raftctl("tls status"))
     if (problem := access_problem(statuses, facts.access)) is not None:
-        yield Finding(Severity.WARNING, "tls.access-differs", "", problem.fact, problem.command)
+        finding = Finding(Severity.WARNING, "tls.access-differs", "", problem.fact)
+        yield finding.with_step(facts.remedies.renew(problem.command))
 
 
 def find_ending_clients(facts: Facts) -> Iterator[Finding]:
@@ -205,5 +198,7 @@ def find_wrong_cluster_file(facts: Facts) -> Iterator[Finding]:
     if steps:
         text = f"{path} does not match the cluster's members; the steps to match the file: {', '.join(steps)}"
         look = raftctl("cluster plan -f", path)
+        if isinstance(facts.remedies, Deployed):
+            look = raftctl("deploy", path, "--dry-run")
         right = "if the current members are correct, update the file instead"
         yield Finding(Severity.WARNING, "cluster-file.differs", "", text, look, evidence=(right,))

@@ -3,8 +3,9 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, Step, renew_before_joining, service_step
+from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, renew_before_joining
 from raftctl.view.problems import COPIED, COPY_ADVICE
+from raftctl.view.remedies import Deployed, Target
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.config.cluster_file import join_command, move_away
 
@@ -107,9 +108,8 @@ def find_replaced_cluster(facts: Facts) -> Iterator[Finding]:
         "cluster.replaced-runs",
         "",
         f"the cluster that this one replaced runs again on {nodes}: {danger}",
-        raftctl("deploy", facts.cluster_file.path if facts.cluster_file else "cluster.toml"),
-        evidence=("run the next command in the deployment's directory; it stops these nodes, and keeps their data",),
-    )
+        evidence=("the next command stops these nodes, and keeps their data",),
+    ).with_step((facts.remedies if isinstance(facts.remedies, Deployed) else Deployed("cluster.toml")).deploy())
 
 
 def find_removed_nodes(facts: Facts) -> Iterator[Finding]:
@@ -119,9 +119,7 @@ def find_removed_nodes(facts: Facts) -> Iterator[Finding]:
         if described is not None:
             on = "" if described.details.machine == facts.machine and name not in facts.apart else name
             directory = Path(described.details.data_dir)
-        stop = service_step("stop", on, is_embedded=facts.view.is_embedded)
-        if described is not None and facts.is_on_one_machine:
-            stop = Step(f"kill {described.details.process}", on)
+        process = described.details.process if described is not None and facts.is_on_one_machine else 0
         join = join_command([m.address for m in facts.view.members if m.up], name, status.address, directory)
         text = f"{name} is still running at {address}, although it was removed from the cluster"
         moved = "move its data away" if directory is None else advise_shell("move its data away", move_away(directory))
@@ -130,4 +128,5 @@ def find_removed_nodes(facts: Facts) -> Iterator[Finding]:
         ]
         if status.tls is not None and status.tls.until:
             evidence.append(renew_before_joining(name))
-        yield Finding(Severity.WARNING, "node.removed", name, text, evidence=tuple(evidence)).with_step(stop)
+        stop = facts.remedies.stop_removed(Target(name, str(directory or ""), on), process, evidence)
+        yield Finding(Severity.WARNING, "node.removed", name, text).with_step(stop)

@@ -22,15 +22,6 @@ from raftnode.wire.address import is_loopback, parse_address
 PKI: Final = "PKI"
 """Stands in a command for the directory of the authority, if it is not known."""
 
-DEPLOYED_FROM: Final = "deployed-from"
-"""A file that `raftctl deploy` puts beside a node's certificate, with the path of the operator's cluster file."""
-
-
-def deployed_from(survivors: Sequence[Survivor]) -> str:
-    """Return the cluster file from which these nodes were deployed; "" if they were set up in another way."""
-    marks = (Path(survivor.data_dir, data_files.TLS, DEPLOYED_FROM) for survivor in survivors)
-    return next((os.fsdecode(mark.read_bytes()) for mark in marks if os.access(mark, os.R_OK)), "")
-
 
 class Protection(NamedTuple):
     """The TLS settings and files of the old nodes, so that the new nodes admit the same clients."""

@@ -17,7 +17,7 @@ from raftctl.view.problems import (
     replaced_problems,
     snapshot_problem,
 )
-from raftnode.cli_common.advice import Arguments, advise, advise_shell
+from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.client.dispatch.fanout import Answers
@@ -614,9 +614,10 @@ def _member_problem(member: Member, silent: FailedProbes, found: Sequence[Proble
         text = f"{member.name} was added, and has never answered the leader"
     else:
         text = f"{member.name} is {member.condition}" + (f": {explained}" if explained else "")
+    problem = Problem(f"{member.kind}.{member.state}", member.name, text)
     if member.state == REJECTED and has_quorum:
-        text += advise_shell("; remove it, then", "raftnode join --help")
-    return Problem(f"{member.kind}.{member.state}", member.name, text)
+        return problem._replace(advice="remove it, then", command=Advice(ShellCommand("raftnode join --help")))
+    return problem
 
 
 def _election_problems(members: Sequence[Member], failures: Mapping[str, str]) -> Iterator[Problem]:

@@ -10,7 +10,8 @@ from pathlib import Path
 
 from raftnode.cli_common.text import printable
 from raftnode.config import data_files
-from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, defaults_beside, read_file
+from raftnode.config.deployed import deployed_from, deployment_note
+from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, defaults_beside
 from raftnode.config.system import machine_id
 from raftnode.daemon.host import Host, SettingsSource
 from raftnode.daemon.log import LogWriter
@@ -18,7 +19,6 @@ from raftnode.daemon.loop import Runtime
 from raftnode.replica.replica import Replica
 from raftnode.wire.address import parse_address
 from raftnode.wire.details import NodeDetails
-from raftnode.wire.files import open_regular
 
 
 class SelfDescription:
@@ -90,6 +90,7 @@ class SelfDescription:
             backup_at="" if backup is None else backup.ts,
             machine_warnings=self._host.machine_warnings(),
             unstopped=_unstopped(self._data_dir),
+            deployed_from=encodable(deployed_from(self._data_dir)),
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:
@@ -110,9 +111,9 @@ def encodable(path: str) -> str:
 def _unstopped(data_dir: str) -> list[str]:
     """Return the addresses that a deployment has left for `doctor`; none if they cannot be read."""
     try:
-        content = read_file(Path(data_dir, data_files.TLS, data_files.UNSTOPPED), missing_ok=True, opener=open_regular)
-        return [address for address in (content or b"").decode().split() if parse_address(address)]
-    except (SettingsError, ValueError):
+        addresses = encodable(deployment_note(data_dir, data_files.UNSTOPPED)).split()
+        return [address for address in addresses if parse_address(address)]
+    except ValueError:
         return []
 
 

@@ -116,6 +116,8 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """The warnings about an embedded machine, such as a field that a snapshot does not keep exactly."""
     unstopped: list[str] = []
     """The addresses of the nodes of a replaced cluster that `raftctl deploy` could not stop."""
+    deployed_from: str = ""
+    """The cluster file of `raftctl deploy`, as a path on the operator's machine."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

@@ -18,6 +18,7 @@ import pytest
 
 from raftctl.main import run
 from raftnode.client import Client
+from raftnode.client.deadline import Deadline
 
 STAND_INS = Path(__file__).with_name("stand_ins")
 PROGRAMS = {"sudo": 'shift; exec "$@"', "journalctl": 'tail -n 8 "$RAFT_ROOT/journal"', "useradd": "", "chown": ""}
@@ -74,6 +75,12 @@ class Loopback:
         if (self.root(number) / "enabled").exists():
             self.systemctl(number, "start")
 
+    def wipe(self, number: int, keep: str = "") -> None:
+        """Stop a node, and empty its data directory."""
+        self.systemctl(number, "disable --now")
+        words = ["-mindepth", "1", "-maxdepth", "1", "!", "-name", keep, "-exec", "rm", "-r", "{}", "+"]
+        subprocess.run(["find", self.data(number), *words], check=True)
+
     def package(self, version: str, prelude: str = "") -> str:
         """Make a package, whose path is its version. Its node first runs the line `prelude`."""
         Path(version).mkdir()
@@ -106,6 +113,19 @@ class Loopback:
     def follow(self, advice: str, code: int = 0) -> dict[str, Any]:
         """Run the command at the end of a message."""
         return self.raftctl(advice.rpartition("raftctl ")[2], code)
+
+    def findings(self, options: str = "") -> dict[str, dict[str, Any]]:
+        """Return what the doctor finds, by code."""
+        self._capsys.readouterr()
+        run(["doctor", *shlex.split(options), "-o", "json"])
+        return {each["code"]: each for each in json.loads(self._capsys.readouterr().out or "{}").get("findings", ())}
+
+    def finding(self, code: str, options: str = "") -> dict[str, Any]:
+        """Wait until the doctor has a finding, and return it."""
+        deadline = Deadline(60)
+        while code not in (found := self.findings(options)):
+            assert deadline.pause(0.2), found
+        return found[code]
 
     def await_unlocked(self, number: int) -> None:
         subprocess.run(["flock", self.root(number) / "run/raftctl-deploy.run", "true"], check=True)

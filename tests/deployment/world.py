@@ -13,9 +13,9 @@ from raftctl.deploy.plan import existing_cluster, make_plan
 from raftctl.deploy.state import Founding, Placement, State
 from raftctl.deploy.steps import DeployStep, Do, Plan
 from raftctl.deploy.upkeep import settled
-from raftctl.recovery.rescue import DEPLOYED_FROM
 from raftctl.view.cluster_view import Member, View
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
+from raftnode.config.data_files import DEPLOYED_FROM
 
 EMPTY = MachineReport(Platform("deb", "3.11", "x86_64"))
 

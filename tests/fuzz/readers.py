@@ -180,8 +180,6 @@ NO_READERS = {
     "raftctl.deploy.state:write_gitignore": "copies any bytes",
     "raftctl.pki.directory:Pki.public_texts.text": "makes text of any bytes",
     "raftctl.remote.ssh:SshCall.exchange": "passes on any bytes",
-    "raftnode.daemon.details:_unstopped": "reads what deploy has written",
-    "raftctl.recovery.rescue:deployed_from": "makes a path of any bytes",
     "raftctl.local.gateways:url_of": "reads what cluster up has written",
     "raftctl.view.gateways:read_metrics": "gives the metrics of a gateway to Prometheus's parser",
     "raftnode.wire.gateway:registered_gateways": "makes text of any bytes",

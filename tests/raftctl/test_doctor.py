@@ -621,9 +621,7 @@ def test_a_member_whose_address_is_closed_may_run_at_another_one(cli: Cli, well:
     well.stop(3)
     (found,) = cli("doctor -o json").json["findings"]
     assert found["next"] == "raftctl doctor --data-dir /var/lib/raftnode"
-    assert found["evidence"][-3].endswith(
-        "if n3 is not running, start it on its machine: raftnode run --data-dir /var/lib/raftnode"
-    )
+    assert found["evidence"][-3].endswith("if n3 is not running, start it on its machine: systemctl start raftnode")
 
 
 @pytest.mark.parametrize(("process", "said"), [(42, "n3 is running, but does not answer"), (None, "n3 is down")])

@@ -1,8 +1,9 @@
 """Advice for embedded nodes has no commands of the daemon, and keeps the user's names and paths."""
 
 from raftctl.diagnosis.diagnose import diagnose
-from raftctl.diagnosis.findings import Facts, Finding, Severity, service_step, start_step
+from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.view.cluster_view import View
+from raftctl.view.remedies import Embedded, Manual, Target
 
 
 class EmbeddedView(View):
@@ -18,6 +19,6 @@ def test_a_path_that_looks_like_a_command_is_not_altered() -> None:
 
 def test_a_step_for_an_embedded_node_is_an_instruction() -> None:
     found = Finding(Severity.WARNING, "process.none", "n1", "n1 is not running")
-    assert found.with_step(start_step("my dir", is_embedded=False)).next == "raftnode run --data-dir 'my dir'"
-    stop = found.with_step(service_step("stop", "n1", is_embedded=True))
+    assert found.with_step(Manual().start(Target("n1", "my dir"))).next == "raftnode run --data-dir 'my dir'"
+    stop = found.with_step(Embedded().stop_removed(Target("n1", "", "n1")))
     assert (stop.next, stop.on, stop.evidence) == ("", "n1", ("stop the program that embeds the node",))

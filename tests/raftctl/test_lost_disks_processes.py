@@ -35,6 +35,12 @@ def test_after_the_loss_of_two_disks_the_printed_advice_brings_every_key_back(
         with Client(endpoints) as client:
             for key, value in keys.items():
                 client.put(key, value)
+        assert cli("cluster down --node n3 -f demo/cluster.toml").code == 0
+        assert cli("wait --leader --timeout 2m").code == 0
+        start = next(each["next"] for each in cli("doctor -o json").json["findings"] if each["code"] == "voter.down")
+        assert start.startswith("raftctl cluster up ")
+        assert (run(*start.split()).returncode, cli("wait --health healthy --timeout 2m").code) == (0, 0)
+
         assert cli("cluster down --node n2 --node n3 -f demo/cluster.toml").code == 0
         for name in ("n2", "n3"):
             shutil.rmtree(tmp_path / "demo" / "data" / name)

@@ -139,7 +139,7 @@ NUMBERS = {
     "node",
     "process.process",
     "details.process",
-    "described.details.process",
+    "pid",
 }
 QUOTED = {"' '.join(options)", "addresses", "directory", "holder", "reach", "told", "used", "where"}
 PLAIN = {

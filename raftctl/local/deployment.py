@@ -1,0 +1,41 @@
+"""Finds the cluster file through which a node is operated, for advice."""
+
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from raftctl.local.cluster_files import load_cluster_file
+from raftnode.cli_common.errors import CommandError
+from raftnode.config.cluster_file import ClusterFile
+from raftnode.config.deployed import deployed_from
+
+
+def is_deployment(directory: Path) -> bool:
+    """Return whether `raftctl deploy` has used this directory."""
+    return os.path.exists(directory / "deployed" / "state.json")
+
+
+def deployment_of(credentials: str) -> str:
+    """Return the cluster file of `raftctl deploy`, if the credentials are in its pki/ or on one of its nodes."""
+    parent = Path(os.path.abspath(credentials)).parent
+    if not is_deployment(parent.parent):
+        return deployed_from(str(parent))
+    paths = sorted(parent.parent.glob("*.toml"), key=lambda path: (path.name != "cluster.toml", path))
+    return next((str(file.path) for file in _cluster_files(paths)), "")
+
+
+def local_cluster_of(data_dirs: Iterable[str]) -> ClusterFile | None:
+    """Return the file of `cluster init` that has made one of these directories on this machine."""
+    for path in map(os.path.abspath, data_dirs):
+        for file in _cluster_files([Path(path).parent.parent / "cluster.toml"]):
+            if any(node.data_dir and os.path.abspath(node.data_path) == path for node in file.nodes):
+                return file
+    return None
+
+
+def _cluster_files(paths: Iterable[Path]) -> Iterator[ClusterFile]:
+    """Yield those of the files that are usable cluster files."""
+    for path in filter(os.path.isfile, paths):
+        with suppress(CommandError):
+            yield load_cluster_file(str(path), data_dirs=False, warn=lambda *_: None)
