@@ -342,7 +342,8 @@ class CommandContext:
         names_cluster = any(map(self.common.get, _SHOWN_OPTIONS))
         connection = self._connection_options(registry.load(path), given) if names_cluster else ()
         pki = ("--pki", self.authority) if path in _ISSUING and self.authority and "--pki" not in given else ()
-        return (*connection, *arguments, *pki)
+        login = self.option("user") if path == "deploy" and "--user" not in given else None
+        return (*connection, *arguments, *pki, *(("--user", login) if login else ()))
 
     def _connection_options(self, command: Command, given: Collection[str]) -> Iterator[str]:
         """Give the options with which `command` asks the same cluster as this one, except those that are `given`."""

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Final
@@ -10,8 +10,8 @@ from typing import Annotated, Final
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES
+from raftctl.deploy import retrieval
 from raftctl.deploy.adoption import Adoption
-from raftctl.deploy.backups import read_backup
 from raftctl.deploy.facts import Wishes
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.records import is_own_context
@@ -30,6 +30,7 @@ from raftnode.cli_common.text import printable
 TASKS: Final = ("remove", "restore", "recover", "upgrade", "restart", "gateway")
 EXCLUSIONS: Final = {
     "adopt": (*TASKS, "retire", "forget"),
+    "list_backups": (*TASKS, "retire", "forget", "adopt"),
     "retire": TASKS,
     "restart": ("no_restart", "restore", "recover"),
 }
@@ -48,6 +49,7 @@ def deploy(
     restore: Annotated[
         str | None, Opt("--restore", "Replace all data with this backup.", "SNAPSHOT", once=True)
     ] = None,
+    list_backups: Annotated[bool, Opt("--list-backups", "List the machines' backups, for --restore.")] = False,
     again: Annotated[bool, Opt("--again", "Restore the same backup once more.")] = False,
     recover: Annotated[bool, Opt("--recover", "Form a new cluster from the best survivor.")] = False,
     forget: Annotated[tuple[str, ...], Opt("--forget", "Stop looking for a lost node.", "NODE")] = (),
@@ -74,10 +76,17 @@ def deploy(
     # The cluster and the credentials come from the directory alone.
     os.environ.pop("RAFTCTL_TOKEN_FILE", None)
     machines = Machines(user or "", ctx.timeout)
-    backup = None if restore is None else read_backup(Path(restore))
-    source = backup.sha256 if backup else RESCUE if recover else ""
-    wishes = Wishes(remove, forget, source, again, upgrade, not no_restart, gateway, restart, retire, bool(adopt), stop)
-    with nullcontext() if dry_run else _locked(Path(file), machines, creates=bool(adopt)):
+    if list_backups:
+        retrieval.list_backups(ctx, Path(file), machines)
+        return
+    with ExitStack() as stack:
+        backup = None if restore is None else stack.enter_context(retrieval.backup_named(restore, Path(file), machines))
+        source = backup.sha256 if backup else RESCUE if recover else ""
+        wishes = Wishes(
+            remove, forget, source, again, upgrade, not no_restart, gateway, restart, retire, bool(adopt), stop
+        )
+        if not dry_run:
+            stack.enter_context(_locked(Path(file), machines, creates=bool(adopt)))
         adopted = _adopt(ctx, Path(file), adopt, machines) if adopt is not None else None
         if adopted and dry_run:
             ctx.output.emit(_report(ctx, adopted, [p.address for p in adopted.state.members], is_changed=False))
@@ -134,7 +143,7 @@ def _check_options(ctx: CommandContext) -> None:
         for other in others:
             is_given = ctx.option(other) is not None if other == "gateway" else ctx.option(other)
             if ctx.option(name) and is_given:
-                what = f"--{name} and --{other.replace('_', '-')} cannot be used together"
+                what = f"--{name.replace('_', '-')} and --{other.replace('_', '-')} cannot be used together"
                 raise UsageError(what, "they are different tasks", "use only one of them")
     if ctx.option("stop") and not (ctx.option("restore") or ctx.option("retire")):
         raise UsageError("--stop needs --restore or --retire", "nothing else stops a working cluster", "leave it out")

@@ -9,6 +9,8 @@
 The machines hold the truth about a deployment, and a directory is a working copy. publisher.py gives them each change
 before the next step, lineage.py refuses a stale directory, and adoption.py refreshes it.
 
+schedule.py and machine/backup.py make the scheduled backups, and catalog.py and retrieval.py find them.
+
 No list of finished steps is kept. After an interruption, a new survey shows what is left. state.py has only the facts
 that a survey cannot show, such as that the cluster was formed.
 """

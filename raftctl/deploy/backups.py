@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftctl.commands.snapshot.files import level_of, machine_of, opened, sha256_of
+from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts
 from raftctl.deploy.site import Site, run_quietly
 from raftctl.deploy.state import Placement
@@ -108,7 +109,7 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
             raise NotFound(
                 "no machine has recoverable data",
                 "; ".join(reason for survivor in found for reason in survivor.reasons) or "none has a data directory",
-                advise("restore a backup", "deploy", site.path, "--restore", "BACKUP"),
+                restore_advice(facts),
                 code="E_EMPTY",
             )
         check_clock(ranked[0].last_index)

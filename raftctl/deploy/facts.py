@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from raftctl.deploy.schedule import Schedule
 from raftctl.deploy.state import Deployment, Placement, State
 from raftctl.view.cluster_view import View
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
@@ -70,6 +71,15 @@ class ServiceReport(msgspec.Struct, frozen=True):
         return self.is_on and (self.is_outdated or not self.is_running)
 
 
+class BackupFile(msgspec.Struct, frozen=True):
+    """A backup that a machine keeps. A file that its job has not made has no id and index."""
+
+    file: str
+    size_bytes: int
+    cluster_id: str = ""
+    index: int = 0
+
+
 class MachineReport(msgspec.Struct, frozen=True):
     """The output of machine/report.py. A missing file has the text ""."""
 
@@ -94,6 +104,10 @@ class MachineReport(msgspec.Struct, frozen=True):
     """The feature level of the data."""
     can_export: bool = False
     """Whether it can give a copy of its package."""
+    backup_job: dict[str, str] | None = None
+    """The SHA-256 of each file of the backup job; empty: it is broken; None: there is none."""
+    backups: tuple[BackupFile, ...] = ()
+    memory_bytes: int = 0
 
     @property
     def deployment(self) -> Deployment | None:
@@ -161,6 +175,7 @@ class Facts:
     """The hosts that do not trust all CAs in pki/."""
     backup_level: int = 0
     """The feature level of the backup to restore."""
+    schedule: Schedule = field(default_factory=Schedule)
 
     @cached_property
     def own_reports(self) -> dict[str, MachineReport]:

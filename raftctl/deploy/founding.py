@@ -10,11 +10,11 @@ from statistics import mode
 
 from msgspec.structs import replace
 
+from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, Wishes, place_of
 from raftctl.deploy.state import RESCUE, Founding, Placement, State
 from raftctl.deploy.steps import Do, Plan, Planner
 from raftctl.deploy.versions import programs_of
-from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterFile, derived_id
 
@@ -46,7 +46,7 @@ class FoundingPlanner(Planner):
                 raise RefusedError(
                     f"{place} has the remains of a data directory",
                     "an empty cluster is formed only on empty machines",
-                    advise("move them away, or restore a backup", "deploy", facts.file.path, "--restore", "BACKUP"),
+                    "move them away, or " + restore_advice(facts),
                     code="E_LOST_DATA",
                 )
         # Certificates are the only trace of a cluster that another tool has formed.

@@ -33,7 +33,7 @@ from raftnode.config.values import rfc3339
 
 T = TypeVar("T")
 
-SCRIPTS: Final = ("common.bash", "machine.bash", "report.py", "steps.sh")
+SCRIPTS: Final = ("common.bash", "machine.bash", "backups.bash", "report.py", "steps.sh")
 """steps.sh comes last, so that a transfer that breaks off runs nothing."""
 BEGIN: Final = b"\nraftctl-deploy: begin\n"
 DONE: Final = b"\nraftctl-deploy: done\n"

@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
+from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, MachineReport, Wishes, place_of
 from raftctl.deploy.founding import FoundingPlanner
 from raftctl.deploy.state import RESCUE, State
@@ -160,8 +161,8 @@ def _check_data_exists(facts: Facts) -> None:
         error = RefusedError(
             f"cluster {facts.file.name} was formed before, but no machine that answers has its data",
             "an empty cluster in its place would have no keys, and would give out old lock tokens again",
-            "mount the data volumes; or, for an empty cluster, write a new id under [cluster]; "
-            + advise("or restore a backup", "deploy", facts.file.path, "--restore", "BACKUP"),
+            "mount the data volumes; or, for an empty cluster, write a new id under [cluster]; or "
+            + restore_advice(facts),
             code="E_LOST_DATA",
         )
         error.details = [f"{host}: {reason}" for host, reason in facts.failures.items()]

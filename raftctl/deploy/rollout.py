@@ -3,6 +3,7 @@
 from typing import Final
 
 from raftctl.deploy.facts import Facts, Wishes
+from raftctl.deploy.schedule import OFF
 from raftctl.deploy.state import Placement
 from raftctl.deploy.steps import UNCHECKED, Do, Planner
 from raftctl.view.cluster_view import Member
@@ -72,6 +73,20 @@ class RolloutPlanner(Planner):
         self.plan.on((place for place in rest if place not in running), Do.START_GATEWAY)
         if (outdated := list(filter(self._has_new_gateway, running))) and self.wishes.may_restart:
             self._restart_gateways_together(outdated)
+
+    def schedule_backups(self, places: list[Placement]) -> None:
+        """Give the voters' machines the backup job, and stop it on the others."""
+        wanted, plan = self.facts.schedule, self.plan
+        voters = [place for place in places if self.members[place.name].kind == "voter" and wanted.schedule != OFF]
+        plan.on((p for p in places if p not in voters and self.report(p).backup_job is not None), Do.STOP_BACKUPS)
+
+        def lacks_job(place: Placement) -> bool:
+            report = self.report(place)
+            # A stop ends the job, and the first package moves its programs.
+            is_reset = place not in self.kept or (not report.package and place in plan.places(Do.INSTALL))
+            return is_reset or not wanted.is_installed(place, report.backup_job or {})
+
+        plan.on(filter(lacks_job, voters), Do.SCHEDULE_BACKUPS, str(wanted))
 
     def _update_node(self, place: Placement) -> None:
         member, keys = self.members[place.name], self.facts.settings.get(place.name, ())

@@ -37,6 +37,7 @@ PLAIN: Final = {
     Do.START_GATEWAY: "start_gateway",
     Do.RESTART_GATEWAY: "start_gateway",
     Do.STOP_GATEWAY: "stop_gateway",
+    Do.STOP_BACKUPS: "stop_backups",
 }
 """The steps of machine/steps.sh that need no files or arguments."""
 
@@ -159,6 +160,8 @@ class Runner:
                 site.run(place, "settings", reload, files={"node.toml": settings.text.encode()})
             case Do.SEND_BACKUP:
                 site.run(place, "backup", files={"backup.snap": self.backup})
+            case Do.SCHEDULE_BACKUPS:
+                self._schedule_backups(place)
             case Do.SET_ASIDE:
                 self.say(f"{place.name}: the old data is in {os.fsdecode(site.run(place, 'set_aside')).strip()}")
             case Do.JOIN:
@@ -167,6 +170,12 @@ class Runner:
                 site.run(place, "join", "--cluster", members, *(["--observer"] if "observer" in step.arguments else []))
             case action:
                 site.run(place, PLAIN[action])
+
+    def _schedule_backups(self, place: Placement) -> None:
+        wanted = self.facts.schedule
+        files = {f"job/{name}": content for name, content in wanted.files_for(place).items()}
+        if warning := self.site.run(place, "schedule_backups", wanted.schedule, wanted.remote, files=files).strip():
+            self.say(f"warning: {place}: {os.fsdecode(warning)}")
 
     def _tls(self, name: str) -> Files:
         return {f"tls/{file}": data for file, data in certificates.files_of(self.site.pki, name).items()}

@@ -15,6 +15,7 @@ from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.plan import make_plan
 from raftctl.deploy.publisher import Publisher
+from raftctl.deploy.quota import quota_notes
 from raftctl.deploy.runner import Runner, StepFailed
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import RESCUE, Placement
@@ -68,6 +69,7 @@ class DeploySession:
             notes = comparison(self._site, facts, self._backup)
         if self._site.pki.exists and any(step.action is Do.ISSUE for step in plan.steps):
             self._site.pki.check_can_sign()
+        notes += quota_notes(facts, plan, self._site.settings)
         plan.notes[:0] = [*self._site.flaws, *self._package_notes(facts, plan), *notes]
         plan.notes = [text for text in plan.notes if text not in self.notes]
         self.notes += plan.notes

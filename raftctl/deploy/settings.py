@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 
 import tomli_w
 
+from raftctl.deploy.schedule import SCHEDULE_FILE
 from raftctl.deploy.state import Placement
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, parse_toml, parse_values, read_file
 
@@ -21,11 +22,11 @@ class SettingsFile(NamedTuple):
 
 
 def is_settings_file(name: str) -> bool:
-    return re.fullmatch(r"node(\.[\w.-]+)?\.toml", name) is not None
+    return name == SCHEDULE_FILE or re.fullmatch(r"node(\.[\w.-]+)?\.toml", name) is not None
 
 
 def settings_files(directory: Path) -> list[Path]:
-    return sorted(path for path in directory.glob("node*") if is_settings_file(path.name) and path.is_file())
+    return sorted(path for path in directory.glob("*.toml") if is_settings_file(path.name) and path.is_file())
 
 
 def wanted_settings(directory: Path, place: Placement) -> SettingsFile | None:

@@ -27,6 +27,7 @@ GITIGNORE: Final = b"""\
 /deployed/*
 !/deployed/state.json
 /.deploy.lock
+/rclone.conf
 """
 RESCUE: Final = "rescue"
 """The source of a cluster that is formed from the best surviving directory."""

@@ -58,6 +58,8 @@ class Do(enum.Enum):
     START_GATEWAY = "start the gateway"
     RESTART_GATEWAY = "restart the gateway"
     STOP_GATEWAY = "stop and disable the gateway"
+    SCHEDULE_BACKUPS = "schedule backups ({})"
+    STOP_BACKUPS = "stop the scheduled backups"
     RECORD = "update {}"
 
 

@@ -11,6 +11,7 @@ from raftctl.deploy.lineage import check_current
 from raftctl.deploy.plan import existing_cluster
 from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.records import is_own_context, update_records
+from raftctl.deploy.schedule import read_schedule
 from raftctl.deploy.settings import changed_keys
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import Placement
@@ -26,6 +27,7 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str]) -> Facts:
     """Ask the machines, except those that have `failed` in this run, and then the nodes. Raises CommandError."""
     state = site.state
     facts = Facts(site.file, state, {}, failed, package=site.packages.version() if wishes.upgrade else "")
+    facts = replace(facts, schedule=read_schedule(site.path.parent))
     others = [
         *state.members,
         *(removal.place for removal in state.removals),

@@ -65,6 +65,7 @@ class UpkeepPlanner(RolloutPlanner):
         if self.plan.places(Do.REVOKE) != revoked:
             self.send_certificates(places)
         self.update_in_turn(places)
+        self.schedule_backups(places)
         return self._finish()
 
     def _stop_old_clusters(self) -> None:

@@ -9,7 +9,7 @@ from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster import Cluster
-from raftctl.diagnosis import damage, event_checks, gateways, members, nodes, settings, votes
+from raftctl.diagnosis import backups, damage, event_checks, gateways, members, nodes, settings, votes
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, worst
 from raftctl.view.cluster_view import HEALTHY, View
 from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
@@ -65,7 +65,9 @@ CHECKS: Final[tuple[Check, ...]] = (
     votes.find_shared_machines,
     votes.find_forgotten_learners,
     votes.find_drained_members,
-    event_checks.find_old_backups,
+    backups.find_failed_backups,
+    backups.find_unchecked_backups,
+    backups.find_old_backups,
     nodes.find_undescribed,
 )
 """All checks. Equally urgent findings are shown in this order, so that causes come before their effects."""

@@ -1,4 +1,4 @@
-"""Checks the recorded events: elections, refused nodes, snapshots and backups."""
+"""Checks the recorded events: elections, refused nodes and snapshots."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -8,7 +8,6 @@ from typing import Final
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.incidents.grouping import find_incidents
 from raftctl.incidents.incident import Incident
-from raftctl.output.text import human_duration
 from raftctl.view.problems import SNAPSHOT_FAILED, snapshot_problem
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.text import name_list
@@ -30,9 +29,6 @@ QUIET_S: Final = 15.0
 
 REFUSED_S: Final = 75.0
 """A node that was refused within this time is still trying, because a repeated refusal is recorded once a minute."""
-
-BACKUP_AGE_MAX_S: Final = 7 * 86400.0
-"""The age from which a backup is old."""
 
 
 def find_flapping(facts: Facts) -> Iterator[Finding]:
@@ -148,24 +144,3 @@ def find_failed_snapshots(facts: Facts) -> Iterator[Finding]:
     for name, problem in problems.items():
         when = (failed[name].ts,) if name in failed else ()
         yield Finding(Severity.WARNING, "snapshot.failed", name, problem.fact, problem.command, evidence=when)
-
-
-def find_old_backups(facts: Facts) -> Iterator[Finding]:
-    """No backup, or only an old one. Checked only if there is a leader, which can make one.
-
-    Each node records the backups that it gave, but loses the record with its disk, so all nodes must answer.
-    """
-    if facts.view.leader is None or any(m.name not in facts.nodes for m in facts.view.members):
-        return
-    saved = [e.ts for e in facts.events if e.type == "snapshot.saved"]
-    save = raftctl("snapshot save backup.snap")
-    if not saved:
-        text = (
-            "no reachable node has recorded a backup: replication protects against machine failures, not against "
-            "accidental deletion"
-        )
-        yield Finding(Severity.NOTE, "backup.none", "", text, save)
-    elif max(saved) < rfc3339(facts.now - BACKUP_AGE_MAX_S):
-        made = f"it was made at {max(saved)}"
-        text = f"the last recorded backup is older than {human_duration(BACKUP_AGE_MAX_S)}: {made}"
-        yield Finding(Severity.NOTE, "backup.old", "", text, save)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from raftnode.cli_common.text import printable
 from raftnode.config import data_files
-from raftnode.config.deployed import deployed_from, deployment_note
+from raftnode.config.deployed import backup_status, deployed_from, deployment_note
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, defaults_beside
 from raftnode.config.system import machine_id
 from raftnode.daemon.host import Host, SettingsSource
@@ -91,6 +91,7 @@ class SelfDescription:
             machine_warnings=self._host.machine_warnings(),
             unstopped=_unstopped(self._data_dir),
             deployed_from=encodable(deployed_from(self._data_dir)),
+            scheduled_backup=backup_status(self._data_dir),
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:

@@ -7,6 +7,7 @@ from typing import Final
 
 import msgspec
 
+from raftnode.core.types import Number
 from raftnode.wire.frame import decode_as
 
 BUCKETS: Final = 28
@@ -55,6 +56,15 @@ class Place(msgspec.Struct, frozen=True, array_like=True, order=True):
     host: str
     """The IP address from which it connects."""
     data_dir: str = ""
+
+
+class BackupStatus(msgspec.Struct, frozen=True, array_like=True):
+    """The outcome of the last scheduled backup on a node's machine."""
+
+    overdue_at: Number
+    """When the next one must have ended, in seconds since 1970 by that machine's clock."""
+    failure: str = ""
+    copy_failure: str = ""
 
 
 class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
@@ -118,6 +128,8 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """The addresses of the nodes of a replaced cluster that `raftctl deploy` could not stop."""
     deployed_from: str = ""
     """The cluster file of `raftctl deploy`, as a path on the operator's machine."""
+    scheduled_backup: BackupStatus | None = None
+    """None: its machine has no backup job."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

@@ -21,7 +21,14 @@ from raftnode.client import Client
 from raftnode.client.deadline import Deadline
 
 STAND_INS = Path(__file__).with_name("stand_ins")
-PROGRAMS = {"sudo": 'shift; exec "$@"', "journalctl": 'tail -n 8 "$RAFT_ROOT/journal"', "useradd": "", "chown": ""}
+PROGRAMS = {
+    "sudo": 'shift; exec "$@"',
+    "journalctl": 'tail -n 8 "$RAFT_ROOT/journal"',
+    "useradd": "",
+    "chown": "",
+    "systemd-analyze": 'date -u -d "${NEXT_BACKUP:-12 hours}" "+Next elapse: %a %F %T UTC"',
+    "rclone": 'test -s "$3" && shift 8 && mkdir -p "$2" && cp "$1"/*.snap "$2"',
+}
 NODE = '[[node]]\nid = {0}\nname = "n{0}"\naddress = "127.0.0.{0}:{1}"\nkind = "{2}"\n'
 FIRST = "0.5.0+1"
 """The version of the package with which clusters are formed."""

@@ -1,6 +1,7 @@
 """A model of machines and their cluster, on which plans are carried out. It asserts that each step is safe."""
 
 import dataclasses
+import hashlib
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -10,6 +11,7 @@ from msgspec.structs import replace
 from raftctl.deploy.facts import DataOwner, Facts, IssuedFiles, MachineReport, Platform, Wishes, place_of
 from raftctl.deploy.founding import committed, voters_digest
 from raftctl.deploy.plan import existing_cluster, make_plan
+from raftctl.deploy.schedule import Schedule
 from raftctl.deploy.state import Founding, Placement, State
 from raftctl.deploy.steps import DeployStep, Do, Plan
 from raftctl.deploy.upkeep import settled
@@ -173,6 +175,11 @@ class World:
             case Do.STOP | Do.STOP_GATEWAY:
                 for service in ("gateway", "node") if step.action is Do.STOP else ("gateway",):
                     self.change(at, service, is_running=False, is_enabled=False)
+                self.change(at, backup_job=None if step.action is Do.STOP else machine.backup_job)
+            case Do.SCHEDULE_BACKUPS:
+                assert (machine.node.is_running, self.members[name].kind) == (True, "voter")
+                files = Schedule().files_for(place).items()
+                self.change(at, backup_job={file: hashlib.sha256(data).hexdigest() for file, data in files})
             case Do.SET_ASIDE:
                 assert not machine.node.is_on
                 if machine.cluster_id == self.state.cluster_id and not self.state.founding:

@@ -132,7 +132,7 @@ def save(
     standard error if FILE is -. `entries_missing` counts the later entries, which may be uncommitted.
 
     --keep counts and removes only regular files named CLUSTER-TIME.snap (in UTC) with an intact snapshot of this
-    cluster. See BACK UP EVERY NIGHT in raft-operations(7).
+    cluster. See SCHEDULED BACKUPS in raft-operations(7).
 
     With --at or --revision, the backup has that earlier state, and the report has its `revision` and `ts`. See READ AN
     EARLIER STATE in raft-operations(7).

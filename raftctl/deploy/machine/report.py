@@ -4,8 +4,10 @@ import hashlib
 import json
 import os
 import platform
+import re
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 ROOT = os.environ.get("RAFT_ROOT", "")
@@ -52,6 +54,10 @@ def package_version(python: str) -> str:
     return ""
 
 
+def digests(directory: Path) -> dict[str, str]:
+    return {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in directory.glob("*") if path.is_file()}
+
+
 def service(unit: str, python: str, tls: Path) -> dict[str, object]:
     lines = output("systemctl", "show", "--property=ActiveState,UnitFileState,MainPID", f"{unit}.service")
     found = dict(line.split("=", 1) for line in lines.splitlines())
@@ -61,8 +67,31 @@ def service(unit: str, python: str, tls: Path) -> dict[str, object]:
         "is_running": found["ActiveState"] in ("active", "reloading"),
         "is_outdated": bool(command) and not command.startswith(os.path.realpath(os.path.dirname(python))),
         "certificate": text(tls / "node.crt") or text(tls / "client.crt"),
-        "tls": {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in tls.glob("*") if path.is_file()},
+        "tls": digests(tls),
     }
+
+
+def backup_job(data: Path, python: str) -> dict[str, str] | None:
+    """Return the SHA-256 of each file of the job; nothing if it would not work, and None if there is no job."""
+    unit = text(Path(f"{ROOT}/etc/systemd/system/raftnode-backup.service"))
+    state = unit and output("systemctl", "show", "--property=ActiveState,UnitFileState", "raftnode-backup.timer")
+    parts = ("ActiveState=active" in state, "UnitFileState=enabled" in state, (data / "tls/backup-status").exists())
+    if all(parts) and f'"{python}"' in unit and f'"{data}"' in unit:
+        return digests(Path(f"{ROOT}/etc/raftnode-backup"))
+    return {} if any(parts) else None
+
+
+def backups() -> list[dict[str, object]]:
+    found = []
+    for path in Path(f"{ROOT}/var/lib/raftnode-backups").glob("*.snap"):
+        try:
+            description = dict(json.loads(text(Path(f"{path}.json"))))
+        except (ValueError, TypeError):
+            description = {}
+        # The job may have just removed it.
+        with suppress(FileNotFoundError):
+            found.append({**description, "file": path.name, "size_bytes": path.stat().st_size})
+    return found
 
 
 def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[str, object]:
@@ -84,6 +113,11 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
         "cluster_file": text(prefix / "cluster.toml").removeprefix("\ufeff"),
         "settings": text(data / "node.toml"),
         "authorities": text(data / "tls" / "ca.crt"),
+        "backup_job": backup_job(data, python),
+        "backups": backups(),
+        "memory_bytes": sum(
+            int(kib) << 10 for kib in re.findall(r"MemTotal: *(\d+)", text(Path(f"{ROOT}/proc/meminfo")))
+        ),
         "node": service("raftnode", python, data / "tls"),
         "gateway": service("raftnode-gateway", python, Path(f"{ROOT}/etc/raftnode-gateway/tls")),
     }

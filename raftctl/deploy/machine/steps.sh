@@ -15,6 +15,7 @@ PATH=$PATH:/usr/sbin:/sbin
 here=$PWD work=$PWD checkout=$PWD
 . "$here/common.bash"
 . "$here/machine.bash"
+. "$here/backups.bash"
 name=$1 timeout=$2 step=$3
 shift 3
 
@@ -170,6 +171,7 @@ step_restart() {
 step_stop() {
   halt raftnode-gateway
   halt raftnode
+  halt_backups
   check_stopped
 }
 

@@ -1,0 +1,59 @@
+"""Names and orders the backups that the machines keep. It does no I/O."""
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Final, NamedTuple
+
+from raftctl.deploy.facts import BackupFile, Facts, MachineReport
+from raftctl.deploy.state import Placement
+from raftnode.cli_common.advice import Advice, advise
+
+_FILE: Final = re.compile(r"(?a)([\w.-]+)-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d\.\d{3})Z\.snap")
+"""The names that `snapshot save --to` gives."""
+
+
+class KeptBackup(NamedTuple):
+    """A backup, and the machine that has it."""
+
+    place: Placement
+    stored: BackupFile
+    saved_at: str
+
+    @property
+    def name(self) -> str:
+        """The argument of --restore."""
+        return f"{self.place.name}/{self.stored.file}"
+
+
+def is_backup_name(word: str) -> bool:
+    """Return whether a word looks like `KeptBackup.name`, with or without the node."""
+    return _FILE.fullmatch(word.split("/", 1)[-1]) is not None
+
+
+def kept_backups(
+    cluster: str, cluster_id: str, places: Iterable[Placement], reports: Mapping[str, MachineReport]
+) -> list[KeptBackup]:
+    """Return the backups with a cluster's name, the newest first.
+
+    Clocks may be wrong, so the log orders those with its present id. They come before those of replaced clusters.
+    """
+    found = [
+        KeptBackup(place, stored, named.expand(r"\2-\3-\4T\5:\6:\7Z"))
+        for host, place in {place.host: place for place in places}.items()
+        for stored in (reports[host].backups if host in reports else ())
+        if (named := _FILE.fullmatch(stored.file)) and named[1] == cluster
+    ]
+
+    def newness(backup: KeptBackup) -> tuple[int, str]:
+        return backup.stored.index if backup.stored.cluster_id == cluster_id else 0, backup.saved_at
+
+    return sorted(found, key=newness, reverse=True)
+
+
+def restore_advice(facts: Facts) -> Advice:
+    """Return the advice to restore the newest backup on the machines, or else one of the operator's."""
+    path = facts.file.path
+    found = kept_backups(facts.file.name, facts.cluster_id, [*facts.members, *facts.places], facts.reports)
+    if not found:
+        return advise("restore a backup", "deploy", path, "--restore", "BACKUP")
+    return advise("restore the newest backup (--list-backups shows all)", "deploy", path, "--restore", found[0].name)

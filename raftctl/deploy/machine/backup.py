@@ -1,0 +1,129 @@
+"""The job of raftnode-backup.timer: save a backup of this machine's node, copy it away, and record the outcome.
+
+It uses only the standard library and commands that 0.4.0 has, so a cluster needs no upgrade for it.
+
+usage: backup.py DATA_DIR BACKUP_DIR        job.json and rclone.conf are beside this file
+"""
+
+import json
+import os
+import re
+import resource
+import shutil
+import subprocess
+import sys
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+RESERVE_BYTES_MAX = 10 << 30
+"""A tenth of the disk stays free, or this much. With less, `doctor` calls the disk nearly full."""
+COMMAND_SECONDS_MAX = 3600
+LATE_SECONDS_MAX = 3600
+"""A backup is overdue this long after its time, or at the time of the following one."""
+
+
+class Failure(Exception):
+    """The text says why."""
+
+
+def run(*command: object) -> str:
+    """Return the output of a command. Raises Failure."""
+    try:
+        done = subprocess.run(
+            list(map(str, command)), capture_output=True, errors="replace", timeout=COMMAND_SECONDS_MAX, check=False
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise Failure(f"cannot run {command[0]}: {error}") from error
+    if done.returncode:
+        raise Failure(reason_in(done.stderr) or f"{command[0]} exited with {done.returncode}")
+    return done.stdout
+
+
+def reason_in(errors: str) -> str:
+    last = errors.strip().rpartition("\n")[2]
+    try:
+        return "{error}: {why}".format_map(json.loads(last))
+    except (ValueError, KeyError, TypeError):
+        return last
+
+
+def write_json(path: Path, content: object) -> None:
+    with open(part := f"{path}.part", "w") as file:
+        json.dump(content, file)
+        file.flush()
+        os.fsync(file.fileno())
+    os.replace(part, path)
+
+
+def room_for_backup(data: Path, backups: Path) -> int:
+    """Return how large a backup may be. Raises Failure if that is less than the node's snapshots."""
+    snapshot = max((path.stat().st_size for path in data.glob("snapshots/*.snap")), default=0)
+    total, _, free = shutil.disk_usage(backups)
+    # The node needs three times that size: for the snapshot that is copied, and for its log until the next one.
+    room = (free - min(total // 10, RESERVE_BYTES_MAX)) // 4
+    if room <= snapshot:
+        raise Failure(f"the disk of {backups} has only {free >> 20} MiB left, which the node needs")
+    return room
+
+
+def save(job: dict[str, Any], data: Path, backups: Path) -> None:
+    """Save a backup, with its description beside it. Raises Failure or OSError."""
+    for leftover in backups.glob("*.part"):
+        leftover.unlink()
+    raftctl = (sys.executable, "-P", "-m", "raftctl")
+    options = ("-e", job["address"], "--credentials", data / "tls", "--timeout", "2m", "-o", "json")
+    # A node without a leader would replace the backups with ever more copies of a stale state.
+    run(*raftctl, "wait", "--leader", "--up", job["node"], *options)
+    # The data may have grown since the last snapshot, so the kernel enforces the limit.
+    room, limits = room_for_backup(data, backups), resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (room, limits[1]))
+    try:
+        words = ("--from", job["node"], "--to", backups, "--keep", job["keep"])
+        saved = json.loads(run(*raftctl, "snapshot", "save", *words, *options))
+    except Failure as error:
+        raise Failure(f"{error} (the disk has room for a backup of {room >> 20} MiB)") from error
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, limits)
+    cluster_id = json.loads((data / "identity.json").read_bytes())["content"]["cluster_id"]
+    write_json(Path(saved["file"] + ".json"), {"cluster_id": cluster_id, "index": saved["index"]})
+    for description in backups.glob("*.snap.json"):
+        if not description.with_suffix("").exists():
+            description.unlink()
+    print(f"saved {saved['file']}")
+
+
+def copy(job: dict[str, Any], backups: Path) -> None:
+    """Copy the backups that the remote lacks. Raises Failure."""
+    remote = job["remote"] + ("" if job["remote"].endswith((":", "/")) else "/") + job["node"]
+    options = ("--config", Path(__file__).with_name("rclone.conf"), "--quiet", "--immutable", "--include", "/*.snap")
+    run("rclone", "copy", *options, "--", backups, remote)
+
+
+def overdue_at(schedule: str) -> int:
+    """Return when the next backup is overdue, in seconds since 1970; 0 if the schedule has ended. Raises Failure."""
+    output = run("systemd-analyze", "calendar", "--iterations=2", "--", schedule)
+    found = re.findall(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC", output)
+    times = [int(datetime.fromisoformat(f"{text}Z").timestamp()) for text in found]
+    return min([times[0] + LATE_SECONDS_MAX, *times[1:]]) if times else 0
+
+
+def main(job: dict[str, Any], data: Path, backups: Path) -> str:
+    """Write status.json, which the node reads as a `BackupStatus`. Return why the job failed; empty: it did not."""
+    failure = copy_failure = ""
+    try:
+        save(job, data, backups)
+    except (Failure, OSError) as error:
+        failure = str(error)
+    try:
+        if job["remote"]:
+            copy(job, backups)
+    except Failure as error:
+        copy_failure = str(error)
+    write_json(backups / "status.json", [overdue_at(job["schedule"]), failure, copy_failure])
+    return failure or copy_failure
+
+
+if __name__ == "__main__":
+    settings = json.loads(Path(__file__).with_name("job.json").read_bytes())
+    sys.exit(main(settings, Path(sys.argv[1]), Path(sys.argv[2])) or None)

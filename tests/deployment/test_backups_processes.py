@@ -1,0 +1,93 @@
+"""Scheduled backups, and the quota in a plan, on the machines of loopback.py."""
+
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from raftctl.deploy import backups
+from raftctl.deploy.machine import backup as job
+from tests.deployment.loopback import Loopback
+
+
+def names(site: Loopback) -> list[str]:
+    return [backup["name"] for backup in site.deploy("--list-backups")["backups"]]
+
+
+def warnings(site: Loopback) -> list[str]:
+    return [code for code, found in site.findings().items() if "backup" in code and found["severity"] == "warning"]
+
+
+def test_the_printed_commands_bring_back_the_keys_of_wiped_machines(
+    site: Loopback, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(backups, "UNKNOWN_TTL_MS", 0)
+    site.form(1, learner=2)
+    assert [(site.root(number) / "enabled.timer").exists() for number in (1, 2)] == [True, False]
+    for value in ("old", "new"):
+        site.raftctl(f"kv put key {value}")
+        site.systemctl(1, "start raftnode-backup")
+    for number in (1, 2):
+        site.wipe(number)
+    newest, oldest = names(site)
+    stored = site.root(1) / "var/lib/raftnode-backups" / Path(oldest).name
+    assert stored.stat().st_mode & 0o077 == 0
+    stored.write_bytes(stored.read_bytes()[:-1])
+    for unusable in (oldest, newest.replace("n1/", "n2/")):
+        assert "--list-backups" in site.deploy(f"--restore {unusable} --yes", 3)["next"]
+
+    refused = site.follow(site.raftctl("status", 4)["next"].partition(";")[0], 6)
+    assert refused["next"].endswith(newest)
+    site.follow(refused["next"] + " --yes")
+    assert site.raftctl("kv get key")["value"] == "new"
+    assert (site.root(1) / "enabled.timer").exists()
+    assert not site.follow(refused["next"] + " --yes")["changed"]
+
+
+def test_the_job_follows_its_settings_and_the_doctor_reports_on_it(
+    site: Loopback, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    site.form(1)
+    Path("prod/backup.toml").write_text(f'keep = 1\nremote = "{Path("off site").absolute()}"\n')
+    site.deploy()
+    assert warnings(site) == []
+    with pytest.raises(subprocess.CalledProcessError):
+        site.systemctl(1, "start raftnode-backup")
+    assert warnings(site) == ["backup.copy-failed"]
+
+    Path("prod/rclone.conf").write_text("secret")
+    site.deploy()
+    assert "secret" not in (site.data(1) / "tls/deployment.json").read_text()
+    with monkeypatch.context() as patch:
+        patch.setenv("NEXT_BACKUP", "2 hours ago")
+        site.systemctl(1, "start raftnode-backup")
+    for command in site.finding("backup.overdue")["next"].split("&&"):
+        site.systemctl(1, command.replace("systemctl", ""))
+    (kept,) = names(site)
+    assert (warnings(site), Path("off site", kept).exists()) == ([], True)
+
+    # First the disk is too full. Then only the data is too large, which no snapshot shows yet.
+    site.raftctl(f"kv put large {'x' * 100_000}")
+    directory = site.root(1) / "var/lib/raftnode-backups"
+    settings = {"node": "n1", "address": f"127.0.0.1:{site.port}", "keep": 1, "remote": "", "schedule": "daily"}
+    monkeypatch.setattr(job, "overdue_at", lambda _: 2**40)
+    for free in (100_000, 300_000):
+        monkeypatch.setattr(shutil, "disk_usage", lambda _, free=free: (1_000_000, 0, free))
+        assert "disk" in job.main(settings, site.data(1), directory)
+        assert (warnings(site), len(list(directory.iterdir()))) == (["backup.failed"], 3)
+
+    Path("prod/backup.toml").write_text('schedule = "off"\n')
+    site.deploy()
+    assert (warnings(site), names(site), (site.root(1) / "enabled.timer").exists()) == ([], [kept], False)
+
+
+def test_a_plan_shows_that_a_machine_or_a_setting_lowers_the_quota(site: Loopback) -> None:
+    site.form(1)
+    (site.root(2) / "proc").mkdir()
+    (site.root(2) / "proc/meminfo").write_text("MemTotal:  262144 kB\n")
+    for voters, learner, falls in (((1, 2), 0, True), ((1,), 2, False)):
+        site.write_file(*voters, learner=learner)
+        assert ("-> 32.0 MiB" in str(site.deploy("--dry-run")["notes"])) == falls
+    Path("prod/node.toml").write_text('[limits]\nquota_bytes = "2MiB"\n')
+    assert "-> 2.0 MiB" in str(site.deploy("--dry-run --restart")["notes"])
