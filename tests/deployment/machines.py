@@ -73,6 +73,8 @@ def make_image(cache: Path) -> Path:
         partial.rename(image)
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
     extras = [name for extra in ("etcd", "speed", "tls") for name in project["optional-dependencies"][extra]]
+    # Version 0.3.0 and the tests' gRPC client need it.
+    extras.append("h2")
     version = host("chroot", image, "/usr/bin/python3", "--version").split()[1]
     options = ("--only-binary", ":all:", "--python-version", version, "--dest", str(image / "srv" / "wheels"))
     host(sys.executable, "-m", "pip", "download", *options, *project["dependencies"], *extras, "pip", "setuptools")

@@ -45,7 +45,9 @@ answer = urllib.request.urlopen(f"https://{sys.argv[1]}:2379/v3/kv/range", b'{"k
 print(base64.b64decode(json.load(answer)["kvs"][0]["value"]).decode())
 """
 GRPC_READER = r"""
-import socket, ssl, h2.connection, h2.events
+import glob, socket, ssl, sys
+sys.path += glob.glob("/srv/wheels/h*.whl")
+import h2.connection, h2.events
 tls = ssl.create_default_context(cafile="ca.crt")
 tls.load_cert_chain("client.crt", "client.key")
 tls.set_alpn_protocols(["h2"])
