@@ -8,16 +8,21 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftctl.cli.context import CommandContext
 from raftctl.deploy import certificates
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.records import update_records
+from raftctl.deploy.session import DeploySession
 from raftctl.deploy.settings import changed_keys, wanted_settings
+from raftctl.deploy.site import run_quietly
 from raftctl.deploy.state import Placement, only_run
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path, load_contexts
 from raftctl.main import run
 from raftctl.pki import open_pki
 from raftctl.pki.rules import DAY_S, is_due, lifetime_days
 from raftctl.remote.ssh import MachineError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.gateway import gateway_identity
 from tests.deployment.world import EMPTY, World, node
@@ -67,6 +72,19 @@ def test_the_context_of_an_earlier_deployment_prevents_an_empty_twin(capsys: pyt
     with changing_contexts(config_path(), dry_run=False) as contexts:
         contexts.saved["prod"] = EndpointSource(("m1:7001",), "first", str(Path("pki/admin").absolute()))
     assert deploy(capsys, "", 6)["code"] == "E_LOST_DATA"
+
+
+def test_the_advice_of_an_inner_command_is_passed_on(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It already has its options. Adding them again made a refusal of `member can-stop` an internal error."""
+
+    def refuse(*_: object) -> None:
+        raise RefusedError("no", "because", advise("see why", "status"))
+
+    monkeypatch.setattr(CommandContext, "cluster", refuse)
+    monkeypatch.setattr(DeploySession, "run", lambda _: run_quietly("member can-stop", "n1", "-e", "127.0.0.1:7001"))
+    assert deploy(capsys, "", 6)["next"].endswith("raftctl -e 127.0.0.1:7001 status")
 
 
 def test_two_deployments_do_not_run_at_once(capsys: pytest.CaptureFixture[str]) -> None:
