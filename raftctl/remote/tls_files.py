@@ -24,7 +24,7 @@ def check_stamp(data_dir: str, stamp: str) -> str:
     """Return a script that fails if the node belongs to a deployment whose stamp does not have this id."""
     record = shlex.quote(f"{data_dir}/{data_files.TLS}/{data_files.DEPLOYMENT}")
     field = shlex.quote(f'"id":"{stamp}"')
-    reason = shlex.quote("raftctl deploy manages it, so name the cluster file of a current directory with -f")
+    reason = shlex.quote("it belongs to a deployment, so name the cluster file of a current directory with -f")
     return f"[ ! -e {record} ] || grep -qF {field} {record} || {{ echo {reason} >&2; exit 1; }}"
 
 
