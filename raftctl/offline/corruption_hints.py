@@ -1,4 +1,4 @@
-"""Finds out whether a damaged file was altered on its way: compressed, or copied as text."""
+"""Finds out whether a file that seems damaged was compressed, copied as text, or written by etcd."""
 
 import os
 from collections.abc import Callable, Iterator
@@ -9,6 +9,8 @@ from raftnode.cli_common.errors import ConditionFalse
 from raftnode.cli_common.text import quote_path
 
 READ_BYTES: Final = 1024 * 1024
+BBOLT_HEAD: Final = bytes.fromhex("0000000000000000 0400 0000 00000000 edda0ced")
+"""How etcd's database and its snapshots begin: the header of bbolt's first meta page, and its magic number."""
 
 
 class Packing(NamedTuple):
@@ -31,11 +33,15 @@ PACKINGS: Final = (
 )
 
 
+def _packing_of(begin: bytes) -> Packing | None:
+    return next((packing for packing in PACKINGS if begin.startswith(packing.begin)), None)
+
+
 class ByteStats:
     """Examines a file's bytes as they are read, to detect an alteration of the whole file."""
 
     def __init__(self) -> None:
-        self._begin = b""
+        self.begin = b""
         self._last = b""
         self.newlines = 0
         self.pairs = 0
@@ -43,7 +49,7 @@ class ByteStats:
 
     def feed(self, data: bytes) -> None:
         """Take the next bytes."""
-        self._begin = self._begin or data[:8]
+        self.begin = self.begin or data[: len(BBOLT_HEAD)]
         self.newlines += data.count(b"\n")
         self.pairs += data.count(b"\r\n") + (self._last == b"\r" and data.startswith(b"\n"))
         self._last = data[-1:]
@@ -51,7 +57,7 @@ class ByteStats:
     @property
     def packing(self) -> Packing | None:
         """How the file is compressed; None: it is not."""
-        return next((packing for packing in PACKINGS if self._begin.startswith(packing.begin)), None)
+        return _packing_of(self.begin)
 
     @property
     def is_text(self) -> bool:
@@ -75,7 +81,7 @@ def name_alteration(path: str, lacks_bytes: Callable[[], bool] = lambda: False) 
         with open(path, "rb") as file:
             while data := file.read(READ_BYTES):
                 passage.feed(data)
-                if passage.packing is not None or 0 < passage.pairs < passage.newlines:
+                if other_format(path, passage.begin) or 0 < passage.pairs < passage.newlines:
                     break
         cause = explained(error, path, passage, lacks_bytes)
         if cause is None:
@@ -87,8 +93,8 @@ def explained(
     error: ConditionFalse, path: str, passage: ByteStats, lacks_bytes: Callable[[], bool] = lambda: False
 ) -> ConditionFalse | None:
     """Return the error with the cause, if it is known. `path` is empty for standard input."""
-    if passage.packing is not None:
-        return compressed(path, passage.packing)
+    if found := other_format(path, passage.begin):
+        return found
     if passage.is_text:
         return copied_as_text(error, path)
     if passage.newlines and not passage.pairs and lacks_bytes():
@@ -100,6 +106,18 @@ def explained(
             code=error.code,
         )
     return None
+
+
+def other_format(path: str, begin: bytes) -> ConditionFalse | None:
+    """Return the error for a file whose first bytes show another program's format."""
+    if begin.startswith(BBOLT_HEAD):
+        return ConditionFalse(
+            f"{path or 'standard input'} is a snapshot of etcd",
+            "it is a bbolt database, which raftctl cannot read",
+            "export the keys from a running etcd, and import them: see MOVE FROM ETCD in raftnode-gateway(7)",
+            code="E_FORMAT",
+        )
+    return compressed(path, packing) if (packing := _packing_of(begin)) else None
 
 
 def copied_as_text(error: ConditionFalse, path: str) -> ConditionFalse:

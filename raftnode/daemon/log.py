@@ -172,6 +172,13 @@ class RepeatedLog:
     def __init__(self, log: LogWriter, clock: Callable[[], float]) -> None:
         self._log = log
         self._repeats: RateLimiter[tuple[str, str, str, tuple[str, str]]] = RateLimiter(clock)
+        self._written_once: set[str] = set()
+
+    def once(self, level: str, event: str, **fields: object) -> None:
+        """Write only the first line of an event."""
+        if event not in self._written_once:
+            self._written_once.add(event)
+            self._log.line(level, event, **fields)
 
     def line(self, level: str, event: str, remote: str, kind: tuple[str, str], **fields: object) -> None:
         """Write a line, unless it is suppressed. `remote` is the address that caused it; empty: none did.

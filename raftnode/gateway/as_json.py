@@ -1,7 +1,7 @@
 """Messages in protobuf's JSON form, as etcd's own JSON gateway reads and writes it.
 
 Bytes are base64, integers are strings, enums are names, and zero values are left out. A request may also have numbers
-for integers and enums, camelCase names, and URL-safe or unpadded base64.
+for integers and enums, camelCase names, and base64 that is URL-safe, lacks padding or has line breaks.
 """
 
 import base64
@@ -112,8 +112,9 @@ def _value(field: Field, value: Any, depth: int) -> Any:
         return _message(kind, value, depth + 1)
     if kind is bytes:
         try:
-            return base64.b64decode(value + "=" * (-len(value) % 4), b"-_", validate=True)
-        except (TypeError, ValueError):
+            text = value.replace("\n", "").replace("\r", "")
+            return base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
+        except (AttributeError, ValueError):
             raise ValueError(f"{field.name} must be base64") from None
     if kind is int:
         if (given is int or (given is str and _INTEGER.fullmatch(value))) and -(2**63) <= int(value) < 2**63:

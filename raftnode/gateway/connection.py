@@ -21,6 +21,10 @@ from raftnode.wire.tls import TlsError, TlsStream
 
 _CHECKS: Final = 5
 """UNREAD_S is counted in this many waits, so that a pause of the gateway is not blamed on the client."""
+_NO_PASSWORDS: Final = (
+    "without TLS, the gateway checks no password, and every client may do everything; "
+    "to require a login, start it with --credentials DIR and without --no-tls"
+)
 
 
 class Connection:
@@ -135,6 +139,8 @@ class Connection:
     def log_in(self, name: str, token: str) -> Caller:
         """Return the owner of a token, given as etcd's user name and password. Raises EtcdError."""
         if self._security is None:
+            # etcd's clients continue after this error, so their users may believe that the password protects the data.
+            self._log.once("warn", "gateway.login_ignored", remote=self.remote, reason=_NO_PASSWORDS)
             raise EtcdError(Code.FAILED_PRECONDITION, "authentication is not enabled")
         # `caller()` has its own errors, and etcd has one for every failed login.
         with suppress(EtcdError):

@@ -12,6 +12,7 @@ from itertools import count
 from typing import Any, Final
 
 from raftnode.gateway import messages as etcd
+from raftnode.gateway.aborts import abort_error
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.errors import Code, EtcdError, invalid, unavailable
 from raftnode.gateway.keys import Span
@@ -19,6 +20,7 @@ from raftnode.gateway.limits import RESPONSE_BYTES_MAX
 from raftnode.gateway.mirror import Change, Mirror
 from raftnode.gateway.pacer import Pacer
 from raftnode.wire.identity import Right
+from raftnode.wire.txn import Cause
 
 WATCHERS_MAX: Final = 20_000
 WATCHED_KEY_BYTES_MAX: Final = 4096
@@ -222,6 +224,8 @@ class Stream:
 
     def _refusal(self, request: etcd.WatchCreateRequest, span: Span) -> str:
         try:
+            if request.start_revision < 0:
+                raise abort_error(Cause.COMPACTED)
             self._caller.require(Right.READ, span)
             if self._watches.count >= WATCHERS_MAX:
                 raise EtcdError(Code.RESOURCE_EXHAUSTED, f"this gateway has {WATCHERS_MAX} watches already")

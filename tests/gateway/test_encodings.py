@@ -1,5 +1,7 @@
 """etcd's messages in JSON and in protobuf."""
 
+import base64
+
 import msgspec
 import pytest
 
@@ -110,3 +112,12 @@ def test_a_request_that_is_too_deep_or_has_too_many_parts_is_refused(txn: m.TxnR
         from_protobuf(m.TxnRequest, to_protobuf(txn))
     with pytest.raises(EtcdError, match="request is too large"):
         list(from_json(m.TxnRequest, msgspec.json.encode(to_json(txn))))
+
+
+@pytest.mark.parametrize("size", [1, 57, 58, 59, 200])
+@pytest.mark.parametrize("line_end", ["\n", "\r\n"])
+def test_base64_may_have_line_breaks(size: int, line_end: str) -> None:
+    value = bytes(range(size))
+    text = base64.encodebytes(value).decode().replace("\n", line_end)
+    body = msgspec.json.encode({"key": text.replace("=", ""), "value": text})
+    assert list(from_json(m.PutRequest, body)) == [m.PutRequest(value, value)]

@@ -92,3 +92,16 @@ def test_a_stop_answers_the_calls_in_progress() -> None:
         assert (await waiting.read()).startswith(b"HTTP/1.1 200")
 
     play(story)
+
+
+def test_only_the_first_login_without_tls_causes_a_warning() -> None:
+    body = b'{"name":"root","password":"secret"}'
+    login = PUT.replace(b"kv/put", b"auth/authenticate") % len(body) + body
+
+    async def story(rig: Rig) -> None:
+        for _ in range(2):
+            await (await rig.send(login)).readuntil(b"authentication is not enabled")
+
+    log = play(story)
+    assert log.count("gateway.login_ignored") == 1
+    assert "secret" not in log

@@ -231,3 +231,11 @@ async def test_unread_replies_are_bounded_for_each_stream_and_for_all(
     for watching in streams:
         await watching.responses.aclose()
     assert service.store.watches.replies == 0
+
+
+@with_gateways
+async def test_a_watch_from_a_negative_revision_is_refused_as_compacted(gateways: Gateways) -> None:
+    watching = await gateways.watch(await gateways.start(), key=b"a", start_revision=-1)
+    assert (watching.created.canceled, watching.created.watch_id) == (True, watches.NO_WATCH)
+    assert watching.created.cancel_reason == "etcdserver: mvcc: required revision has been compacted"
+    assert not (await watching.create(key=b"a")).canceled

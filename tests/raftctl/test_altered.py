@@ -59,6 +59,24 @@ def test_a_compressed_snapshot_is_unpacked_by_the_printed_command(
         assert Path(f"{packed}.new").read_bytes() == snapshot.read_bytes()
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        "snapshot verify",
+        "snapshot restore -f cluster.toml --name m1",
+        "kv export --snapshot",
+        "kv import --format etcd",
+    ],
+)
+def test_a_snapshot_of_etcd_is_not_called_damaged(snapshot: Path, cli: Cli, command: str) -> None:
+    """These are the first bytes from `etcdctl snapshot save`."""
+    snapshot.write_bytes(bytes.fromhex("0000000000000000 0400000000000000 edda0ced02000000 00100000") + bytes(4096))
+    Path("cluster.toml").write_text(CLUSTER_FILE)
+    got = cli(command, str(snapshot))
+    assert (got.code, got.error) == (3, "E_FORMAT")
+    assert "MOVE FROM ETCD" in got.err
+
+
 def test_the_other_formats_are_known_by_their_first_bytes() -> None:
     """zstd and lz4 are not in every Python."""
     for packing in PACKINGS:

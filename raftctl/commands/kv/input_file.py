@@ -13,7 +13,7 @@ from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
 
 from raftctl.local.atomic_write import cannot_read, cannot_write
-from raftctl.offline.corruption_hints import PACKINGS, compressed, unused
+from raftctl.offline.corruption_hints import other_format, unused
 from raftnode.cli_common.errors import ConditionFalse, UsageError
 from raftnode.cli_common.streams import write_all
 from raftnode.cli_common.text import quote_path
@@ -120,9 +120,8 @@ class InputFile:
 
 
 def _check_encoding(begin: bytes, path: str) -> None:
-    for packing in PACKINGS:
-        if begin.startswith(packing.begin):
-            raise compressed(path, packing)
+    if error := other_format(path, begin):
+        raise error
     if begin.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
         files = f" {quote_path(path)} >{quote_path(unused(path))}" if path else ""
         raise ConditionFalse(
