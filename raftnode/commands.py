@@ -17,6 +17,7 @@ from raftnode.cli_common.text import printable, quote
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.cluster_file import ClusterFile
+from raftnode.config.gateway_options import DEFAULTS, PARSERS, GatewayOptions
 from raftnode.config.paths import exists
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
 from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
@@ -194,6 +195,15 @@ def gateway(
     no_tls: Annotated[
         bool, typer.Option("--no-tls", help="Serve plain text, also beyond loopback. Every client may do everything.")
     ] = False,
+    etcd_version: Annotated[
+        str, typer.Option("--etcd-version", metavar="VERSION", help="The version to report. It adds no feature.")
+    ] = DEFAULTS.etcd_version,
+    max_txn_ops: Annotated[
+        str, typer.Option("--max-txn-ops", metavar="N", help="The most operations in a branch of a Txn; up to 512.")
+    ] = str(DEFAULTS.max_txn_ops),
+    max_request_bytes: Annotated[
+        str, typer.Option("--max-request-bytes", metavar="N", help="The largest request; up to 8388608 (8 MiB).")
+    ] = str(DEFAULTS.max_request_bytes),
 ) -> None:
     """Serve etcd's v3 API from the cluster until SIGTERM or SIGINT.
 
@@ -206,7 +216,9 @@ def gateway(
     _parsed("--node", node, parse_member_address)
     if listen is not None:
         _parsed("--listen", listen, parse_address)
-    run_gateway(node, listen, advertise, credentials, no_tls=no_tls)
+    given = zip(PARSERS, (etcd_version, max_txn_ops, max_request_bytes), strict=True)
+    options = GatewayOptions(*(_parsed(option, value, PARSERS[option]) for option, value in given))
+    run_gateway(node, listen, advertise, credentials, options, no_tls=no_tls)
 
 
 @config_app.command("check")

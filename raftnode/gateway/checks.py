@@ -9,7 +9,6 @@ from raftnode.gateway.keys import Span
 from raftnode.gateway.messages import PutRequest, RangeRequest, RequestOp, TxnRequest
 from raftnode.gateway.mirror import Mirror
 from raftnode.wire.identity import Right
-from raftnode.wire.kv import OPERATIONS_MAX
 from raftnode.wire.txn import PARTS_MAX
 
 SCANNED_MAX: Final = 100_000
@@ -26,10 +25,10 @@ def check_put(caller: Caller, request: PutRequest) -> None:
     caller.require(Right.WRITE, span)
 
 
-def check_txn(caller: Caller, request: TxnRequest) -> None:
+def check_txn(caller: Caller, request: TxnRequest, operations_max: int) -> None:
     """Raise EtcdError unless the transaction is valid and allowed."""
     caller.require(Right.READ)
-    if _check_parts(caller, request, OPERATIONS_MAX) > PARTS_MAX:
+    if _check_parts(caller, request, operations_max) > PARTS_MAX:
         raise too_many_operations()
     _writes(request.success)
     _writes(request.failure)

@@ -10,8 +10,6 @@ from raftnode.gateway.store import TIMEOUT_S, Store
 from raftnode.wire.client import GetStatus, NodeStatus
 from raftnode.wire.identity import Right
 
-VERSION: Final = "3.5.21"
-"""The version of etcd that the gateway reports. Clients choose their paths and features by it."""
 _LEARNERS: Final = ("learner", "observer")
 
 
@@ -38,7 +36,7 @@ async def status(store: Store, caller: Caller, request: etcd.StatusRequest) -> e
     errors += [f"memberID:{each.memberID} alarm:{each.alarm.name} " for each in _alarms(node)]
     return etcd.StatusResponse(
         store.header(),
-        version=VERSION,
+        version=store.options.etcd_version,
         dbSize=size,
         dbSizeInUse=size,
         leader=node.leader_id or 0,

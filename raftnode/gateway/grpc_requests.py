@@ -12,7 +12,7 @@ from typing import Final
 
 from raftnode.gateway.as_protobuf import from_protobuf
 from raftnode.gateway.errors import Code, EtcdError, invalid, too_large
-from raftnode.gateway.limits import REQUEST_BYTES_MAX, SMALL_MESSAGE_BYTES
+from raftnode.gateway.limits import SMALL_MESSAGE_BYTES
 from raftnode.gateway.messages import Message
 from raftnode.gateway.multiplexer import Multiplexer
 
@@ -23,10 +23,10 @@ PREFIX_BYTES: Final = 5
 class Requests:
     """The requests of one call. The bytes of each count until the next one is taken, or `close()`."""
 
-    def __init__(self, multiplexer: Multiplexer, stream_id: int) -> None:
+    def __init__(self, multiplexer: Multiplexer, stream_id: int, bytes_max: int) -> None:
         self.has_ended = False
         """Whether the client has sent everything."""
-        self._multiplexer, self._id = multiplexer, stream_id
+        self._multiplexer, self._id, self._bytes_max = multiplexer, stream_id, bytes_max
         self._buffer = bytearray()
         self._free = SMALL_MESSAGE_BYTES if multiplexer.connection.is_identified else 0
         """The connection holds only the bytes above this."""
@@ -68,13 +68,13 @@ class Requests:
             if self.has_ended and not buffer:
                 return None
             await self._wait_for(end)
-        if end > REQUEST_BYTES_MAX + PREFIX_BYTES:
+        if end > self._bytes_max + PREFIX_BYTES:
             raise too_large()
         is_compressed, data, self._taken = buffer[0], bytes(buffer[PREFIX_BYTES:end]), end
         del buffer[:end]
         self._multiplexer.acknowledge(self._id, end)
         if is_compressed:
-            data = _decompressed(data)
+            data = _decompressed(data, self._bytes_max)
             self._taken = len(data)
             self._count()
         return from_protobuf(kind, data)
@@ -86,7 +86,7 @@ class Requests:
 
     async def _wait_for(self, size: int) -> None:
         """Wait until more of a request of this size may have arrived."""
-        if size > REQUEST_BYTES_MAX + PREFIX_BYTES:
+        if size > self._bytes_max + PREFIX_BYTES:
             raise too_large()
         if self._error is not None:
             raise self._error
@@ -96,7 +96,7 @@ class Requests:
         if 2 * size > SMALL_MESSAGE_BYTES and not self._admitted and len(self._buffer) >= PREFIX_BYTES:
             await self._multiplexer.arriving.acquire(size)
             self._admitted = size
-            self._multiplexer.set_window(self._id, 2 * (REQUEST_BYTES_MAX + PREFIX_BYTES))
+            self._multiplexer.set_window(self._id, 2 * (self._bytes_max + PREFIX_BYTES))
         else:
             self._changed = asyncio.get_running_loop().create_future()
             await self._changed
@@ -116,12 +116,12 @@ class Requests:
             self._held += more
 
 
-def _decompressed(data: bytes) -> bytes:
+def _decompressed(data: bytes, bytes_max: int) -> bytes:
     gzip = zlib.decompressobj(16 + zlib.MAX_WBITS)
     try:
-        data = gzip.decompress(data, REQUEST_BYTES_MAX)
+        data = gzip.decompress(data, bytes_max)
     except zlib.error:
         raise EtcdError(Code.UNIMPLEMENTED, "a request can be compressed only with gzip") from None
     if not gzip.eof:
-        raise too_large() if len(data) == REQUEST_BYTES_MAX else invalid("the request is incomplete")
+        raise too_large() if len(data) == bytes_max else invalid("the request is incomplete")
     return data

@@ -12,10 +12,9 @@ import msgspec
 
 from raftnode.gateway.as_json import from_json, json_pieces, to_json
 from raftnode.gateway.calls import CALLS, Call, Calls
-from raftnode.gateway.cluster import VERSION
 from raftnode.gateway.connection import Connection
 from raftnode.gateway.errors import Code, EtcdError, invalid, too_large
-from raftnode.gateway.limits import HEADER_BYTES_MAX, MEDIUM_RESPONSE_BYTES, REQUEST_BYTES_MAX
+from raftnode.gateway.limits import HEADER_BYTES_MAX, MEDIUM_RESPONSE_BYTES
 from raftnode.gateway.memory import Reservation
 from raftnode.gateway.messages import Message
 from raftnode.gateway.refusals import refusal
@@ -78,18 +77,18 @@ class Http1:
 
     async def _serve_request(self, request: h11.Request) -> None:
         lines, body = list(request.headers), bytearray()
-        headers = dict(lines)
+        headers, bytes_max = dict(lines), self._calls.service.options.json_bytes_max
         token = str(headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
         self._is_head = request.method == b"HEAD"
         self._needs_leader = headers.get(b"grpc-metadata-hasleader") == b"true"
         try:
             # h11 limits only a head that arrives in several reads.
             head_bytes = len(request.target) + sum(len(name) + len(value) for name, value in lines)
-            if head_bytes > HEADER_BYTES_MAX or int(headers.get(b"content-length", 0)) > REQUEST_BYTES_MAX:
+            if head_bytes > HEADER_BYTES_MAX or int(headers.get(b"content-length", 0)) > bytes_max:
                 raise too_large()
             self._connection.admit(token)
             while isinstance(event := await self._next_event(), h11.Data):
-                if len(body) + len(event.data) > REQUEST_BYTES_MAX:
+                if len(body) + len(event.data) > bytes_max:
                     raise too_large()
                 self._connection.hold(len(event.data))
                 body += event.data
@@ -145,7 +144,8 @@ class Http1:
         reason = self._calls.service.store.problem()
         status = HTTPStatus.SERVICE_UNAVAILABLE if reason else HTTPStatus.OK
         if path == "/version":
-            versions = {"etcdserver": VERSION, "etcdcluster": VERSION.rpartition(".")[0] + ".0"}
+            version = self._calls.service.options.etcd_version
+            versions = {"etcdserver": version, "etcdcluster": version.rpartition(".")[0] + ".0"}
             self._reply(HTTPStatus.OK, msgspec.json.encode(versions))
         elif path == "/health":
             self._reply(status, msgspec.json.encode({"health": "false" if reason else "true", "reason": reason}))

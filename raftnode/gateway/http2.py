@@ -37,7 +37,7 @@ repetitions delay the other leases until they expire.
 class _Stream:
     """One call."""
 
-    def __init__(self, multiplexer: Multiplexer, stream_id: int, headers: dict[bytes, bytes]) -> None:
+    def __init__(self, multiplexer: Multiplexer, stream_id: int, headers: dict[bytes, bytes], bytes_max: int) -> None:
         self.id = stream_id
         self.path = str(headers.get(b":path", b""), "latin-1")
         self.token = str(headers.get(b"token") or headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
@@ -47,7 +47,7 @@ class _Stream:
         self.has_headers = False
         """Whether the response has begun."""
         multiplexer.connection.admit(self.token)
-        self.requests = Requests(multiplexer, stream_id)
+        self.requests = Requests(multiplexer, stream_id, bytes_max)
         self.reservation = Reservation(multiplexer.connection.memory, multiplexer)
         self.task: asyncio.Task[None]
         self.is_canceled = False
@@ -104,7 +104,7 @@ class Http2:
             data = await self._connection.receive()
 
     def _on_events(self, events: list[ngh2.Event]) -> None:
-        streams = self._streams
+        streams, bytes_max = self._streams, self._calls.service.options.max_request_bytes
         for event in events:
             if type(event) is ngh2.DataReceived:
                 if stream := streams.get(event.stream_id):
@@ -112,7 +112,8 @@ class Http2:
                 else:
                     self._multiplexer.acknowledge(event.stream_id, len(event.data))
             elif type(event) is ngh2.RequestReceived:
-                stream = streams[event.stream_id] = _Stream(self._multiplexer, event.stream_id, dict(event.headers))
+                stream = _Stream(self._multiplexer, event.stream_id, dict(event.headers), bytes_max)
+                streams[event.stream_id] = stream
                 stream.requests.has_ended = event.end_stream
                 stream.task = self._ended.get_loop().create_task(self._serve_stream(stream))
                 stream.task.add_done_callback(partial(self._forget, event.stream_id))

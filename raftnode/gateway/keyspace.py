@@ -53,7 +53,7 @@ async def put(store: Store, caller: Caller, request: etcd.PutRequest) -> etcd.Pu
 
 async def txn(store: Store, caller: Caller, request: etcd.TxnRequest) -> etcd.TxnResponse:
     """Run a transaction."""
-    check_txn(caller, request)
+    check_txn(caller, request, store.options.max_txn_ops)
     if not store.copied.is_set():
         await store.sync()
     return await _transact(store, caller, request)

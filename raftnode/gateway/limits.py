@@ -12,8 +12,6 @@ HANDLED_AT_ONCE: Final = 256
 UNIDENTIFIED_CALLS_MAX: Final = 256
 """Calls in progress on a connection without a certificate or a token."""
 HEADER_BYTES_MAX: Final = 16 << 10
-REQUEST_BYTES_MAX: Final = 3 << 20
-"""Enough for etcd's own limit of 1.5 MiB in base64."""
 HELD_BYTES_MAX: Final = 64 << 20
 """The bytes of all requests that are arriving or being answered."""
 ARRIVING_BYTES_MAX: Final = 4 << 20
@@ -27,7 +25,7 @@ STALLED_S: Final = 30.0
 RESPONSE_BYTES_MAX: Final = 128 << 20
 """The keys and values of one response."""
 MEDIUM_RESPONSE_BYTES: Final = 4 << 20
-"""Enough for any single key or event."""
+"""Enough for any key or event within etcd's default limit."""
 UNSENT_MEDIUM_BYTES_MAX: Final = 64 << 20
 UNSENT_LARGE_BYTES_MAX: Final = 192 << 20
 """The bytes of all responses that are being sent, up to that size and above it. Further responses wait."""

@@ -10,6 +10,7 @@ from raftnode.cli_common.errors import CommandError, NotAllowedError, UsageError
 from raftnode.cli_common.journal import is_journal
 from raftnode.cli_common.streams import occupy_standard_descriptors
 from raftnode.client import AsyncClient, ClientError, NotAllowed
+from raftnode.config.gateway_options import GatewayOptions
 from raftnode.daemon import signals
 from raftnode.daemon.log import LogWriter, RepeatedLog, background_stderr
 from raftnode.daemon.loop import new_event_loop
@@ -31,7 +32,13 @@ COPY_WAIT_S: Final = 0.5
 
 
 def run_gateway(
-    node: str, listen: str | None, advertise: str | None, credentials: Path | None, *, no_tls: bool
+    node: str,
+    listen: str | None,
+    advertise: str | None,
+    credentials: Path | None,
+    options: GatewayOptions,
+    *,
+    no_tls: bool,
 ) -> None:
     """Serve until a signal stops the process. Raises CommandError if the gateway cannot start."""
     occupy_standard_descriptors()
@@ -42,7 +49,7 @@ def run_gateway(
         tls = None if no_tls or credentials is None else GatewayTls(credentials, log)
         hosts = runner.run(_hosts(listener.address, may_be_reached=no_tls or tls is not None))
         url = _advertised(advertise, listener.address, hosts, "https" if tls else "http")
-        service = Service(lambda: AsyncClient(node, credentials=credentials), node, url, log.line)
+        service = Service(lambda: AsyncClient(node, credentials=credentials), node, url, log.line, options)
         with suppress(asyncio.CancelledError):
             runner.run(_serve(service, Server(service, tls, log), listener, url, log))
         log.line("info", "gateway.stopped")

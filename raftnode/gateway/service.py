@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack, contextmanager, suppress
 from typing import Final
 
 from raftnode.client import AsyncClient, ClientError, NodeStatus, NotAllowed
+from raftnode.config.gateway_options import DEFAULTS, GatewayOptions
 from raftnode.gateway.errors import etcd_error, gateway_refused, no_leader, still_copying
 from raftnode.gateway.outage import Outage
 from raftnode.gateway.store import TIMEOUT_S, Store
@@ -30,7 +31,15 @@ class Service:
     where clients reach this gateway. `log` takes a level, an event and fields.
     """
 
-    def __init__(self, connect: Callable[[], AsyncClient], node: str, url: str, log: Callable[..., None]) -> None:
+    def __init__(
+        self,
+        connect: Callable[[], AsyncClient],
+        node: str,
+        url: str,
+        log: Callable[..., None],
+        options: GatewayOptions = DEFAULTS,
+    ) -> None:
+        self.options = options
         self.store: Store
         self._connect, self._node, self._url, self._log = connect, node, url, log
         self.outage = Outage()
@@ -48,7 +57,7 @@ class Service:
             status = (await client.call(GetStatus(0), timeout=TIMEOUT_S)).status
             if status.cluster_id == unless:
                 return False
-            self.store = await Store.open(client, status, self._member(status, status.node_id), self._url)
+            self.store = await Store.open(client, status, self._member(status, status.node_id), self._url, self.options)
             cleanup.pop_all()
         return True
 

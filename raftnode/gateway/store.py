@@ -16,6 +16,7 @@ from raftnode.client import AsyncClient, ClientError, NodeStatus, NotDone, Outco
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import CommandAborted
 from raftnode.client.keys.reading import expect
+from raftnode.config.gateway_options import GatewayOptions
 from raftnode.gateway.aborts import abort_error
 from raftnode.gateway.caller import ANONYMOUS, Caller
 from raftnode.gateway.errors import COPYING, EtcdError, no_leader
@@ -71,8 +72,8 @@ def _share_outcome(callers: list[asyncio.Future[None]], task: asyncio.Task[None]
 class Store:
     """The store of one cluster. Its methods raise ClientError and EtcdError."""
 
-    def __init__(self, client: AsyncClient, status: NodeStatus, member: int, url: str) -> None:
-        self.client, self.status, self.member, self.url = client, status, member, url
+    def __init__(self, client: AsyncClient, status: NodeStatus, member: int, url: str, options: GatewayOptions) -> None:
+        self.client, self.status, self.member, self.url, self.options = client, status, member, url, options
         self.mirror = Mirror([], 0)
         self.watches = Watches(self.mirror, self.header)
         self.renewals = Renewals(self._call_ahead, logged=Renewals(self._call_ahead))
@@ -93,9 +94,11 @@ class Store:
         self._next_callers: list[asyncio.Future[None]] = []
 
     @classmethod
-    async def open(cls, client: AsyncClient, status: NodeStatus, member: int, url: str) -> Self:
+    async def open(
+        cls, client: AsyncClient, status: NodeStatus, member: int, url: str, options: GatewayOptions
+    ) -> Self:
         """Register the gateway's URL, which raises the feature level to 4."""
-        store = cls(client, status, member, url)
+        store = cls(client, status, member, url, options)
         try:
             done = await store.write(Txn([], [Assign(member_key(member), url.encode())]), Decided, ANONYMOUS)
         except Refused as error:

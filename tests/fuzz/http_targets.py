@@ -19,6 +19,7 @@ import msgspec
 from h2.events import StreamEnded
 from h2.settings import SettingCodes
 
+from raftnode.config.gateway_options import DEFAULTS
 from raftnode.daemon.log import LogWriter
 from raftnode.gateway import http1, http2
 from raftnode.gateway import messages as m
@@ -68,7 +69,9 @@ def _without_cluster(calls: dict[str, Call]) -> AbstractContextManager[object]:
 
 
 _STORE = SimpleNamespace(problem=str, lease_count=0, mirror=Mirror([], 0), watches=SimpleNamespace(count=0))
-_SERVICE = SimpleNamespace(store=_STORE, serving=lambda *_: nullcontext(), outage=Outage(), is_refused=False)
+_SERVICE = SimpleNamespace(
+    store=_STORE, serving=lambda *_: nullcontext(), outage=Outage(), is_refused=False, options=DEFAULTS
+)
 
 
 class _Transport(asyncio.Transport):

@@ -11,6 +11,7 @@ from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanag
 import pytest
 from h2.events import DataReceived, Event, TrailersReceived
 
+from raftnode.config.gateway_options import DEFAULTS
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.network.listener import Listener
 from raftnode.gateway import http1, http2, server
@@ -32,6 +33,7 @@ class Rig:
         self.listener = stack.enter_context(closing(Listener("127.0.0.1:0")))
         self.task: asyncio.Task[None]
         self.memory: Memory
+        self.options = DEFAULTS
         self.puts = 0
         self.is_refused = False
         self._stack = stack

@@ -17,8 +17,9 @@ from grpclib import GRPCError, Status
 from h2 import events
 from h2.errors import ErrorCodes
 
+from raftnode.config.gateway_options import DEFAULTS
 from raftnode.gateway import messages as m
-from raftnode.gateway.limits import HEADER_BYTES_MAX, HELD_BYTES_MAX, REQUEST_BYTES_MAX, SMALL_BYTES, STREAMS_MAX
+from raftnode.gateway.limits import HEADER_BYTES_MAX, HELD_BYTES_MAX, SMALL_BYTES, STREAMS_MAX
 from raftnode.testing.cluster import running_node
 from tests.gateway.frames import Frames, prefixed
 from tests.gateway.processes import WAIT_S, Gateway, running_gateway, streaming, unary, wait_until
@@ -83,7 +84,7 @@ def test_a_grpc_client_watches_values_larger_than_its_window(gateway: Gateway) -
     [
         ("KV/Put", m.PutRequest(), Status.INVALID_ARGUMENT),
         ("KV/Put", b"\x0a\x7f", Status.INVALID_ARGUMENT),
-        ("KV/Put", m.PutRequest(b"a", bytes(REQUEST_BYTES_MAX)), Status.INVALID_ARGUMENT),
+        ("KV/Put", m.PutRequest(b"a", bytes(DEFAULTS.max_request_bytes)), Status.INVALID_ARGUMENT),
         ("KV/Put", m.PutRequest(b"a", lease=1), Status.NOT_FOUND),
         ("Auth/Authenticate", m.AuthenticateRequest("a", "b"), Status.FAILED_PRECONDITION),
         ("Cluster/MemberAdd", b"", Status.UNIMPLEMENTED),
@@ -160,7 +161,7 @@ def test_the_method_connect_gets_a_response(gateway: Gateway) -> None:
     ("body", "status"),
     [
         (prefixed(m.PutRequest(b"a", bytes(100_000)), is_compressed=True), Status.OK),
-        (prefixed(m.PutRequest(b"a", bytes(REQUEST_BYTES_MAX)), is_compressed=True), Status.INVALID_ARGUMENT),
+        (prefixed(m.PutRequest(b"a", bytes(DEFAULTS.max_request_bytes)), is_compressed=True), Status.INVALID_ARGUMENT),
         (b"\1" + prefixed(m.PutRequest(b"a"))[1:], Status.UNIMPLEMENTED),
     ],
     ids=["gzip", "too large", "not gzip"],
@@ -205,7 +206,7 @@ def test_a_json_watch_ends_with_its_connection(gateway: Gateway) -> None:
 
 @pytest.mark.parametrize(
     "sent",
-    [_head(REQUEST_BYTES_MAX + 1), b"GET /" + b"a" * HEADER_BYTES_MAX, b"\x16\x03\x01\x02\x00"],
+    [_head(DEFAULTS.json_bytes_max + 1), b"GET /" + b"a" * HEADER_BYTES_MAX, b"\x16\x03\x01\x02\x00"],
     ids=["body", "header", "tls"],
 )
 def test_invalid_or_large_http_is_refused_before_its_end(gateway: Gateway, sent: bytes) -> None:
@@ -215,7 +216,7 @@ def test_invalid_or_large_http_is_refused_before_its_end(gateway: Gateway, sent:
 
 
 def test_a_client_that_sends_all_of_a_large_body_gets_the_refusal(gateway: Gateway) -> None:
-    status, body = gateway.post("/v3/kv/put", {"key": "YQ==", "value": "a" * 2 * REQUEST_BYTES_MAX})
+    status, body = gateway.post("/v3/kv/put", {"key": "YQ==", "value": "a" * 2 * DEFAULTS.max_request_bytes})
     assert (status, body["message"]) == (400, "etcdserver: request is too large")
 
 
@@ -264,6 +265,9 @@ def test_it_notifies_systemd_and_stops_in_order(node: str, tmp_path: Path, monke
         ("0.0.0.0", [], "--no-tls"),
         ("127.0.0.1", ["--advertise", "example"], "--advertise"),
         ("127.0.0.1", ["--credentials", "missing"], "missing"),
+        ("127.0.0.1", ["--etcd-version", "3.6"], "--etcd-version"),
+        ("127.0.0.1", ["--max-txn-ops", "513"], "512"),
+        ("127.0.0.1", ["--max-request-bytes", "10485760"], "8388608"),
     ],
 )
 def test_wrong_options_are_usage_errors(node: str, tmp_path: Path, host: str, options: list[str], named: str) -> None:
@@ -273,3 +277,30 @@ def test_wrong_options_are_usage_errors(node: str, tmp_path: Path, host: str, op
     done = subprocess.run(command, capture_output=True, text=True, cwd=tmp_path, timeout=WAIT_S)
     assert done.returncode == 2
     assert named in done.stderr
+
+
+@pytest.mark.parametrize(("operations", "size"), [(2, 1024), (512, 8 << 20)])
+def test_options_set_the_version_and_the_limits(tmp_path: Path, operations: int, size: int) -> None:
+    def puts(count: int) -> dict[str, Any]:
+        return {"success": [{"request_put": {"key": f"{number:04}"}} for number in range(count)]}
+
+    def put(length: int) -> dict[str, str]:
+        return {"key": "YQ==", "value": base64.b64encode(bytes(length)).decode()}
+
+    async def use_grpc() -> None:
+        async with gateway.channel() as channel:
+            assert (await unary(channel, "Maintenance/Status", m.StatusResponse)(b"")).version == "3.6.5"
+            await unary(channel, "KV/Put", m.PutResponse)(m.PutRequest(b"a", bytes(size - 8)))
+            with pytest.raises(GRPCError, match="request is too large"):
+                await unary(channel, "KV/Put", m.PutResponse)(m.PutRequest(b"a", bytes(size)))
+            found = await unary(channel, "KV/Range", m.RangeResponse)(m.RangeRequest(b"a"))
+            assert len(found.kvs[0].value) == size - 8
+
+    options = ["--etcd-version=3.6.5", f"--max-txn-ops={operations}", f"--max-request-bytes={size}"]
+    with running_node(tmp_path) as node, running_gateway(tmp_path, node, *options) as gateway:
+        asyncio.run(use_grpc())
+        assert gateway.post("/version", {})[1] == {"etcdserver": "3.6.5", "etcdcluster": "3.6.0"}
+        assert len(gateway.post("/v3/kv/txn", puts(operations))[1]["responses"]) == operations
+        assert "too many operations" in gateway.post("/v3/kv/txn", puts(operations + 1))[1]["error"]
+        assert gateway.post("/v3/kv/put", put(size - 8))[0] == 200
+        assert "too large" in gateway.post("/v3/kv/put", put(size * 9 // 8))[1]["error"]

@@ -1,0 +1,39 @@
+"""The options of `raftnode gateway` that its clients notice. All gateways of a cluster should have the same ones."""
+
+import re
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+from raftnode.config.values import parse_whole
+from raftnode.wire.kv import VALUE_BYTES_MAX
+from raftnode.wire.txn import PARTS_MAX
+
+
+class GatewayOptions(NamedTuple):
+    """The limits have the names of etcd's options."""
+
+    etcd_version: str = "3.5.30"
+    """The reported version. Clients choose their paths and features by it."""
+    max_txn_ops: int = 128
+    max_request_bytes: int = 3 << 20
+
+    @property
+    def json_bytes_max(self) -> int:
+        """The limit of a request in JSON, with room for base64 and the names of the fields."""
+        return self.max_request_bytes * 3 // 2
+
+
+def _version(text: str) -> str:
+    if not re.fullmatch(r"3(\.(0|[1-9][0-9]{0,3})){2}", text):
+        raise ValueError(f"must be a version of etcd 3, such as {DEFAULTS.etcd_version}")
+    return text
+
+
+DEFAULTS: Final = GatewayOptions()
+PARSERS: Final[Mapping[str, Callable[[str], Any]]] = {
+    "--etcd-version": _version,
+    "--max-txn-ops": partial(parse_whole, least=1, most=PARTS_MAX),
+    "--max-request-bytes": partial(parse_whole, least=1024, most=VALUE_BYTES_MAX),
+}
+"""In the order of the fields. Each raises ValueError with the allowed values."""
