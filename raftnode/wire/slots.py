@@ -60,6 +60,8 @@ def rivals(key: bytes, slot: bytes) -> list[bytes]:
 
 def origin_of(command: KvCommand) -> Origin:
     """Return the origin of the keys that a command creates. A holder's transaction has a rival as its guard."""
+    if type(command) is not Transact:
+        return Origin.ORDINARY
     match command:
         case Transact([CreateRevisionIs(key, 0), CreateRevisionIs(guard)], [PutExpiring(put)], []) if put == key:
             if guard in rivals(key, key):

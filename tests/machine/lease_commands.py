@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from random import Random
+from typing import Any
 from unittest.mock import patch
 
 from raftnode.machine.kv import lease_plans, txn
@@ -54,6 +55,21 @@ class Commands:
         compact = Txn([], [Assign(OWN + b"compacted", b"%d" % revision)])
         ends = [Revoke(lease, pick([None, *OWNERS])), DeleteRange(*self._range())]
         return pick([grant, grant, attach, attach, compact, *ends, *[self._txn(revision, 3)] * 7])
+
+    def swap(self, model: Model) -> Txn:
+        """Return a compare-and-swap, which the machine applies without a plan, or a transaction that nearly is one."""
+        key, end = self._range()
+
+        def mostly(usual: Any, *others: Any) -> Any:
+            return usual if self._rng.random() < 0.88 else self._pick(others)
+
+        target, relation = mostly(Target.MOD, Target.CREATE, Target.VERSION), mostly(Relation.EQUAL, *Relation)
+        compare = Compare(
+            mostly(key, *KEYS), mostly(None, end), target, relation, mostly(model.revisions(key)[1], 0, 1)
+        )
+        when = [compare, *mostly([], [self._compare(model.revision)])]
+        then = [Assign(key, mostly(b"1", None), mostly(0, None, *LEASES)), *mostly([], [DeleteRange(b"b")])]
+        return Txn(when, then, with_previous=mostly(False, True))
 
     def _range(self) -> tuple[bytes, bytes | None]:
         return self._pick([*KEYS, OWN + b"compacted"]), self._pick([None, self._end, self._pick(KEYS)])

@@ -3,17 +3,20 @@
 from collections import Counter
 from random import Random
 
+import pytest
+
 from raftnode.machine.kv.machine import KvMachine
+from raftnode.machine.protocol import CommandRefused, LevelNeeded
 from raftnode.wire import kv
 from raftnode.wire.replay import Replay
-from raftnode.wire.txn import Aborted, Cause, DeleteRange, Txn
+from raftnode.wire.txn import Aborted, Assign, Cause, Compare, DeleteRange, Relation, Target, Txn
 from tests.machine.kv_calls import query, restored
 from tests.machine.lease_commands import DELETED_MAX, Commands, assert_state, few_deletions
 from tests.machine.lease_model import Model
 from tests.simulation.reference import result_of
 from tests.support.scale import MODEL_EXAMPLES
 
-ENTRIES = 150
+ENTRIES = 190
 
 
 class Run:
@@ -50,6 +53,8 @@ class Run:
             created, written = ([(name, model.revisions(name)[at]) for name in names] for at in (0, 1))
             stale = kv.Expire([(name, revision - 1) for name, revision in written])
             return rng.choice([kv.Renew(created), kv.Expire(written), stale, kv.Clock(60_000), kv.Clock(60_000)])
+        if model.level == 4 and rng.random() < 0.25:
+            return self.commands.swap(model)
         return self.commands.old() if model.level < 4 or rng.random() < 0.25 else self.commands.new(model.revision)
 
     def _raise(self, index, level):
@@ -97,3 +102,22 @@ def test_the_machine_agrees_with_the_model():
             error.add_note(f"Run(seed={seed})")
             raise
     assert not [kind for kind in (*Cause, kv.BadCommand, "converted", "ending", "past list") if not happened[kind]]
+
+
+@pytest.mark.parametrize(
+    ("key", "operand", "otherwise"),
+    [(b"", 0, []), (b"k" * (kv.KEY_BYTES_MAX + 1), 0, []), (b"k", b"", []), (b"k", 0, [Assign(b"", b"")])],
+    ids=["empty key", "long key", "operand", "other branch"],
+)
+def test_a_compare_and_swap_has_the_limits_of_every_transaction(key, operand, otherwise):
+    machine = KvMachine()
+    machine.raise_level(4)
+    data = kv.encode(Txn([Compare(key, None, Target.MOD, Relation.EQUAL, operand)], [Assign(key, b"")], otherwise))
+    with pytest.raises(CommandRefused):
+        machine.check(data)
+    assert type(kv.decode_result(machine.apply(1, data))) is kv.BadCommand
+
+
+def test_a_compare_and_swap_needs_level_4():
+    with pytest.raises(LevelNeeded):
+        KvMachine().check(kv.encode(Txn([Compare(b"k", None, Target.MOD, Relation.EQUAL, 0)], [Assign(b"k", b"")])))

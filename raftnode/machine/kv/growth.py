@@ -99,7 +99,7 @@ def _operation_growth(operation: object, state: State) -> int:
 
 
 def _growth(change: KeyChange, state: State) -> int:
-    key, value, ttl_ms, lease = change
+    key, value, ttl_ms, lease = change.key, change.value, change.ttl_ms, change.lease
     if value is None:
         return -_present_size(key, state)
     has_ttl = bool(state.times.find(key)[0] if ttl_ms is None else ttl_ms)

@@ -104,6 +104,9 @@ class ChangeHistory:
 
     def extend(self, changes: Sequence[bytes], former: Sequence[bytes]) -> None:
         """Keep all changes of one revision, which is above all others."""
+        if len(changes) == 1:
+            self.append(changes[0], former[0])
+            return
         self._records += changes
         self._former += former
         self._bytes += _size(changes)

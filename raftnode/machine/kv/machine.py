@@ -39,7 +39,7 @@ from raftnode.machine.kv.snapshot import (
 )
 from raftnode.machine.kv.state import KeyChange, LeaseChange, Plan, State
 from raftnode.machine.kv.ttl_table import TtlTable
-from raftnode.machine.kv.txn import range_work
+from raftnode.machine.kv.txn import plain_swap, range_work
 from raftnode.machine.kv.upgrade import RETIRED, RETIRED_REASON, convert_gateway_keys
 from raftnode.machine.kv.watch import KvWatch
 from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LevelNeeded, load_all
@@ -87,7 +87,7 @@ from raftnode.wire.kv import (
 from raftnode.wire.leases import LEASE, LEASE_LEVEL, Grant, Revoke, lease_key
 from raftnode.wire.replay import Replay
 from raftnode.wire.slots import Origin, origin_of
-from raftnode.wire.txn import DELETED_KEYS_MAX, DeleteRange, Txn
+from raftnode.wire.txn import DELETED_KEYS_MAX, Decided, DeleteRange, Txn
 from raftnode.wire.usage import MeasureKeys
 
 LARGE_READ_BYTES: Final = 4096
@@ -210,9 +210,10 @@ class KvMachine:
 
     def _check_later(self, command: bytes) -> int:
         parsed = _decoded(command)
-        if isinstance(parsed, Expire | Renew | Clock):
+        if type(parsed) is Txn and self.level >= LEASE_LEVEL and plain_swap(parsed, len(command)):
+            return 0
+        if not isinstance(parsed, ClientCommand):
             raise CommandRefused(f"only a leader writes the command {type(parsed).__name__}")
-        assert isinstance(parsed, ClientCommand), "the basic commands are read before"
         check_limits(parsed, len(command))
         check_least_ttl(parsed, self.ttl_ms_min)
         if self.level < (level := level_of(parsed)):
@@ -220,7 +221,7 @@ class KvMachine:
         return self._result_bytes(parsed)
 
     def _result_bytes(self, parsed: ClientCommand) -> int:
-        if isinstance(parsed, Txn | DeleteRange):
+        if type(parsed) is Txn or type(parsed) is DeleteRange:
             return _slowness(range_work(parsed, self._records))
         if isinstance(parsed, Grant | Revoke):
             return _slowness(self.leases.count_keys(parsed.lease, DELETED_KEYS_MAX)) if type(parsed) is Revoke else 0
@@ -294,11 +295,9 @@ class KvMachine:
             return _NOT_A_COMMAND
         if self.level < level_of(command):
             return _NOT_A_COMMAND
+        if type(command) is Txn and (swap := plain_swap(command, len(data))) and self._try_swap(index, *swap):
+            return encode(Decided(index, [True], [1]))
         match command:
-            case Clock(ms=ms):
-                self.times.advance(ms)
-            case Renew(keys=keys):
-                self._renew(keys)
             case Txn() | PutExpiring() | Transact() | Expire() | DeletePrefix() | DeleteRange() | Grant() | Revoke():
                 try:
                     check_limits(command, len(data))
@@ -309,10 +308,21 @@ class KvMachine:
                     self._change(index, planned.changes, origin_of(command))
                 for change in planned.leases:
                     self._change_lease(index, change)
-                if isinstance(planned.result, ConflictResult | BadCommand):
+                if type(planned.result) is ConflictResult or type(planned.result) is BadCommand:
                     return self._encode_refusal(planned.result)
                 return encode(planned.result)
+            case Clock(ms=ms):
+                self.times.advance(ms)
+            case Renew(keys=keys):
+                self._renew(keys)
         return encode(PutResult(self._revision))
+
+    def _try_swap(self, index: int, key: bytes, expected: int, value: bytes) -> bool:
+        """Write a key if it has this mod_revision. A plan would double the time."""
+        old = self._records.get(key)
+        if holds := expected == (0 if old is None else mod_revision(old)):
+            self._change(index, [KeyChange(key, value)], Origin.ORDINARY)
+        return holds
 
     @property
     def _state(self) -> State:
@@ -335,7 +345,8 @@ class KvMachine:
         records, times = self._records, self.times
         changed: list[bytes] = []
         former: list[bytes] = []
-        for key, value, ttl_ms, lease in changes:
+        for change in changes:
+            key, value, ttl_ms, lease = change.key, change.value, change.ttl_ms, change.lease
             if value is None:
                 stored, old = deletion(key, index), records.delete(key)
             else:

@@ -50,7 +50,7 @@ READ_OVERHEAD_BYTES: Final = 24
 """What a key that a transaction reads counts besides its name and value. It decides results, so it never changes."""
 
 
-ClientCommand = PutExpiring | DeletePrefix | Transact | Level4Command
+ClientCommand = Level4Command | PutExpiring | DeletePrefix | Transact
 """The commands above level 1 that a client may write."""
 
 

@@ -5,7 +5,8 @@ completely changes nothing, and a command can be evaluated without being applied
 """
 
 from collections.abc import Iterable, Sequence
-from typing import NamedTuple
+
+import msgspec
 
 from raftnode.machine.kv.lease_table import LeaseTable
 from raftnode.machine.kv.pages import Pages
@@ -13,7 +14,7 @@ from raftnode.machine.kv.ttl_table import TtlTable
 from raftnode.wire.kv import Deleted, KvResult
 
 
-class State(NamedTuple):
+class State(msgspec.Struct, frozen=True, gc=False):
     """The keys, their TTLs and the leases at one revision."""
 
     records: Pages
@@ -22,7 +23,7 @@ class State(NamedTuple):
     revision: int
 
 
-class KeyChange(NamedTuple):
+class KeyChange(msgspec.Struct, frozen=True, gc=False):
     """The change of one key: its new value (None: it is deleted), TTL (None: it keeps its TTL) and lease."""
 
     key: bytes
@@ -31,7 +32,7 @@ class KeyChange(NamedTuple):
     lease: int = 0
 
 
-class LeaseChange(NamedTuple):
+class LeaseChange(msgspec.Struct, frozen=True, gc=False):
     """The new TTL of a lease (0: it is removed). With an owner, the lease is new."""
 
     lease: int
@@ -39,7 +40,7 @@ class LeaseChange(NamedTuple):
     owner: bytes | None = None
 
 
-class Plan(NamedTuple):
+class Plan(msgspec.Struct, frozen=True, gc=False):
     """What a command changes, in order, and its result."""
 
     changes: list[KeyChange]

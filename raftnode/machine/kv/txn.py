@@ -1,7 +1,7 @@
 """Checks and plans etcd's transactions: see `raftnode.wire.txn`."""
 
 import operator
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from itertools import chain, islice
 from typing import Final
 
@@ -11,7 +11,7 @@ from raftnode.machine.kv.record import NAME_END, NUMBERS_AT, all_numbers_at, key
 from raftnode.machine.kv.state import KeyChange, Plan, State, deletion_plan, first_deletions
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.gateway import COMPACTED, OWN, compacted_revision
-from raftnode.wire.kv import TRANSACT_BYTES_MAX, prefix_end
+from raftnode.wire.kv import KEY_BYTES_MAX, TRANSACT_BYTES_MAX, prefix_end
 from raftnode.wire.txn import (
     COMPARED_KEYS_MAX,
     DELETED_KEYS_MAX,
@@ -23,7 +23,9 @@ from raftnode.wire.txn import (
     Compare,
     Decided,
     DeleteRange,
+    Relation,
     RequireRevision,
+    Step,
     Target,
     Txn,
     parts_of,
@@ -56,11 +58,27 @@ def check_txn(txn: Txn, depth: int = 1) -> int:
     return count
 
 
+def plain_swap(txn: Txn, size: int) -> tuple[bytes, int, bytes] | None:
+    """Return the key, the expected mod_revision and the value if a transaction of `size` bytes only swaps one key.
+
+    Kubernetes writes in this way. Such a transaction is valid, and if its comparison holds, it equals a Put.
+    """
+    if len(txn.when) != 1 or len(txn.then) != 1 or txn.otherwise or txn.with_previous or size > KEY_BYTES_MAX:
+        return None
+    step, expected = txn.then[0], txn.when[0].operand
+    # The gateways' own keys begin with a zero byte.
+    if type(step) is not Assign or step.key < b"\1" or step.value is None or step.lease != 0:
+        return None
+    if type(expected) is not int or txn.when[0] != Compare(step.key, None, Target.MOD, Relation.EQUAL, expected):
+        return None
+    return step.key, expected, step.value
+
+
 def range_work(command: Txn | DeleteRange, records: Pages) -> int:
     """Estimate the work for a command's ranges, as a number of deleted keys."""
     work = 0
     for part in parts_of(command) if type(command) is Txn else (command,):
-        if isinstance(part, Compare | DeleteRange) and part.end is not None and work < DELETED_KEYS_MAX:
+        if (type(part) is Compare or type(part) is DeleteRange) and part.end is not None and work < DELETED_KEYS_MAX:
             most = COMPARED_KEYS_MAX if type(part) is Compare else DELETED_KEYS_MAX
             work += records.count(part.key, part.end, most) * DELETED_KEYS_MAX // most
     return work
@@ -105,7 +123,7 @@ class _Run:
 
     def run(self, txn: Txn) -> None:
         """Raises _Abort. As in etcd, the error of a put comes before that of a read."""
-        steps = list(self._choose(txn))
+        steps = self._choose(txn)
         for step in steps:
             if type(step) is Assign:
                 self._assign(step)
@@ -117,13 +135,13 @@ class _Run:
             if type(step) is RequireRevision:
                 self._require(step.revision)
 
-    def _choose(self, txn: Txn) -> Iterator[Assign | DeleteRange | RequireRevision]:
+    def _choose(self, txn: Txn) -> list[Step]:
+        """Return the steps that run, with those of the nested transactions in their place."""
         self.path.append(held := all(map(self._holds, txn.when)))
+        steps: list[Step] = []
         for step in txn.then if held else txn.otherwise:
-            if type(step) is Txn:
-                yield from self._choose(step)
-            else:
-                yield step
+            steps += self._choose(step) if type(step) is Txn else (step,)
+        return steps
 
     def _holds(self, compare: Compare) -> bool:
         operand, relation = compare.operand, _RELATIONS[compare.relation]
@@ -133,11 +151,14 @@ class _Run:
         if isinstance(operand, bytes):
             return bool(found) and all(relation(_value_head(packed, len(operand) + 1), operand) for packed in found)
         position = _POSITIONS[compare.target]
-        numbers = [all_numbers_at(packed, NUMBERS_AT)[position] for packed in found]
-        return all(relation(number, operand) for number in numbers or (0,))
+        for packed in found:
+            if not relation(all_numbers_at(packed, NUMBERS_AT)[position], operand):
+                return False
+        return bool(found or relation(0, operand))
 
     def _find(self, part: Compare | DeleteRange, most: int) -> list[bytes]:
-        if len(found := list(islice(_records_in(part, self._state.records), most + 1))) > most:
+        records = _records_in(part, self._state.records)
+        if len(found := list(records if part.end is None else islice(records, most + 1))) > most:
             raise _Abort(Cause.TOO_MANY_KEYS)
         return found
 
