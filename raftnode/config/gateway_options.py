@@ -33,7 +33,8 @@ def _version(text: str) -> str:
 DEFAULTS: Final = GatewayOptions()
 PARSERS: Final[Mapping[str, Callable[[str], Any]]] = {
     "--etcd-version": _version,
-    "--max-txn-ops": partial(parse_whole, least=1, most=PARTS_MAX),
+    # The calls for locks use a nested transaction, which counts twice.
+    "--max-txn-ops": partial(parse_whole, least=2, most=PARTS_MAX),
     "--max-request-bytes": partial(parse_whole, least=1024, most=VALUE_BYTES_MAX),
 }
 """In the order of the fields. Each raises ValueError with the allowed values."""

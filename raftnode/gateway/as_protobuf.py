@@ -4,8 +4,6 @@ The library's classes are made from the annotations in messages.py, so each mess
 """
 
 from collections.abc import Iterator
-from functools import cache
-from itertools import count
 from typing import Any, Final, TypeVar
 
 import msgspec
@@ -19,7 +17,7 @@ from raftnode.gateway import messages
 from raftnode.gateway.errors import invalid, too_large
 from raftnode.gateway.limits import DEPTH_MAX, PARTS_MAX
 from raftnode.gateway.messages import Message, WatchResponse
-from raftnode.gateway.schema import Field, fields_of
+from raftnode.gateway.schema import fields_of
 from raftnode.gateway.sizes import batches, is_divisible
 
 M = TypeVar("M", bound=Message)
@@ -43,6 +41,11 @@ def _library_classes() -> dict[str, Any]:
 
 
 _CLASSES: Final = _library_classes()
+_FIELDS: Final = {
+    library_class.DESCRIPTOR.fields_by_name[field.name]: field
+    for name, library_class in _CLASSES.items()
+    for field in fields_of(getattr(messages, name))
+}
 _LENGTH_DELIMITED: Final = 2
 _WATCH_ID_TAG: Final = b"\x10"
 
@@ -94,31 +97,31 @@ def _varint(number: int) -> bytes:
 def from_protobuf(kind: type[M], data: bytes) -> M:
     """Return the message in these bytes. Raises EtcdError."""
     try:
-        return _converted(kind, _CLASSES[kind.__name__].FromString(data), count(), 0)
+        return _Converter().convert(kind, _CLASSES[kind.__name__].FromString(data), 0)
     except (DecodeError, ValueError) as error:
         raise invalid(f"invalid protobuf request: {error}") from None
 
 
-@cache
-def _by_number(kind: type[Message]) -> dict[int, Field]:
-    return {field.number: field for field in fields_of(kind)}
+class _Converter:
+    """Turns one request from the library's classes into those of messages.py, and counts its parts."""
 
+    _parts = 0
 
-def _converted(kind: type[M], parsed: Any, parts: Iterator[int], depth: int) -> M:
-    """Return a message of the library as one of messages.py. Raises ValueError for an unknown value of an enum."""
-    fields, values = _by_number(kind), {}
-    for descriptor, value in parsed.ListFields():
-        field = fields[descriptor.number]
-        if field.is_list:
-            values[field.name] = [_value(field, item, parts, depth) for item in value]
-        else:
-            values[field.name] = _value(field, value, parts, depth)
-    return kind(**values)
-
-
-def _value(field: Field, value: Any, parts: Iterator[int], depth: int) -> Any:
-    if next(parts) >= PARTS_MAX or depth >= DEPTH_MAX:
-        raise too_large()
-    if field.is_message:
-        return _converted(field.kind, value, parts, depth + 1)
-    return value if type(value) is field.kind else field.kind(value)
+    def convert(self, kind: type[M], parsed: Any, depth: int) -> M:
+        """Raises EtcdError, or ValueError for an unknown value of an enum."""
+        values = {}
+        for descriptor, value in parsed.ListFields():
+            field = _FIELDS[descriptor]
+            self._parts += len(value) if field.is_list else 1
+            if self._parts > PARTS_MAX or depth >= DEPTH_MAX:
+                raise too_large()
+            if type(value) is (inner := field.kind):
+                values[field.name] = value
+            elif field.is_list:
+                items = values[field.name] = []
+                # Without the slice, the iteration would end with a costly IndexError.
+                for item in value[:]:
+                    items.append(self.convert(inner, item, depth + 1) if field.is_message else inner(item))
+            else:
+                values[field.name] = self.convert(inner, value, depth + 1) if field.is_message else inner(value)
+        return kind(**values)

@@ -19,8 +19,8 @@ class Caller(NamedTuple):
     """Logs the reason for a denial, which etcd's error has no room for."""
 
     def require(self, right: Right, span: Span | None = None) -> None:
-        """Raise EtcdError unless the caller has one of these rights, and `span` lies within one of its prefixes."""
-        if not self.rights & right:
+        """Raise EtcdError unless the caller has this right, and `span` lies within one of its prefixes."""
+        if right not in self.rights:
             self.deny(f"its roles lack the right {str(right.name).lower()}")
         if span is not None and self.prefixes and not span.prefix.startswith(self.prefixes):
             self.deny(f"a key or range is outside its prefixes {', '.join(map(format_prefix, self.prefixes))}")

@@ -30,8 +30,17 @@ def check_txn(caller: Caller, request: TxnRequest, operations_max: int) -> None:
     caller.require(Right.READ)
     if _check_parts(caller, request, operations_max) > PARTS_MAX:
         raise too_many_operations()
-    _writes(request.success)
-    _writes(request.failure)
+    for operations in (request.success, request.failure):
+        if len(operations) > 1 or (operations and operations[0].request_txn):
+            _writes(operations)
+
+
+def may_read_much(request: TxnRequest) -> bool:
+    """Return whether a transaction may read more than single keys of the present revision."""
+    for operation in (*request.success, *request.failure):
+        if operation.request_txn or ((read := operation.request_range) and (read.range_end or read.revision > 0)):
+            return True
+    return False
 
 
 def check_reads(request: TxnRequest, mirror: Mirror) -> int:
@@ -69,7 +78,7 @@ def _check_parts(caller: Caller, request: TxnRequest, room: int) -> int:
     count = len(request.compare) + len(request.success) + len(request.failure)
     for operation in (*request.success, *request.failure):
         read, put, delete = operation.request_range, operation.request_put, operation.request_delete_range
-        if sum(part is not None for part in (read, put, delete, operation.request_txn)) != 1:
+        if (read is not None) + (put is not None) + (delete is not None) + (operation.request_txn is not None) != 1:
             raise invalid("an operation of a txn must have exactly one request")
         if read is not None:
             caller.require(Right.READ, Span.of(read.key, read.range_end))

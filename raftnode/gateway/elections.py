@@ -192,9 +192,14 @@ def _candidates(name: bytes) -> Span:
 
 def _by_age(name: bytes, order: etcd.SortOrder, created_until: int = 0) -> etcd.RangeRequest:
     """Return the request for the oldest or the newest candidate."""
-    start, end = _candidates(name)
+    span = _candidates(name)
     return etcd.RangeRequest(
-        start, end, limit=1, sort_order=order, sort_target=etcd.SortTarget.CREATE, max_create_revision=created_until
+        span.start,
+        span.end,
+        limit=1,
+        sort_order=order,
+        sort_target=etcd.SortTarget.CREATE,
+        max_create_revision=created_until,
     )
 
 

@@ -1,12 +1,14 @@
 """Ranges of keys."""
 
-from typing import NamedTuple, Self
+from typing import Self
+
+import msgspec
 
 from raftnode.gateway.errors import invalid
 from raftnode.wire.kv import range_prefix
 
 
-class Span(NamedTuple):
+class Span(msgspec.Struct, frozen=True, gc=False):
     """The keys from `start` up to but not including `end`. An empty `end` is no limit."""
 
     start: bytes

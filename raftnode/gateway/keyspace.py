@@ -9,11 +9,11 @@ from typing import Final
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.aborts import abort_error
 from raftnode.gateway.caller import Caller
-from raftnode.gateway.checks import check_put, check_reads, check_txn, scanned_by
+from raftnode.gateway.checks import check_put, check_reads, check_txn, may_read_much, scanned_by
 from raftnode.gateway.keys import Span
 from raftnode.gateway.responses import Outcome, Reading, check_revision, shows_keys
 from raftnode.gateway.store import Store, after_write
-from raftnode.gateway.translation import command_for, deletion_for
+from raftnode.gateway.translation import command_for, deletion_for, has_writes
 from raftnode.gateway.watches import Stream
 from raftnode.wire import kv
 from raftnode.wire.client import GetTtl
@@ -54,15 +54,17 @@ async def put(store: Store, caller: Caller, request: etcd.PutRequest) -> etcd.Pu
 async def txn(store: Store, caller: Caller, request: etcd.TxnRequest) -> etcd.TxnResponse:
     """Run a transaction."""
     check_txn(caller, request, store.options.max_txn_ops)
-    if not store.copied.is_set():
-        await store.sync()
     return await _transact(store, caller, request)
 
 
 async def _transact(store: Store, caller: Caller, request: etcd.TxnRequest) -> etcd.TxnResponse:
-    is_bulk = check_reads(request, store.mirror) > BULK_KEYS
+    is_bulk = len(request.success) + len(request.failure) > BULK_KEYS
+    if may_read_much(request):
+        if not store.copied.is_set():
+            await store.sync()
+        is_bulk = check_reads(request, store.mirror) > BULK_KEYS
     command = command_for(request, store.mirror.readable_from, caller.lease_owner)
-    done = await (store.write(command, Decided, caller) if kv.operations_of(command) else store.evaluate(command))
+    done = await (store.write(command, Decided, caller) if has_writes(command) else store.evaluate(command))
     if not shows_keys(request, iter(done.path)):
         return Outcome(store.mirror, store.header, done).txn(request)
     with after_write() if any(done.counts) else nullcontext():

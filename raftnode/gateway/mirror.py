@@ -4,7 +4,9 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Mapping
 from heapq import merge
 from operator import attrgetter
-from typing import Final, NamedTuple
+from typing import Final
+
+import msgspec
 
 from raftnode.gateway.errors import still_copying
 from raftnode.gateway.keys import Span
@@ -21,7 +23,7 @@ _revision_of: Final = attrgetter("revision")
 _key_of: Final = attrgetter("key")
 
 
-class Change(NamedTuple):
+class Change(msgspec.Struct, frozen=True, gc=False):
     """A key after a change, and before the change's revision. A deleted key has version 0."""
 
     revision: int
@@ -156,7 +158,7 @@ class Mirror:
         self._require_keys()
         revision = revision or self.revision
         items = [self.keys[key] for key in self._attached.get(lease, ())]
-        items += (old for _, _, old in self.changes_after(revision) if old and old.lease == lease)
+        items += (old for change in self.changes_after(revision) if (old := change.old) and old.lease == lease)
         return sorted({item.key: item for item in items if item.mod_revision <= revision}.values(), key=_key_of)
 
     def count_changes_after(self, revision: int) -> int:
@@ -165,6 +167,8 @@ class Mirror:
 
     def changes_after(self, revision: int) -> Iterator[Change]:
         """Iterate over the later changes, oldest first."""
+        if revision >= self.revision:
+            return iter(())
         log = self._log
         return map(log.__getitem__, range(len(log) - self.count_changes_after(revision), len(log)))
 
@@ -182,9 +186,9 @@ class Mirror:
         """
         self._require_keys()
         different = {key: item for key, item in written.items() if span.has(key)}
-        for _, new, old in self.changes_after(revision):
-            if span.has(new.key):
-                different.setdefault(new.key, old)
+        for change in self.changes_after(revision):
+            if span.has(change.new.key):
+                different.setdefault(change.new.key, change.old)
         positions = self.positions(span)
         names = map(self._sorted.__getitem__, reversed(positions) if reverse else positions)
         if not different:

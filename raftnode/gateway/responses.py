@@ -119,8 +119,9 @@ class Outcome(Reading):
         count, previous = next(self._counts), []
         if count:
             self._header = self._final_header
-        for _, new, old in islice(self._changes, count):
-            previous.append(self._written.get(new.key, old))
+        for change in islice(self._changes, count):
+            new = change.new
+            previous.append(self._written.get(new.key, change.old))
             self._written[new.key] = new if new.version else None
         if not wants_previous:
             return count, []

@@ -1,6 +1,7 @@
 """`raftnode gateway`: checks the options, waits for the cluster, and serves until a signal stops the process."""
 
 import asyncio
+import gc
 import time
 from contextlib import closing, suppress
 from pathlib import Path
@@ -29,6 +30,11 @@ PORT: Final = 2379
 RETRY_S: Final = 0.5
 COPY_WAIT_S: Final = 0.5
 """If copying the store takes longer, the port opens anyway, because leases need their renewals."""
+GC_THRESHOLDS: Final = (10_000, 1, 1)
+"""With Python's defaults, 100 calls in flight cause constant collections, which take an eighth of the CPU time.
+
+The older generations follow sooner, so the cycles of closed connections do not stay longer.
+"""
 
 
 def run_gateway(
@@ -43,6 +49,7 @@ def run_gateway(
     """Serve until a signal stops the process. Raises CommandError if the gateway cannot start."""
     occupy_standard_descriptors()
     prepare_open_files()
+    gc.set_threshold(*GC_THRESHOLDS)
     listener = Listener(listen or f"{node.rpartition(':')[0]}:{PORT}")
     with background_stderr() as stderr, closing(listener), asyncio.Runner(loop_factory=new_event_loop) as runner:
         log = LogWriter("gateway", wall_clock=time.time, stream=cast(TextIO, stderr), is_journal=is_journal())

@@ -1,12 +1,14 @@
 """The fields of each message, read from its annotations. Both encodings work from this table."""
 
 from functools import cache
-from typing import Any, NamedTuple, get_args, get_origin, get_type_hints
+from typing import Any, get_args, get_origin, get_type_hints
+
+import msgspec
 
 from raftnode.gateway.messages import UNSIGNED, Message
 
 
-class Field(NamedTuple):
+class Field(msgspec.Struct, frozen=True):
     """One field. `kind` is int, bool, bytes, str, an enum or a message; for a list, the kind of its items."""
 
     name: str

@@ -1,6 +1,5 @@
 """Translates a checked transaction of etcd into the store's command. Its reads stay here, for `responses.py`."""
 
-from collections.abc import Iterator
 from typing import Final
 
 from raftnode.gateway import messages as etcd
@@ -22,7 +21,7 @@ def command_for(request: etcd.TxnRequest, readable_from: int, owner: str | None 
         )
         for each in request.compare
     ]
-    return Txn(when, list(_steps(request.success, readable_from)), list(_steps(request.failure, readable_from)), owner)
+    return Txn(when, _steps(request.success, readable_from), _steps(request.failure, readable_from), owner)
 
 
 def deletion_for(request: etcd.DeleteRangeRequest) -> DeleteRange:
@@ -30,16 +29,27 @@ def deletion_for(request: etcd.DeleteRangeRequest) -> DeleteRange:
     return DeleteRange(request.key, _end(request))
 
 
-def _steps(operations: list[etcd.RequestOp], readable_from: int) -> Iterator[Step]:
+def has_writes(command: Txn) -> bool:
+    """Return whether any branch of a transaction writes."""
+    for step in (*command.then, *command.otherwise):
+        if has_writes(step) if type(step) is Txn else type(step) is not RequireRevision:
+            return True
+    return False
+
+
+def _steps(operations: list[etcd.RequestOp], readable_from: int) -> list[Step]:
+    steps: list[Step] = []
     for operation in operations:
         if (put := operation.request_put) is not None:
-            yield Assign(put.key, None if put.ignore_value else put.value, None if put.ignore_lease else put.lease)
+            value, lease = None if put.ignore_value else put.value, None if put.ignore_lease else put.lease
+            steps.append(Assign(put.key, value, lease))
         elif operation.request_delete_range is not None:
-            yield deletion_for(operation.request_delete_range)
+            steps.append(deletion_for(operation.request_delete_range))
         elif operation.request_txn is not None:
-            yield command_for(operation.request_txn, readable_from)
+            steps.append(command_for(operation.request_txn, readable_from))
         elif (read := operation.request_range) is not None and read.revision > 0:
-            yield RequireRevision(read.revision) if read.revision >= readable_from else _ALWAYS_COMPACTED
+            steps.append(RequireRevision(read.revision) if read.revision >= readable_from else _ALWAYS_COMPACTED)
+    return steps
 
 
 def _end(request: etcd.Compare | etcd.DeleteRangeRequest) -> bytes | None:

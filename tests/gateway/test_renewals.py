@@ -86,6 +86,9 @@ async def test_a_gateway_that_is_copying_the_store_renews_and_writes_but_shows_n
     service = await gateways.start(copied=False)
     reading = asyncio.create_task(service.txn(ANONYMOUS, txn(then=[etcd.RangeRequest(b"old")])))
     await put(service, b"new", lease=await grant(service, SHORT))
+    create = txn([etcd.Compare(key=b"made")], [etcd.PutRequest(b"made")], [etcd.RangeRequest(b"made")])
+    assert (await service.txn(ANONYMOUS, create)).succeeded
+    repeated = asyncio.create_task(service.txn(ANONYMOUS, create))
     checked_at = service._checked_at
     await until(lambda: service._checked_at > checked_at)
     assert [each.TTL async for each in renewals(service, SHORT, needs_leader=True)] == [60]
@@ -93,5 +96,6 @@ async def test_a_gateway_that_is_copying_the_store_renews_and_writes_but_shows_n
     assert "copying" in await error_of(keys(service))
     assert "copying" in await error_of(gateways.watch(service, key=b"old"))
     may_copy.set()
+    assert (await repeated).responses[0].response_range.count == 1
     assert (await reading).responses[0].response_range.count == 1
-    assert (await keys(service), service.store.problem(), gateways.events) == ([b"new", b"old"], "", [])
+    assert (await keys(service), service.store.problem(), gateways.events) == ([b"made", b"new", b"old"], "", [])
