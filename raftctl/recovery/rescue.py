@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftctl.local.contexts import config_path, load_contexts
-from raftctl.recovery.dated_id import INDEXES_PER_S, dated_id
+from raftctl.recovery.dated_id import LONG, dated_id
 from raftctl.recovery.survivors import DAMAGED, Survivor, voters_of
 from raftnode.cli_common.errors import CommandError
 from raftnode.cli_common.text import quote, quote_path
@@ -157,7 +157,7 @@ def rescue_steps(
     is_here = not any(places.hosts.values())
     skip = SKIP_TOKENS if any(survivor.level > 1 for survivor in survivors) else SKIP_INDEXES
     # A wrong clock, or indexes that an earlier restore skipped, can put the old log ahead of the clock.
-    is_ahead = max(survivor.last_index for survivor in survivors) + SKIP_INDEXES > int(now) * INDEXES_PER_S
+    is_ahead = max(survivor.last_index for survivor in survivors) + SKIP_INDEXES > LONG.index_at(now)
     gap = f"--skip-indexes {skip} " if is_ahead else ""
     make = "Create its data directories." if is_here else "Create its data directories, all of them here."
     if is_ahead:

@@ -100,6 +100,23 @@ def test_a_later_restore_begins_above_an_earlier_one(data_dir: Path, tmp_path: P
     assert "may be used again" in restore_as("undated", old, cli, "table").err
 
 
+def test_a_short_id_counts_from_2026_and_cannot_follow_a_long_one(
+    data_dir: Path, tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(time, "time", lambda: 1_800_000_000.0)  # in January 2027
+    old, new = tmp_path / "old.snap", tmp_path / "new.snap"
+    assert cli(f"snapshot save {old} --data-dir {data_dir}").code == 0
+    assert restore_as("a@20260102T000000Z-short", old, cli).json["first_log_index"] == 8_640_000_001
+    assert 10**13 < index_of("a@20570101T000000Z-short") < 10**14
+    for time_in_id, code in (("20251231T000000Z", 6), ("20280101T000000Z", 6), ("20261301T000000Z", 2)):
+        assert restore_as(f"a@{time_in_id}-short", old, cli).code == code
+    long = restore_as("a@20260102T000000Z", old, cli)
+    assert cli(f"snapshot save {new} --data-dir {long.json['data_dir']}").code == 0
+    refused = restore_as("a@20260103T000000Z-short", new, cli, "table")
+    assert refused.code == 6
+    assert restore_as(re.findall(r'id = "(.*?)"', refused.err)[0], new, cli).code == 0
+
+
 def test_the_log_and_the_snapshot_show_the_later_entries(data_dir: Path, tmp_path: Path, cli: Cli) -> None:
     """A long TTL is written in digits."""
     shown = cli(f"log range 13 15 --data-dir {data_dir} -o wide").out

@@ -12,7 +12,7 @@ from raftctl.local.cluster_files import find_lost_data, is_surely_here, load_clu
 from raftctl.offline.data_dir import storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
-from raftctl.recovery.dated_id import INDEXES_PER_S, dated_id, index_of
+from raftctl.recovery.dated_id import LONG, Scale, dated_id, index_of, scale_of
 from raftctl.recovery.rescue import SKIP_TOKENS
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import InternalError, RefusedError, UsageError
@@ -53,6 +53,9 @@ def restore(
     revision, session or fencing token is used again. Take the time from a correct clock, after the old cluster has
     stopped. This does not cover an earlier cluster that --skip-indexes or an id without a time has put ahead of the
     clock.
+
+    With -short after the time, the log begins at 100,000 for each second since 2026, which has at most 14 digits. Use
+    that only if no earlier cluster had revisions of 16 digits: see RESTORE A BACKUP in raft-operations(7).
 
     If the id has no time, the log continues the snapshot's, or begins 2^40 indexes later if the snapshot has feature
     level 2 (locks, keys that expire, transactions). A second restore then repeats the numbers of the first, so the
@@ -121,8 +124,9 @@ def _how_to_start(cluster: ClusterFile, cluster_file: str, data_dir: str) -> str
 
 def _default_skip(ctx: CommandContext, cluster: ClusterFile, index: int, level: int) -> int:
     """Return how many indexes to skip after a snapshot's `index`. It is the same on every machine."""
-    now = time.time()
-    advice = f"write {_new_id()} into {cluster.path}, the same on every machine"
+    now, scale = time.time(), scale_of(cluster.id) or LONG
+    new_id = _new_id(scale if index < scale.index_at(now) else LONG)
+    advice = f"write {new_id} into {cluster.path}, the same on every machine"
     try:
         start = index_of(cluster.id)
     except ValueError:
@@ -135,14 +139,14 @@ def _default_skip(ctx: CommandContext, cluster: ClusterFile, index: int, level: 
             f"restore, because the new id has no time; to rule that out, restore all nodes with {_new_id()}"
         )
         return SKIP_TOKENS if level > 1 else 0
-    if start > (now + AHEAD_S_MAX) * INDEXES_PER_S:
+    if start > scale.index_at(now + AHEAD_S_MAX):
         raise RefusedError(
             f"the time in the id {cluster.id} is in the future",
             "a later restore could repeat this cluster's revisions and lock tokens",
             f"check this machine's clock: date -u; if it is correct, {advice}",
         )
     if start <= index:
-        if index >= now * INDEXES_PER_S:
+        if index >= LONG.index_at(now):
             advice = (
                 "check this machine's clock: date -u; if it is correct, restore every node with --skip-indexes "
                 f"{SKIP_TOKENS}"
@@ -155,8 +159,8 @@ def _default_skip(ctx: CommandContext, cluster: ClusterFile, index: int, level: 
     return start - index
 
 
-def _new_id() -> str:
-    return f'id = "{dated_id(time.time())}"'
+def _new_id(scale: Scale = LONG) -> str:
+    return f'id = "{dated_id(time.time(), scale)}"'
 
 
 def _check_cluster(ctx: CommandContext, cluster: ClusterFile, old: str) -> None:
