@@ -18,9 +18,10 @@ PROGRESS = "--experimental-watch-progress-notify-interval=5s"
 """The gateways notify as often."""
 
 
-def _run(*command: str) -> None:
+def _run(*command: str) -> str:
     done = subprocess.run(command, capture_output=True, text=True, timeout=WAIT_S)
     assert done.returncode == 0, done.stderr
+    return done.stdout
 
 
 class Members(Programs, ABC):
@@ -78,10 +79,14 @@ class RaftnodeMembers(Members):
     def save(self) -> None:
         _run(*python_module("raftctl", "snapshot", "save", self.backup, "-e", ",".join(self._cluster.endpoints)))
 
+    def import_keys(self, file: Path) -> None:
+        given = options(format="etcd", expiring="skip", endpoint=",".join(self._cluster.endpoints))
+        _run(*python_module("raftctl", "kv", "import", str(file), *given))
+
     def restore(self) -> None:
         """The gateways keep running."""
         self.stop(*MEMBERS)
-        file, cluster_id = self._cluster.cluster_file, time.strftime("test@%Y%m%dT%H%M%SZ", time.gmtime())
+        file, cluster_id = self._cluster.cluster_file, time.strftime("test@%Y%m%dT%H%M%SZ-short", time.gmtime())
         file.write_text(file.read_text().replace("[cluster]", f'[cluster]\nid = "{cluster_id}"'))
         for member in MEMBERS:
             shutil.rmtree(self._cluster.data_dir(member))
@@ -102,6 +107,9 @@ class EtcdMembers(Members):
             )
             urls = options(listen_peer_urls=peers[member], listen_client_urls=url, advertise_client_urls=url)
             self.commands[member] = [str(programs / "etcd"), *self._identities[member], *urls, PROGRESS]
+
+    def export_keys(self, file: Path) -> None:
+        file.write_text(_run(self._etcdctl, "get", "--prefix", "", "-w", "json", "--endpoints", self.urls["n1"]))
 
     def save(self) -> None:
         _run(self._etcdctl, "snapshot", "save", self.backup, "--endpoints", self.urls["n1"])

@@ -86,6 +86,22 @@ class Story:
             with self.traffic.running():
                 self.store.wait_healthy()
 
+    def move(self, old: EtcdMembers, new: RaftnodeMembers) -> None:
+        """Follow "Move from etcd" in the manual."""
+        new.start(*new.commands)
+        new.wait_healthy()
+        self.plane.stop("apiserver", how=signal.SIGKILL)
+        old.export_keys(file := old.path / "etcd.json")
+        old.close()
+        new.import_keys(file)
+        new.save()
+        new.restore()
+        new.wait_healthy()
+        self.store, before, after = new, ",".join(old.urls.values()), ",".join(new.urls.values())
+        self.plane.commands["apiserver"] = [word.replace(before, after) for word in self.plane.commands["apiserver"]]
+        with self.traffic.running():
+            self._start_apiserver()
+
     def check(self, step: str) -> None:
         print(f"{step}: slowest write {self.traffic.slowest_s:.1f} s, {self.traffic.lists} lists by the informer")
         eventually(self.config_maps.are_intact)
@@ -117,3 +133,16 @@ def test_kubernetes_keeps_its_objects(tmp_path: Path, system: str) -> None:
     print(f"CPU time of the store: {store.cpu_s:.0f} s; peak memory in MiB: {dict(store.peak_mib)}")
     for name in store.commands:
         assert "Traceback" not in (tmp_path / f"{name}.log").read_text()
+
+
+def test_running_controllers_follow_a_move_from_etcd(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory) -> None:
+    old, new = EtcdMembers(tmp_path_factory.mktemp("etcd"), Path(PROGRAMS)), RaftnodeMembers(tmp_path)
+    with closing(old), closing(new), closing(ControlPlane(tmp_path, Path(PROGRAMS), old.urls.values())) as plane:
+        # Without a lease to lose, the controller manager keeps running, as a kubelet does.
+        plane.commands["controllers"].append("--leader-elect=false")
+        story = Story(old, plane)
+        story.fill()
+        story.check("fill")
+        story.move(old, new)
+        assert plane.is_running("controllers")
+        story.check("move")

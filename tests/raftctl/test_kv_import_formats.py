@@ -81,6 +81,20 @@ def test_a_response_of_etcds_http_api_has_its_numbers_as_strings(
     assert contents(cluster) == {b"a": b"1", b"b": b""}
 
 
+@pytest.mark.parametrize(
+    "text", ['{"header":{"revision":%d}}', '{"kvs":[{"key":"YQ==","value":"","mod_revision":"%d"}],"header":{}}']
+)
+def test_an_import_warns_if_etcds_revision_would_fall(cluster: FakeCluster, cli: Cli, file: Path, text: str) -> None:
+    command = f"kv import {file} --format etcd"
+    file.write_text(text % 5_000_000)
+    assert cli(f"{command} --dry-run -o json").json["revision_falls_from"] == 5_000_000
+    assert cli(command).advice == ["snapshot save moved.snap", "deploy cluster.toml --restore moved.snap"]
+    file.write_text(text % 10**15)
+    assert f"--skip-indexes {10**15}" in cli(command).err
+    file.write_text(text % cli("kv put b 1 -o json").json["revision"])
+    assert cli(command).err == ""
+
+
 def test_numbers_stay_as_they_are_written(cluster: FakeCluster, cli: Cli, file: Path) -> None:
     file.write_text('{"a": 1.10, "b": -12345678901234567890123, "c": true, "schema": "1e3", "items": 1E3}')
     assert cli(f"kv import {file} --format json").code == 0

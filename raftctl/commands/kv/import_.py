@@ -1,5 +1,6 @@
 """raftctl kv import."""
 
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Annotated, Any
@@ -7,7 +8,7 @@ from typing import Annotated, Any
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.export_file import ExportReader, NotAsWritten
-from raftctl.commands.kv.import_formats import READERS, FormatReader, recognize
+from raftctl.commands.kv.import_formats import READERS, EtcdReader, FormatReader, recognize
 from raftctl.commands.kv.import_selection import Selection
 from raftctl.commands.kv.import_writes import Importer
 from raftctl.commands.kv.input_file import InputFile, open_input
@@ -17,6 +18,8 @@ from raftctl.commands.kv.store import DRY_RUN
 from raftctl.commands.kv.values import decode_text
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key
+from raftctl.recovery.dated_id import SHORT
+from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import ConflictError, UsageError
 from raftnode.wire.counted import counted
 
@@ -62,7 +65,8 @@ def import_(
 
     - consul: The output of `consul kv export`. A folder is a key with an empty value. Flags are dropped with a warning.
     - etcd: The output of `etcdctl get --prefix PREFIX -w json`, or a response of /v3/kv/range. It is refused if it has
-      only keys, or if a limit has truncated it.
+      only keys, or if a limit has truncated it. If etcd's revision is above the cluster's, a warning says what to do,
+      and JSON has revision_falls_from.
     - json: One object, such as {"a/1": "x", "a/2": 5}. Numbers, true and false are stored as they are written. Null,
       arrays and objects are refused. The output of `kv list -o json` is also read.
     - jsonl: An object for each key, with the fields of an export: key or key_b64, value or value_b64, and optionally
@@ -118,6 +122,8 @@ def import_(
                 permanent=expiring == "permanent",
                 dry_run=dry_run,
             )
+            former = reader.source_revision if isinstance(reader, EtcdReader) else 0
+            present = cluster.leader_status(ctx.timeout).commit_index if former else 0
             run.write_all(chosen)
     _warn_of_expiring(ctx, run)
     locks, left_alone = run.held_locks.count, run.unchanged_expiring
@@ -128,6 +134,9 @@ def import_(
         "unchanged_expiring": left_alone,
         "skipped": skipped,
     }
+    if former > present:
+        counts["revision_falls_from"] = former
+        _warn_of_lower_revisions(ctx, former, present)
     if locks:
         counts["held_locks"] = locks
     if run.still_expiring.count:
@@ -142,6 +151,19 @@ def import_(
             f"such a key has a lease, or may be a lock; first: '{escape_key(keys.first)}'",
             "if none of them is a lock, overwrite them: " + ctx.command_line(overwrite_expiring=True),
         )
+
+
+def _warn_of_lower_revisions(ctx: CommandContext, former: int, present: int) -> None:
+    step = advise("once the keys are imported, raise them with a backup and a restore", "snapshot save moved.snap")
+    if former < SHORT.index_at(time.time()):
+        step += " && " + raftctl("deploy cluster.toml --restore moved.snap")
+    else:
+        step += f", then restore it by hand with --skip-indexes {former}"
+    ctx.note(
+        f"warning: revisions fall from {former} in etcd to {present} here, so a watch that resumes misses changes",
+        step,
+        "see MOVE FROM ETCD in raftnode-gateway(7)",
+    )
 
 
 def _warn_of_expiring(ctx: CommandContext, run: Importer) -> None:

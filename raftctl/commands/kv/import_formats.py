@@ -25,7 +25,7 @@ CONSUL_LOCK_FLAGS: Final = (0x2DDCCBC058A50C18, 0xE0F69A2BAA414DE0)
 
 T = TypeVar("T")
 
-_Digits = Annotated[str, msgspec.Meta(pattern=r"^-?[0-9]+$")]
+_Digits = Annotated[str, msgspec.Meta(pattern=r"^-?[0-9]{1,20}$")]
 """The JSON of etcd's HTTP API has 64-bit numbers as strings."""
 
 
@@ -51,6 +51,10 @@ class _ConsulEntry(msgspec.Struct, gc=False):
     flags: float = 0
     """A float, because jq rounds large numbers."""
     session: str = ""
+
+
+class _EtcdHeader(msgspec.Struct):
+    revision: int | _Digits = 0
 
 
 class _EtcdPair(msgspec.Struct, forbid_unknown_fields=True, gc=False):
@@ -216,6 +220,9 @@ class ConsulReader(FormatReader):
 class EtcdReader(FormatReader):
     """`etcdctl get -w json`, or a response of /v3/kv/range. Both leave out every field that is empty, 0 or false."""
 
+    source_revision = 0
+    """The highest revision that the file shows, once it has been read."""
+
     def _items(self) -> Iterator[Item]:
         stream = self._stream
         names = set()
@@ -229,10 +236,12 @@ class EtcdReader(FormatReader):
                 raise stream.error(f"the field {name[:40]!r} is not expected", advice)
             names.add(name)
             if name == "header":
-                stream.record()
+                header = self._converted(stream.record(), _EtcdHeader)
+                self.source_revision = max(self.source_revision, int(header.revision))
             elif name == "kvs":
                 for _ in stream.elements():
                     pair = self._converted(stream.record(), _EtcdPair)
+                    self.source_revision = max(self.source_revision, int(pair.mod_revision))
                     keys, values = keys + 1, values + (pair.value is not None)
                     yield Item(pair.key, pair.value or b"", UNKNOWN_TTL if float(pair.lease) else 0)
             elif name == "count":
