@@ -52,6 +52,7 @@ def deploy(
     list_backups: Annotated[bool, Opt("--list-backups", "List the machines' backups, for --restore.")] = False,
     again: Annotated[bool, Opt("--again", "Restore the same backup once more.")] = False,
     recover: Annotated[bool, Opt("--recover", "Form a new cluster from the best survivor.")] = False,
+    short_revisions: Annotated[bool, Opt("--short-revisions", "State that revisions never had 16 digits.")] = False,
     forget: Annotated[tuple[str, ...], Opt("--forget", "Stop looking for a lost node.", "NODE")] = (),
     upgrade: Annotated[bool, Opt("--upgrade", "Install and restart, one machine at a time.")] = False,
     package: Annotated[str | None, Opt("--package", "A result of packaging/build.sh, or a checkout.", "FILE")] = None,
@@ -85,6 +86,7 @@ def deploy(
         wishes = Wishes(
             remove, forget, source, again, upgrade, not no_restart, gateway, restart, retire, bool(adopt), stop
         )
+        wishes = replace(wishes, short_revisions=short_revisions)
         if not dry_run:
             stack.enter_context(_locked(Path(file), machines, creates=bool(adopt)))
         adopted = _adopt(ctx, Path(file), adopt, machines) if adopt is not None else None
@@ -153,6 +155,8 @@ def _check_options(ctx: CommandContext) -> None:
         raise UsageError(f"{' and '.join(given)} cannot be used together", why, "use only one of them")
     if ctx.option("again") and not ctx.option("restore"):
         raise UsageError("--again needs --restore", "only a restore can be done again", "leave it out")
+    if ctx.option("short_revisions") and not (ctx.option("restore") or ctx.option("recover")):
+        raise UsageError("--short-revisions needs --restore or --recover", "revisions never fall", "leave it out")
     if not ctx.timeout:
         raise UsageError("--timeout cannot be 0", "machines need time to answer", "write 90s or 5m, or leave it out")
 

@@ -15,12 +15,13 @@ from typing import Final, NamedTuple
 from raftctl.commands.snapshot.files import level_of, machine_of, opened, sha256_of
 from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts
+from raftctl.deploy.revisions import Evidence
 from raftctl.deploy.site import Site, run_quietly
 from raftctl.deploy.state import Placement
 from raftctl.offline.data_dir import chunks_of, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import read_ttls
 from raftctl.output.text import human_duration
-from raftctl.recovery.dated_id import INDEXES_PER_S
+from raftctl.recovery.dated_id import LONG, SHORT, index_of, scale_of
 from raftctl.recovery.survivors import DAMAGED, Survivor, mark_reformatted, rank, read_survivor, remarks
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, RefusedError, Unreachable
@@ -60,7 +61,7 @@ def read_backup(path: Path) -> Backup:
 
 def check_clock(index: int) -> None:
     """Raise RefusedError if a log that begins at the present time would not begin after `index`."""
-    if index >= int(time.time()) * INDEXES_PER_S:
+    if index >= LONG.index_at(time.time()):
         raise RefusedError(
             "the old log is ahead of this machine's clock",
             f"it reaches index {index}, so the new cluster would repeat revisions and lock tokens",
@@ -75,14 +76,24 @@ def _holders(facts: Facts) -> list[Placement]:
     return [place for place, report in found if report.has_data and report.cluster_id in ("", facts.cluster_id)]
 
 
-def longest_lock_s(site: Site, facts: Facts, backup: Backup) -> int:
-    """Return the longest TTL of a lock in the backup, and in the directories of the stopped cluster."""
+def examine(site: Site, facts: Facts, backup: Backup) -> tuple[Evidence, int]:
+    """Return how far the backup and the stopped cluster's logs reach, and their longest TTL of a lock in seconds."""
     # A directory that cannot be read is a reason for the restore, and must not prevent it.
     outputs, _ = site.machines.each(_holders(facts), lambda place: site.run(place, "examine"))
     records = [json.loads(output) for output in outputs.values() if output.strip()]
-    check_clock(max((found["last_index"] or 0 for record in records for found in record["directories"]), default=0))
+    reached = max((found["last_index"] or 0 for record in records for found in record["directories"]), default=0)
+    check_clock(reached)
+    evidence = Evidence(backup.cluster_id, max(backup.last_index, reached), has_log=reached > 0)
     ttls = [record.get("longest_ttl_ms") or 0 for record in records if record["best"]]
-    return math.ceil(max(backup.longest_ttl_ms, *(ttls or [UNKNOWN_TTL_MS])) / 1000)
+    return evidence, math.ceil(max(backup.longest_ttl_ms, *(ttls or [UNKNOWN_TTL_MS])) / 1000)
+
+
+def restore_options(cluster_id: str, backup: Path) -> list[str]:
+    """Return the options of `snapshot restore`. Without them, a machine before 0.5.0 would ignore a short id's time."""
+    if scale_of(cluster_id) is not SHORT:
+        return []
+    with opened(str(backup)) as (stored, _):
+        return [f"--skip-indexes={(index_of(cluster_id) or 0) - stored.index}"]
 
 
 @contextmanager

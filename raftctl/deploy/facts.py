@@ -30,6 +30,7 @@ class Wishes:
     adopt: bool = False
     stop: tuple[str, ...] = ()
     """The hosts outside the file whose working cluster may be stopped."""
+    short_revisions: bool = False
 
 
 class Platform(NamedTuple):
@@ -108,6 +109,8 @@ class MachineReport(msgspec.Struct, frozen=True):
     """The SHA-256 of each file of the backup job; empty: it is broken; None: there is none."""
     backups: tuple[BackupFile, ...] = ()
     memory_bytes: int = 0
+    is_restored: bool = False
+    """Whether the data directory was made from a backup."""
 
     @property
     def deployment(self) -> Deployment | None:

@@ -15,6 +15,7 @@ from raftctl.deploy.founding import committed, voters_digest
 from raftctl.deploy.machines import LockedOut
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.records import update_records, write_ids
+from raftctl.deploy.revisions import choose_scale
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import Founding, Placement
 from raftctl.deploy.steps import DeployStep, Do
@@ -31,7 +32,6 @@ from raftnode.wire.gateway import GATEWAY_SUFFIX
 PLAIN: Final = {
     Do.STOP: "stop",
     Do.FORMAT: "format",
-    Do.RESTORE: "restore",
     Do.START: "start",
     Do.RESTART: "restart",
     Do.START_GATEWAY: "start_gateway",
@@ -162,6 +162,8 @@ class Runner:
                 site.run(place, "backup", files={"backup.snap": self.backup})
             case Do.SCHEDULE_BACKUPS:
                 self._schedule_backups(place)
+            case Do.RESTORE:
+                site.run(place, "restore", *backups.restore_options(site.file.id, self.backup))
             case Do.SET_ASIDE:
                 self.say(f"{place.name}: the old data is in {os.fsdecode(site.run(place, 'set_aside')).strip()}")
             case Do.JOIN:
@@ -211,8 +213,13 @@ class Runner:
         """Begin the new cluster. The state is saved first, because a new id in the file alone allows an empty one."""
         site, source, begun = self.site, self.wishes.source, self.site.state.founding
         self._check_stopped()
-        ttl_s = backups.longest_lock_s(site, self.facts, backups.read_backup(self.backup)) if source else 0
-        cluster_id = dated_id(time.time()) if source else os.urandom(16).hex()
+        cluster_id, ttl_s = os.urandom(16).hex(), 0
+        if source:
+            evidence, ttl_s = backups.examine(site, self.facts, backups.read_backup(self.backup))
+            scale, warnings = choose_scale(self.facts, self.wishes, evidence, now := time.time())
+            cluster_id = dated_id(now, scale)
+            for warning in warnings:
+                self.say(warning)
         founding = Founding(cluster_id, source, voters_digest(site.file), max(ttl_s, begun.lock_ttl_s if begun else 0))
         site.save(site.state.with_founding(founding))
         write_ids(site.file, cluster_id, {})

@@ -1,6 +1,7 @@
 """One run of `raftctl deploy`: survey, plan, confirm and act, until no other plan follows."""
 
 import threading
+import time
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -16,6 +17,7 @@ from raftctl.deploy.packages import Wanted
 from raftctl.deploy.plan import make_plan
 from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.quota import quota_notes
+from raftctl.deploy.revisions import Evidence, choose_scale
 from raftctl.deploy.runner import Runner, StepFailed
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import RESCUE, Placement
@@ -67,6 +69,10 @@ class DeploySession:
             load_cluster_file(str(self._site.path), data_dirs=False)
         if self._backup and plan.question:
             notes = comparison(self._site, facts, self._backup)
+        if self._wishes.source and any(step.action is Do.NEW_ID for step in plan.steps):
+            backup = self._backup
+            evidence = Evidence(backup.cluster_id, backup.last_index) if backup else Evidence(facts.cluster_id, 0)
+            notes += choose_scale(facts, self._wishes, evidence, time.time())[1]
         if self._site.pki.exists and any(step.action is Do.ISSUE for step in plan.steps):
             self._site.pki.check_can_sign()
         notes += quota_notes(facts, plan, self._site.settings)
@@ -194,7 +200,7 @@ class DeploySession:
     def _say(self, text: str) -> None:
         with self._printing:
             self._ctx.note(f"  {text}")
-            self.notes += [text] if text.startswith("warning: ") else []
+            self.notes += [text] if text.startswith("warning: ") and text not in self.notes else []
 
 
 def confirm_plan(ctx: CommandContext, plan: Plan) -> None:

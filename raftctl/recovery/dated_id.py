@@ -53,6 +53,3 @@ def index_of(cluster_id: str) -> int | None:
     if (scale := scale_of(cluster_id)) is None:
         return None
     return scale.index_at(calendar.timegm(time.strptime(cluster_id.rpartition("@")[2], _FORMAT + scale.suffix)))
-
-
-INDEXES_PER_S: Final = LONG.indexes_per_s

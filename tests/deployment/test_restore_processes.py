@@ -9,7 +9,7 @@ import pytest
 
 from raftctl.deploy import runner
 from raftctl.deploy.steps import DeployStep, Do
-from raftctl.recovery.dated_id import INDEXES_PER_S
+from raftctl.recovery.dated_id import LONG, SHORT
 from raftnode.config.values import rfc3339
 from tests.deployment.loopback import Loopback
 
@@ -39,7 +39,7 @@ def test_a_lost_majority_is_recovered_from_the_best_survivor(site: Loopback, wai
     site.deploy("--recover --yes")
     with site.client(2) as client:
         assert client.get("last").value == b"write"
-        assert client.put("new", "").revision > begun * INDEXES_PER_S
+        assert SHORT.index_at(begun) < client.put("new", "").revision <= SHORT.index_at(time.time() + 1)
     assert waits == [577]
     site.raftctl("kv get last --credentials prod/pki/n3", 9)
     (aside,) = site.data(2).parent.glob("raftnode.old-*")
@@ -79,7 +79,11 @@ def test_an_old_majority_that_comes_back_is_reported_and_stopped(site: Loopback)
     shutil.copytree("prod", "stale")
     site.power_off(1)
     site.write_file(2)
+    assert any("--short-revisions" in note for note in site.deploy("--restore backup.snap --dry-run")["notes"])
+    assert not any("digits" in n for n in site.deploy("--restore backup.snap --dry-run --short-revisions")["notes"])
+    begun = time.time()
     site.deploy("--restore backup.snap --yes")
+    assert site.raftctl("kv put new write")["revision"] > LONG.index_at(begun)
     shutil.copytree("prod/pki/admin", "monitor")
     site.boot(1)
     with site.client(1) as client:
@@ -91,3 +95,20 @@ def test_an_old_majority_that_comes_back_is_reported_and_stopped(site: Loopback)
         (site.data(2) / "tls/unstopped").write_text("")
     site.deploy()
     assert (site.deploy(code=8, directory="stale")["code"], site.process(1)) == ("E_STALE", 0)
+
+
+def test_revisions_stay_above_a_log_that_only_its_stopped_machine_shows(site: Loopback) -> None:
+    """The backup is from before a restore by hand, whose id has no time."""
+    site.form(1)
+    site.raftctl("snapshot save backup.snap")
+    file = Path("prod/cluster.toml")
+    site.systemctl(1, "disable --now")
+    site.data(1).rename("old")
+    site.write_file(1)
+    file.write_text(file.read_text().replace("[cluster]", '[cluster]\nid = "by-hand"'))
+    site.raftctl(f"snapshot restore backup.snap -f {file} --name n1 --data-dir {site.data(1)} --skip-indexes {10**15}")
+    Path("old/tls").rename(site.data(1) / "tls")
+    assert any("by hand" in note for note in site.deploy("--restore backup.snap --dry-run")["notes"])
+    site.deploy("--restore backup.snap --short-revisions --yes")
+    with site.client() as client:
+        assert client.put("new", "").revision > 10**15

@@ -110,6 +110,7 @@ def test_a_short_id_counts_from_2026_and_cannot_follow_a_long_one(
     assert 10**13 < index_of("a@20570101T000000Z-short") < 10**14
     for time_in_id, code in (("20251231T000000Z", 6), ("20280101T000000Z", 6), ("20261301T000000Z", 2)):
         assert restore_as(f"a@{time_in_id}-short", old, cli).code == code
+        assert restore_as(f"a@{time_in_id}-short", old, cli, "json --skip-indexes 7").code == code
     long = restore_as("a@20260102T000000Z", old, cli)
     assert cli(f"snapshot save {new} --data-dir {long.json['data_dir']}").code == 0
     refused = restore_as("a@20260103T000000Z-short", new, cli, "table")

@@ -12,7 +12,7 @@ from raftctl.local.cluster_files import find_lost_data, is_surely_here, load_clu
 from raftctl.offline.data_dir import storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
-from raftctl.recovery.dated_id import LONG, Scale, dated_id, index_of, scale_of
+from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id, index_of, scale_of
 from raftctl.recovery.rescue import SKIP_TOKENS
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import InternalError, RefusedError, UsageError
@@ -55,7 +55,7 @@ def restore(
     clock.
 
     With -short after the time, the log begins at 100,000 for each second since 2026, which has at most 14 digits. Use
-    that only if no earlier cluster had revisions of 16 digits: see RESTORE A BACKUP in raft-operations(7).
+    that only if no earlier cluster had revisions of 16 digits. --skip-indexes can then only move the log further.
 
     If the id has no time, the log continues the snapshot's, or begins 2^40 indexes later if the snapshot has feature
     level 2 (locks, keys that expire, transactions). A second restore then repeats the numbers of the first, so the
@@ -74,7 +74,9 @@ def restore(
         check_never_ran(find_lost_data(cluster, node, Path(path)), "restoring")
         sha256 = sha256_of(file)
         level = level_of(stored)
-        skip_indexes = skip_indexes or _default_skip(ctx, cluster, stored.index, level)
+        # `deploy` passes --skip-indexes with a short id, and this machine's clock must still agree.
+        if not skip_indexes or scale_of(cluster.id) is SHORT:
+            skip_indexes = max(skip_indexes, _default_skip(ctx, cluster, stored.index, level))
         if dry_run:
             for _ in chunks:
                 pass

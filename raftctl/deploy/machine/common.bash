@@ -135,7 +135,7 @@ data_directory() { # the output of read_node, the node's name, the prefix
 
 # Makes a node's data directory from a backup. A time at the end of the cluster's id says where the new log begins.
 restore_node() { # the backup, the cluster file, the node's name, its data directory, options
-  local skip=() dated="@[0-9]{8}T[0-9]{6}Z'"
+  local skip=() dated="@[0-9]{8}T[0-9]{6}Z(-short)?'"
   if ! [[ $(python=${python:-$(system_python)} read_node "$2" "$3" / | sed -n 1p) =~ $dated ]]; then
     skip=(--skip-indexes $((2 ** 40)))
     say "warning: the id in $2 has no time, so the revisions and lock tokens of an earlier restore or recovery may be used again"

@@ -34,7 +34,7 @@ def identity(data: Path) -> dict[str, object]:
         owner = {key: content[key] for key in ("cluster_id", "cluster_name", "node_id", "node_name")}
     except (ValueError, KeyError, TypeError):
         return {}
-    return {"identity": owner, "level": content.get("level", 1)}
+    return {"identity": owner, "level": content.get("level", 1), "is_restored": "." in content.get("instance_id", "")}
 
 
 def can_export(python: str) -> bool:

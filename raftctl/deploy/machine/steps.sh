@@ -148,7 +148,7 @@ step_format() { raftnode format --cluster-file cluster.toml --name "$name" --dat
 
 step_restore() {
   rm -rf "$data"/restore-*.part
-  raftctl snapshot restore "$backup" -f cluster.toml --name "$name" --data-dir "$data"
+  raftctl snapshot restore "$backup" -f cluster.toml --name "$name" --data-dir "$data" "$@"
 }
 
 step_join() { raftnode join --name "$name" --address "$address" --data-dir "$data" --timeout "$timeout" "$@"; }

@@ -1,0 +1,74 @@
+"""A restore gets short revisions only if they cannot fall."""
+
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from raftctl.deploy.backups import restore_options
+from raftctl.deploy.facts import DataOwner, Wishes
+from raftctl.deploy.revisions import Evidence, choose_scale
+from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id
+from tests.deployment.world import EMPTY, World
+from tests.raftctl.data_dirs import log_entries, make_snapshot
+
+NOW = 1_800_000_000
+WAS_LONG, WAS_SHORT = "a@20260601T000000Z", "a@20260601T000000Z-short"
+SAFE, UNKNOWN, UNSAFE = [SHORT, SHORT], [LONG, SHORT], [LONG, LONG]
+"""The scales without and with --short-revisions."""
+
+
+def formed(cluster_id: str, *old_ids: str) -> World:
+    world = World()
+    world.given_id = cluster_id
+    world.deploy()
+    world.state = replace(world.state, old_ids=old_ids)
+    return world
+
+
+def scales(world: World, evidence: Evidence, now: float = NOW) -> list[Scale]:
+    found = [choose_scale(world.facts(), Wishes(short_revisions=given), evidence, now) for given in (False, True)]
+    assert all(bool(warnings) == (scale is LONG) for scale, warnings in found)
+    return [scale for scale, _ in found]
+
+
+@pytest.mark.parametrize(
+    ("ids", "evidence", "expected"),
+    [
+        (["first"], Evidence("first", 9), SAFE),
+        ([WAS_SHORT, "first"], Evidence("first", SHORT.index_at(NOW) - 1), SAFE),
+        ([WAS_SHORT, "first"], Evidence("first", SHORT.index_at(NOW)), UNSAFE),
+        ([WAS_LONG, "first"], Evidence("first", 9), UNSAFE),
+        (["empty", WAS_LONG], Evidence("empty", 9), UNSAFE),
+        (["first"], Evidence(WAS_LONG, 9), UNSAFE),
+        (["first"], Evidence("foreign", 9), UNKNOWN),
+        (["first"], Evidence("", 9), UNKNOWN),
+        (["first"], Evidence("first", 9, has_log=False), UNKNOWN),
+        (["by-hand"], Evidence("by-hand", 2**40 + 9), UNKNOWN),
+    ],
+)
+def test_the_scale_follows_from_all_earlier_clusters(ids: list[str], evidence: Evidence, expected: list[Scale]) -> None:
+    assert scales(formed(*ids), evidence) == expected
+
+
+def test_the_machines_must_confirm_the_directory() -> None:
+    world, evidence = formed("first"), Evidence("first", 9)
+    world.machines |= {"m2": EMPTY, "m3": EMPTY}
+    assert scales(world, evidence) == SAFE
+    world.change("m1", is_restored=True)
+    assert scales(world, evidence) == UNKNOWN
+    world.machines["m1"] = EMPTY
+    assert scales(world, evidence) == UNKNOWN
+    world.change("m4", identity=DataOwner(WAS_LONG, "prod", 4, "n4"))
+    assert scales(world, evidence) == UNSAFE
+
+
+@pytest.mark.parametrize("now", [NOW, NOW - 60, SHORT.epoch - 60])
+def test_a_clock_that_has_not_passed_the_last_restore_lowers_nothing(now: int) -> None:
+    assert scales(formed(dated_id(NOW, SHORT), "first"), Evidence("first", 9), now) == UNSAFE
+
+
+def test_an_old_machine_is_told_where_a_short_log_begins(tmp_path: Path) -> None:
+    stored = make_snapshot(tmp_path / "store", log_entries(60))
+    options = restore_options("a@20260101T000001Z-short", Path(stored.path))
+    assert options == [f"--skip-indexes={100_000 - stored.index}"]
