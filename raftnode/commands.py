@@ -17,7 +17,7 @@ from raftnode.cli_common.text import printable, quote
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.gateway_options import DEFAULTS, PARSERS, GatewayOptions
+from raftnode.config.gateway_options import DEFAULTS, PARSERS, GatewayOptions, option_for
 from raftnode.config.paths import exists
 from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, read_values
 from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
@@ -216,8 +216,8 @@ def gateway(
     _parsed("--node", node, parse_member_address)
     if listen is not None:
         _parsed("--listen", listen, parse_address)
-    given = zip(PARSERS, (etcd_version, max_txn_ops, max_request_bytes), strict=True)
-    options = GatewayOptions(*(_parsed(option, value, PARSERS[option]) for option, value in given))
+    given = {"etcd_version": etcd_version, "max_txn_ops": max_txn_ops, "max_request_bytes": max_request_bytes}
+    options = GatewayOptions(**{name: _parsed(option_for(name), text, PARSERS[name]) for name, text in given.items()})
     run_gateway(node, listen, advertise, credentials, options, no_tls=no_tls)
 
 

@@ -60,6 +60,8 @@ class ServiceReport(msgspec.Struct, frozen=True):
     tls: dict[str, str] = {}
     """The SHA-256 of each of its TLS files."""
     certificate: str = ""
+    arguments: tuple[str, ...] = ()
+    """The command line of its process."""
 
     @property
     def is_on(self) -> bool:
@@ -179,6 +181,8 @@ class Facts:
     backup_level: int = 0
     """The feature level of the backup to restore."""
     schedule: Schedule = field(default_factory=Schedule)
+    gateway_arguments: tuple[str, ...] = ()
+    """The options from gateway.toml."""
 
     @cached_property
     def own_reports(self) -> dict[str, MachineReport]:

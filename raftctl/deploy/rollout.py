@@ -6,6 +6,7 @@ from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.schedule import OFF
 from raftctl.deploy.state import Placement
 from raftctl.deploy.steps import UNCHECKED, Do, Planner
+from raftctl.deploy.versions import EARLY_LEVELS, release_of
 from raftctl.view.cluster_view import Member
 from raftnode.cli_common.advice import raftctl
 from raftnode.config.settings import SETTINGS
@@ -120,6 +121,17 @@ class RolloutPlanner(Planner):
             self.plan.on([place], Do.START_GATEWAY)
         elif self.wishes.may_restart and (self.wishes.restart or self._has_new_gateway(place)):
             self.plan.on([] if self.needs_upgrade(place) else [place], Do.RESTART_GATEWAY)
+        elif not set(self.facts.gateway_arguments).issubset(self.report(place).gateway.arguments):
+            self._apply_gateway_options(place)
+
+    def _apply_gateway_options(self, place: Placement) -> None:
+        report = self.report(place)
+        if not self.wishes.may_restart:
+            self.plan.notes.append(f"the gateway of {place.name} keeps its old options until a later run")
+        elif not report.package or release_of(report.package) in EARLY_LEVELS or report.gateway.is_outdated:
+            self.plan.left.append(f"the gateway of {place} needs newer programs for gateway.toml; add --upgrade")
+        else:
+            self.plan.on([place], Do.RESTART_GATEWAY)
 
     def _has_new_node(self, place: Placement) -> bool:
         return self._has_new_programs(place, self.report(place).node.is_outdated)

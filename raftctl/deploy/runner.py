@@ -34,8 +34,6 @@ PLAIN: Final = {
     Do.FORMAT: "format",
     Do.START: "start",
     Do.RESTART: "restart",
-    Do.START_GATEWAY: "start_gateway",
-    Do.RESTART_GATEWAY: "start_gateway",
     Do.STOP_GATEWAY: "stop_gateway",
     Do.STOP_BACKUPS: "stop_backups",
 }
@@ -164,6 +162,8 @@ class Runner:
                 self._schedule_backups(place)
             case Do.RESTORE:
                 site.run(place, "restore", *backups.restore_options(site.file.id, self.backup))
+            case Do.START_GATEWAY | Do.RESTART_GATEWAY:
+                site.run(place, "start_gateway", *self.facts.gateway_arguments)
             case Do.SET_ASIDE:
                 self.say(f"{place.name}: the old data is in {os.fsdecode(site.run(place, 'set_aside')).strip()}")
             case Do.JOIN:

@@ -1,4 +1,4 @@
-"""The settings beside the cluster file: node.toml for all nodes, and node.NAME.toml for the exceptions of one."""
+"""The settings beside the cluster file: node.toml for all nodes, node.NAME.toml for one node, and gateway.toml."""
 
 import re
 from collections.abc import Mapping
@@ -9,8 +9,10 @@ import tomli_w
 
 from raftctl.deploy.schedule import SCHEDULE_FILE
 from raftctl.deploy.state import Placement
-from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, parse_toml, parse_values, read_file
+from raftnode.config.gateway_options import DEFAULTS, PARSERS, option_for
+from raftnode.config.settings import SETTINGS, NodeSettings, SettingsError, parse_toml, parse_values, read_file, unknown
 
+GATEWAY_FILE: Final = "gateway.toml"
 HEAD: Final = "# Each deployment replaces this file. Edit the node.toml beside the cluster file instead.\n\n"
 
 
@@ -22,7 +24,7 @@ class SettingsFile(NamedTuple):
 
 
 def is_settings_file(name: str) -> bool:
-    return name == SCHEDULE_FILE or re.fullmatch(r"node(\.[\w.-]+)?\.toml", name) is not None
+    return name in (SCHEDULE_FILE, GATEWAY_FILE) or re.fullmatch(r"node(\.[\w.-]+)?\.toml", name) is not None
 
 
 def settings_files(directory: Path) -> list[Path]:
@@ -48,6 +50,21 @@ def wanted_settings(directory: Path, place: Placement) -> SettingsFile | None:
         return None
     NodeSettings.from_values(last, values)
     return SettingsFile(HEAD + tomli_w.dumps(document), values)
+
+
+def gateway_arguments(directory: Path) -> tuple[str, ...]:
+    """Return the gateways' options, with the defaults; none without the file. Raises SettingsError."""
+    path, values = directory / GATEWAY_FILE, DEFAULTS._asdict()
+    if (data := read_file(path, missing_ok=True)) is None:
+        return ()
+    for key, value in parse_toml(path, data).items():
+        if key not in values:
+            raise SettingsError(path, key, None, unknown("key", key, values))
+        try:
+            values[key] = PARSERS[key](str(value))
+        except ValueError as error:
+            raise SettingsError(path, key, value, str(error)) from None
+    return tuple(f"{option_for(key)}={value}" for key, value in values.items())
 
 
 def values_in(text: str) -> dict[str, Any] | None:

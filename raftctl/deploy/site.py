@@ -18,7 +18,7 @@ from raftctl.deploy.certificates import admin_credentials
 from raftctl.deploy.facts import place_of
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.packages import Packages
-from raftctl.deploy.settings import SettingsFile, settings_files, wanted_settings
+from raftctl.deploy.settings import SettingsFile, gateway_arguments, settings_files, wanted_settings
 from raftctl.deploy.state import (
     CLUSTER_FILE,
     DIRECTORY,
@@ -60,6 +60,11 @@ class Site:
     def settings(self) -> dict[str, SettingsFile | None]:
         """By node. Raises SettingsError."""
         return {node.name: wanted_settings(self.path.parent, place_of(node)) for node in self.file.nodes}
+
+    @cached_property
+    def gateway_arguments(self) -> tuple[str, ...]:
+        """Raises SettingsError."""
+        return gateway_arguments(self.path.parent)
 
     def read_file(self) -> None:
         """Read the cluster file. The machines get this content, even if the file is edited during the run."""

@@ -27,7 +27,7 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str]) -> Facts:
     """Ask the machines, except those that have `failed` in this run, and then the nodes. Raises CommandError."""
     state = site.state
     facts = Facts(site.file, state, {}, failed, package=site.packages.version() if wishes.upgrade else "")
-    facts = replace(facts, schedule=read_schedule(site.path.parent))
+    facts = replace(facts, schedule=read_schedule(site.path.parent), gateway_arguments=site.gateway_arguments)
     others = [
         *state.members,
         *(removal.place for removal in state.removals),

@@ -32,9 +32,14 @@ def _version(text: str) -> str:
 
 DEFAULTS: Final = GatewayOptions()
 PARSERS: Final[Mapping[str, Callable[[str], Any]]] = {
-    "--etcd-version": _version,
+    "etcd_version": _version,
     # The calls for locks use a nested transaction, which counts twice.
-    "--max-txn-ops": partial(parse_whole, least=2, most=PARTS_MAX),
-    "--max-request-bytes": partial(parse_whole, least=1024, most=VALUE_BYTES_MAX),
+    "max_txn_ops": partial(parse_whole, least=2, most=PARTS_MAX),
+    "max_request_bytes": partial(parse_whole, least=1024, most=VALUE_BYTES_MAX),
 }
-"""In the order of the fields. Each raises ValueError with the allowed values."""
+"""By field. Each raises ValueError with the allowed values."""
+
+
+def option_for(field: str) -> str:
+    """Return a field's name on the command line."""
+    return "--" + field.replace("_", "-")

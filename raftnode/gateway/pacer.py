@@ -1,4 +1,8 @@
-"""Spreads bulk work over the iterations of the event loop, so that small calls are answered in between."""
+"""Spreads bulk work over the iterations of the event loop, so that small calls are answered in between.
+
+Reading the mirror, sending responses and feeding watches have a pacer each. With a shared one, a response that holds
+memory would queue again behind all waiting reads, which doubled its time.
+"""
 
 import asyncio
 import time

@@ -87,6 +87,14 @@ def test_the_advice_of_an_inner_command_is_passed_on(
     assert deploy(capsys, "", 6)["next"].endswith("raftctl -e 127.0.0.1:7001 status")
 
 
+@pytest.mark.parametrize(
+    "line", ["max_txn_ops = 513", "max-txn-ops = 5", 'etcd_version = "3.5.1\'/"', "[gateway]", "="]
+)
+def test_wrong_options_of_the_gateways_are_refused(capsys: pytest.CaptureFixture[str], line: str) -> None:
+    Path("gateway.toml").write_text(line)
+    assert deploy(capsys, "", 2)["code"] == "E_SETTINGS"
+
+
 def test_two_deployments_do_not_run_at_once(capsys: pytest.CaptureFixture[str]) -> None:
     with only_run(FILE):
         assert deploy(capsys, "", 8)["code"] == "E_CONFLICT"

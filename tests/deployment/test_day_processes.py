@@ -218,11 +218,15 @@ def test_the_days_on_which_the_cluster_stays_up(boot: Boot, ops: Machine) -> Non
         row("start gateways", ops, "--gateway", "start the gateway")
         nodes["n1"].type("sudo -u raft-gateway cat /var/lib/raftnode/tls/node.key", code=1)
         renew_certificates(ops, nodes["n2"])
+        ops.write("prod/gateway.toml", "max_txn_ops = 512\n")
+        assert "restart the gateway" in ops.type(f"{DEPLOY} 2>&1")
+        assert "changed: false" in ops.type(DEPLOY)
         assert [machine.type(PROCESS) for machine in nodes.values()] == before
         ops.write("prod/node.toml", '[http]\nlisten = "{host}:9701"\n[raft]\nelection_timeout_max = "3s"\n')
         row("settings, metrics", ops, "", "restart the node")
         assert {machine.type(PROCESS) for machine in nodes.values()}.isdisjoint(before)
         change_members(boot, ops, nodes)
+    assert all("--max-txn-ops=512" in machine.type(f"cat /proc/$({GATEWAY})/cmdline") for machine in nodes.values())
     assert_gateways_serve(ops, nodes, "hello")
     assert ops.type(f"python3 -c {shlex.quote(SCRAPE)}") == "".join(f"{m.address}:9701 True\n" for m in nodes.values())
 

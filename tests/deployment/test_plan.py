@@ -401,6 +401,15 @@ def test_only_a_setting_that_needs_it_causes_a_restart(world: World) -> None:
     assert (world.did(Do.RELOAD_SETTINGS), world.did(Do.RESTART)) == (["n2", "n1"], ["n2"])
 
 
+def test_new_options_restart_each_gateway_that_knows_them_once(world: World) -> None:
+    world.gateway_arguments = ("--max-txn-ops=512",)
+    assert (len(world.deploy(may_restart=False).notes), world.did(Do.RESTART_GATEWAY)) == (3, [])
+    world.change("m3", package="0.4.0+1")
+    assert [len(step.places) for step in world.deploy().steps if step.action is Do.RESTART_GATEWAY] == [1, 1]
+    assert "--upgrade" in world.deploy().left[0]
+    assert (world.did(Do.RESTART_GATEWAY), world.did(Do.RESTART)) == (["n2", "n1"], [])
+
+
 def test_gateways_stay_off_once_they_are_turned_off(world: World) -> None:
     world.deploy(gateways=False)
     assert (len(world.did(Do.STOP_GATEWAY)), world.deploy().steps) == (3, [])

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -153,3 +154,22 @@ def test_machines_without_a_record_are_taken_over_or_adopted(site: Loopback) -> 
     for options, directory in (("--dry-run", "copy"), ("", "prod")):
         assert [step["action"] for step in site.deploy(options, directory=directory)["steps"]] == ["record"]
     assert site.process(1) == process
+
+
+def test_the_options_of_the_gateways_reach_the_machines_and_the_colleagues(site: Loopback) -> None:
+    variables = site.root(1) / "etc/default/raftnode-gateway"
+    variables.parent.mkdir(parents=True)
+    (site.root(1) / "etc/raftnode-gateway").mkdir()
+    variables.write_text("OPTIONS=--no-tls")
+    site.write_file(1)
+    for limit in (200, 512):
+        Path("prod/gateway.toml").write_text(f"max_txn_ops = {limit}\n", "utf-8-sig", newline="\r\n")
+        site.deploy(f"--package {FIRST} --gateway")
+    assert shlex.split(variables.read_text()) == [
+        "OPTIONS=--no-tls",
+        f"NODE=127.0.0.1:{site.port}",
+        "DEPLOYED_OPTIONS=--etcd-version=3.5.30 --max-txn-ops=512 --max-request-bytes=3145728",
+    ]
+    shutil.copytree("prod/pki", "colleague/pki")
+    site.deploy("--adopt 127.0.0.1 --yes", directory="colleague")
+    assert Path("colleague/gateway.toml").read_bytes() == Path("prod/gateway.toml").read_bytes()

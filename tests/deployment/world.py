@@ -50,6 +50,7 @@ class World:
         self.traces: list[str] = []
         self.version, self.last_id = "1", 10
         self.level = 4
+        self.gateway_arguments: tuple[str, ...] = ()
         self.log: list[tuple[Do, str]] = []
 
     @property
@@ -98,7 +99,8 @@ class World:
             for name, own in self.serials.items()
         }
         found = (cluster_id, self.view(cluster_id), certificates, dict(self.settings), self.version)
-        return Facts(self.file, self.state, reports, failures, *found, revoked=frozenset(self.revoked))
+        facts = Facts(self.file, self.state, reports, failures, *found, revoked=frozenset(self.revoked))
+        return dataclasses.replace(facts, gateway_arguments=self.gateway_arguments)
 
     def deploy(self, kill_after: int = -1, **options: Any) -> Plan:
         """Carry out plans, one machine at a time, and return the last one."""
@@ -204,4 +206,5 @@ class World:
                     self.settings.pop(name, None)
             case Do.START_GATEWAY | Do.RESTART_GATEWAY:
                 assert machine.gateway.tls["crt"] not in self.revoked
+                self.change(at, "gateway", arguments=self.gateway_arguments)
                 self.change(at, "gateway", is_running=True, is_enabled=True, is_outdated=False)

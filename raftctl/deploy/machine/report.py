@@ -66,6 +66,7 @@ def service(unit: str, python: str, tls: Path) -> dict[str, object]:
         "is_enabled": found.get("UnitFileState") == "enabled",
         "is_running": found["ActiveState"] in ("active", "reloading"),
         "is_outdated": bool(command) and not command.startswith(os.path.realpath(os.path.dirname(python))),
+        "arguments": command.split("\0"),
         "certificate": text(tls / "node.crt") or text(tls / "client.crt"),
         "tls": digests(tls),
     }

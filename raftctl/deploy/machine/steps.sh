@@ -199,13 +199,19 @@ step_set_aside() {
   echo "$aside"
 }
 
-step_start_gateway() {
-  has_unit raftnode-gateway || fail "the installed programs have no gateway" "add --upgrade"
-  if grep -qs '^NODE=' "$gateway_options"; then
-    sed -i "s/^NODE=.*/NODE=$address/" "$gateway_options"
+set_gateway_variable() { # its name, its value
+  if grep -qs "^$1=" "$gateway_options"; then
+    sed -i "s/^$1=.*/$1=$2/" "$gateway_options"
   else
-    echo "NODE=$address" >>"$gateway_options"
+    # An editor may have left the last line without its end.
+    printf '\n%s=%s\n' "$1" "$2" >>"$gateway_options"
   fi
+}
+
+step_start_gateway() { # the options from gateway.toml
+  has_unit raftnode-gateway || fail "the installed programs have no gateway" "add --upgrade"
+  set_gateway_variable NODE "$address"
+  if [ $# != 0 ]; then set_gateway_variable DEPLOYED_OPTIONS "'$*'"; fi
   systemctl enable --quiet raftnode-gateway.service
   launch restart raftnode-gateway
 }
