@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, closing, nullcontext
-from itertools import islice
+from itertools import islice, repeat
 from typing import Final
 
 from raftnode.gateway import messages as etcd
@@ -58,18 +58,18 @@ async def txn(store: Store, caller: Caller, request: etcd.TxnRequest) -> etcd.Tx
 
 
 async def _transact(store: Store, caller: Caller, request: etcd.TxnRequest) -> etcd.TxnResponse:
-    is_bulk = len(request.success) + len(request.failure) > BULK_KEYS
-    if may_read_much(request):
-        if not store.copied.is_set():
-            await store.sync()
-        is_bulk = check_reads(request, store.mirror) > BULK_KEYS
+    reads_much = may_read_much(request)
+    # Clients do not repeat a write at another gateway, so a compare-and-swap waits for the copy only if it fails.
+    if not store.copied.is_set() and (reads_much or shows_keys(request, repeat(True))):
+        await store.sync()
+    scanned = check_reads(request, store.mirror) if reads_much else len(request.success) + len(request.failure)
     command = command_for(request, store.mirror.readable_from, caller.lease_owner)
     done = await (store.write(command, Decided, caller) if has_writes(command) else store.evaluate(command))
     if not shows_keys(request, iter(done.path)):
         return Outcome(store.mirror, store.header, done).txn(request)
     with after_write() if any(done.counts) else nullcontext():
         await store.reach(done.revision)
-        if is_bulk:
+        if scanned > BULK_KEYS:
             await store.pacer.wait()
         return Outcome(store.mirror, store.header, done).txn(request)
 

@@ -185,6 +185,7 @@ def nested(depth: int) -> TxnRequest:
         (txn([], [PutRequest(b"b"), PutRequest(b"a", lease=7)]), "requested lease not found"),
         (txn([], [], [PutRequest(b"a"), PutRequest(b"a")]), "duplicate key"),
         (txn([], [DeleteRangeRequest(b"a", b"c"), txn([], [PutRequest(b"b")])]), "duplicate key"),
+        (txn([], [txn([], [PutRequest(b"a"), PutRequest(b"a")])]), "duplicate key"),
         (txn([], [RangeRequest(b"a")] * 129), "too many operations"),
         (txn([], [txn([], [RangeRequest(b"a")] * 60)] * 60), "too many operations"),
         (nested(130), "too many operations"),
@@ -261,6 +262,7 @@ async def test_a_txn_that_reads_all_keys_again_and_again_is_refused(
     for each in (RangeRequest(**EVERYTHING, limit=1), RangeRequest(b"a", revision=revisions[0])):
         assert (await service.txn(ANONYMOUS, txn([], [each] * 2))).succeeded
         assert "too many operations" in await error_of(service.txn(ANONYMOUS, txn([], [each] * 4)))
+        assert "too many operations" in await error_of(service.txn(ANONYMOUS, txn([], [txn([], [each] * 4)])))
 
 
 @with_gateways
@@ -312,3 +314,11 @@ async def test_a_small_read_passes_large_ones(gateways: Gateways, monkeypatch: p
     large, small = RangeRequest(b"a", b"c"), RangeRequest(b"a")
     await asyncio.gather(*map(ask, [large, large, large, small]))
     assert order == [large, small, large, large]
+
+
+@pytest.mark.parametrize("write", [PutRequest(b"a"), txn([], [PutRequest(b"a")])])
+@with_gateways
+async def test_a_txn_may_write_only_on_failure(gateways: Gateways, write: PutRequest | TxnRequest) -> None:
+    service = await gateways.start()
+    assert not (await service.txn(ANONYMOUS, txn([Compare(key=b"a", version=1)], [], [write]))).succeeded
+    assert await keys(service) == [b"a"]
