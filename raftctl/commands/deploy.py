@@ -50,20 +50,24 @@ def deploy(
         str | None, Opt("--restore", "Replace all data with this backup.", "SNAPSHOT", once=True)
     ] = None,
     list_backups: Annotated[bool, Opt("--list-backups", "List the machines' backups, for --restore.")] = False,
-    again: Annotated[bool, Opt("--again", "Restore the same backup once more.")] = False,
+    again: Annotated[bool, Opt("--again", "Restore the same backup once more.", minor=True)] = False,
     recover: Annotated[bool, Opt("--recover", "Form a new cluster from the best survivor.")] = False,
-    short_revisions: Annotated[bool, Opt("--short-revisions", "State that revisions never had 16 digits.")] = False,
-    forget: Annotated[tuple[str, ...], Opt("--forget", "Stop looking for a lost node.", "NODE")] = (),
+    short_revisions: Annotated[
+        bool, Opt("--short-revisions", "State that revisions never had 16 digits.", minor=True)
+    ] = False,
+    forget: Annotated[tuple[str, ...], Opt("--forget", "Stop looking for a lost node.", "NODE", minor=True)] = (),
     upgrade: Annotated[bool, Opt("--upgrade", "Install and restart, one machine at a time.")] = False,
     package: Annotated[str | None, Opt("--package", "A result of packaging/build.sh, or a checkout.", "FILE")] = None,
-    no_restart: Annotated[bool, Opt("--no-restart", "Restart no running node or gateway.")] = False,
+    no_restart: Annotated[bool, Opt("--no-restart", "Restart no running node or gateway.", minor=True)] = False,
     restart: Annotated[bool, Opt("--restart", "Restart the nodes and gateways in turn.")] = False,
     retire: Annotated[bool, Opt("--retire", "Stop the cluster for good, and keep its data.")] = False,
-    stop: Annotated[tuple[str, ...], Opt("--stop", "Allow stopping a machine outside the file.", "HOST")] = (),
+    stop: Annotated[
+        tuple[str, ...], Opt("--stop", "Allow stopping a machine outside the file.", "HOST", minor=True)
+    ] = (),
     adopt: Annotated[str | None, Opt("--adopt", "Rebuild the directory from this machine.", "HOST", once=True)] = None,
-    user: Annotated[str | None, Opt("--user", "The ssh login on the machines.", "LOGIN")] = None,
+    user: Annotated[str | None, Opt("--user", "The ssh login on the machines.", "LOGIN", minor=True)] = None,
     yes: Annotated[bool, YES] = False,
-    dry_run: Annotated[bool, Opt("--dry-run", "Show the steps, and change nothing.")] = False,
+    dry_run: Annotated[bool, Opt("--dry-run", "Show the steps, and change nothing.", minor=True)] = False,
 ) -> None:
     """Make the machines match the directory of a cluster file, over ssh.
 
