@@ -9,6 +9,7 @@ import pytest
 from raftnode.config.memory_budget import memory_budget
 from raftnode.config.memory_limit import memory_limit
 from raftnode.config.settings import NodeSettings, SettingsError, parse_values
+from tests.support.paths import ROOT
 
 MIB = 1 << 20
 MACHINE = os.sysconf("SC_PHYS_PAGES") * resource.getpagesize() // MIB * MIB
@@ -53,6 +54,8 @@ def test_the_lowest_limit_of_a_cgroup_and_its_parents_counts(
 def test_a_system_container_shows_its_limit_only_in_meminfo(tmp_path: Path) -> None:
     (tmp_path / "meminfo").write_text("MemTotal:         524288 kB\nMemFree:            1024 kB\n")
     assert memory_limit(tmp_path / "self") == 512 * MIB
+    unit = (ROOT / "examples/clusters/systemd/raftnode.service").read_text()
+    assert "BindReadOnlyPaths=-/proc/meminfo" in unit.splitlines(), "the service's own /proc shows the host's memory"
 
 
 def test_an_rlimit_counts_without_the_reserved_address_space(tmp_path: Path, rlimits: dict[int, int]) -> None:
