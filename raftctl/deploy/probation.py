@@ -71,7 +71,9 @@ def await_steady(site: Site, place: Placement) -> None:
             has_exited = any(not r.node.is_running for r in site.machines.reports([place])[0].values())
         if has_exited or not deadline.pause(STEADY_POLL_S):
             why = "it has exited since its start" if has_exited else f"it has not caught up in {site.timeout:g} s"
-            raise ConditionFalse("the node is not healthy", f"{why}; see there: journalctl -u raftnode", "")
+            raise ConditionFalse(
+                "the node is not healthy", f"{why}; see there: journalctl -u raftnode", "correct the cause"
+            )
 
 
 def _status(view: View | None, place: Placement) -> NodeStatus | None:
