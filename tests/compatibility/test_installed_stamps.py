@@ -26,6 +26,6 @@ def test_a_release_ignores_the_time_of_an_entry(release: Path, tmp_path: Path) -
         cluster.must(None, "cluster verify")
         first, _ = map(json.loads, cluster.raftctl_of(None, "log tail --key n --node n2").stdout.splitlines())
         assert first["ts"]
-        assert "increment" in cluster.raftctl_of(release, "log tail").stdout
+        assert "increment" in cluster.raftctl_of(release, "log tail --from 1").stdout
     finally:
         cluster.kill()
