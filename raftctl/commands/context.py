@@ -22,7 +22,7 @@ from raftctl.output.report import Column, Json, Report, list_report
 from raftctl.output.text import escape_text
 from raftctl.view.cluster_view import find_one_member
 from raftctl.view.fetch import ROUND_S, fetch_view, take_details
-from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 
 NAME: Final = Arg("CONTEXT", "The context's name.")
@@ -93,7 +93,7 @@ def set_(
             raise UsageError(
                 "a context needs an endpoint",
                 "none was given",
-                raftctl("context set", name, "--endpoint", "HOST:PORT"),
+                ctx.command_line(endpoint=("HOST:PORT",)),
             )
         saved = EndpointSource(
             addresses or before.endpoints,
