@@ -10,6 +10,7 @@ from unittest.mock import MagicMock
 
 import pytest
 
+from raftnode.config.gateway_options import DEFAULTS
 from raftnode.daemon.network.listener import Listener
 from raftnode.gateway import server
 from raftnode.gateway.tls import GatewayTls
@@ -24,7 +25,7 @@ def test_a_certificate_becomes_due_on_an_open_connection(tmp_path: Path, monkeyp
     tls.check_hostname = False
     tls.load_verify_locations(client / "ca.crt")
     tls.load_cert_chain(client / "client.crt", client / "client.key")
-    tested = server.Server(MagicMock(), GatewayTls(own, MagicMock()), MagicMock())
+    tested = server.Server(MagicMock(options=DEFAULTS), GatewayTls(own, MagicMock()), MagicMock())
 
     def due() -> list[str]:
         return [

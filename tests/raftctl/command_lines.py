@@ -85,6 +85,7 @@ ARGUMENTS = {
     "lease revoke": "7",
     "kv export": "",
     "kv import": "EXPORT",
+    "kv restore": "k --yes",
     "kv txn": "put k v",
     "lock": "k true",
     "elect": "k true --ttl 1ms",  # which the leader refuses, so the candidacy ends

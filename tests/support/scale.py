@@ -29,7 +29,7 @@ def counted(default: int, deep: int) -> int:
     return max(1, round(FACTOR * deep)) if DEEP else default
 
 
-SIMULATION_SEEDS = counted(26, 1700)
+SIMULATION_SEEDS = counted(28, 1700)
 """Whole nodes under random faults (tests/simulation): thousands of events and a healing each."""
 
 MIXED_SEEDS = counted(3, 1200)
