@@ -98,7 +98,13 @@ MAIN_METHODS: Final = {
 GROUPS: Final = {
     "RaftNode": {
         "Snapshots": "snapshot_chunk wants_chunk handle_install_snapshot",
-        "Other methods": "propose_batch transfer_leadership would_replace_committed",
+        "Messages that `step()` dispatches": "handle_append_entries handle_append_entries_response "
+        "handle_request_vote handle_request_vote_response handle_pre_vote handle_pre_vote_response "
+        "handle_install_snapshot_response handle_timeout_now",
+        "Membership changes that are not replicated": "add_peer remove_peer add_learner remove_learner add_observer "
+        "remove_observer promote_learner promote_self_to_voter",
+        "Other methods": "propose_batch transfer_leadership would_replace_committed match_index_for is_learner_peer "
+        "on_storage_progress election_deadline_override",
     },
     "RaftConfig": {},
     "Wal": {"": "open sync close"},
