@@ -351,7 +351,7 @@ def export(
     """Write the log entries LO to HI, both included, as JSON lines.
 
     - first line: The cluster's id, the first and last index and their count (schema "raftctl.log.export/1").
-    - each entry: Its index, term, kind, its bytes in base64 (data_b64), and ts, by and client.
+    - each entry: Its index, term, kind, its bytes in base64 (data_b64), and if it has a time, ts, by and client.
     - last line: The SHA-256 of all bytes before it and the last entry that is known to be committed (schema
       "raftctl.log.export.end/1").
 
@@ -437,7 +437,8 @@ def _record(view: LogEntryView) -> dict[str, Any]:
         "term": entry.term,
         "kind": entry.kind.name.lower(),
         "data_b64": b64encode(data_of(view)).decode("ascii"),
-        **stamp_record(stamp(view)),
+        # An export of older entries keeps its bytes, and so its checksum.
+        **(stamp_record(found) if (found := stamp(view)).time_ms else {}),
     }
 
 
