@@ -55,8 +55,9 @@ class SelfDescription:
         in_file, chosen, problem = self._file()
         waiting = {key: value for key, value in in_file.items() if value != in_force[key]}
         # These settings came from the file when it was read. The file may have changed later.
-        defaults = defaults_beside(chosen)
-        changed = [s.key for s in SETTINGS if in_force[s.key] not in (s.show(s.default), s.show(defaults[s.key]))]
+        unusual = [s for s in SETTINGS if in_force[s.key] != s.show(s.default)]
+        defaults = defaults_beside([*chosen, *(s.key for s in unusual)])
+        changed = [s.key for s in unusual if in_force[s.key] != s.show(defaults[s.key])]
         return NodeDetails(
             clock_ms=round(time.time() * 1000),
             host=socket.gethostname(),
