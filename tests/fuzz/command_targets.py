@@ -56,6 +56,7 @@ endpoints = ["node1.example:7001"]
 LOG_COMMANDS = (
     ("log", "range", str(COMPACTED_TO + 1), "99", "-o", "json"),
     ("log", "tail"),
+    ("log", "tail", "--prefix", "k"),
     ("log", "info", "-o", "yaml"),
     ("log", "stats"),
     ("log", "export", str(COMPACTED_TO + 1), "99"),

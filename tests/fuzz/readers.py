@@ -42,6 +42,8 @@ REAL_NODE = "a real node"
 """Not a target: real_node.py feeds processes."""
 
 READERS = {
+    "raftctl.offline.log_entries:command_of": "raftctl log, of sealed records",
+    "raftnode.wire.entries:stamp_of": "raftctl log, of sealed records",
     "raftnode.gateway.as_json:from_json": "etcd's requests in JSON",
     "raftnode.core.membership:decode_configuration": "stored configurations",
     "raftnode.machine.kv.machine:KvMachine.apply": "entries",
@@ -156,9 +158,10 @@ NO_READERS = {
     "raftctl.commands.cluster.load:run_load": "reads what its own processes have measured",
     "raftctl.commands.kv.revisions:in_the_log": "makes text of a key, whatever bytes it has",
     "raftctl.commands.kv.export_file:_text_or_bytes": "makes text of any bytes",
+    "raftctl.offline.corruption_hints:": "makes a constant from hexadecimal",
     "raftctl.commands.metrics:metrics": "makes text of metrics",
     "raftctl.commands.tls.install:_copy_here": "makes text of what the shell reports",
-    "raftctl.deploy.backups:longest_lock_s": "reads what raftctl has printed on a machine",
+    "raftctl.deploy.backups:examine": "reads what raftctl has printed on a machine",
     "raftctl.deploy.certificates:_authorities": "makes text of any bytes",
     "raftctl.deploy.machine.report:identity": "passes on what raftnode has written",
     "raftctl.deploy.machine.report:digests": "hashes any bytes",
@@ -243,7 +246,7 @@ NO_READERS = {
     "raftctl.offline.corruption_hints:name_alteration": "looks at a file that is damaged already for the cause",
     "raftctl.commands.snapshot.files:_lacks_bytes": "looks at a file that is damaged already for the cause",
     "raftctl.bundle.archive:BundleReader._passage": "looks at a file that is damaged already for the cause",
-    "raftctl.commands.snapshot.save:_copy": "hands what comes to BlockReader, as SnapshotReceiver.write does",
+    "raftctl.commands.snapshot.download:checked": "hands what comes to BlockReader, as SnapshotReceiver.write does",
 }
 """Functions that only look like readers, or that read what the person says who runs them."""
 

@@ -331,12 +331,7 @@ def an_entry_that_nobody_applies(patch: Patch) -> None:
 @noticed_by(r"applies entry \d+ with Reply.*, not Reply")
 def a_doubled_increment(patch: Patch) -> None:
     real = effects.incremented
-
-    def doubled(text: bytes, delta: int) -> bytes | BadCommand:
-        once = real(text, delta)
-        return real(once, delta) if isinstance(once, bytes) else once
-
-    patch.setattr(effects, "incremented", doubled)
+    patch.setattr(effects, "incremented", lambda record, delta: real(record, 2 * delta))
 
 
 @noticed_by(r"applies entry \d+ with Reply.*, not Reply|has the sessions")
