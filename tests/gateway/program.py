@@ -68,9 +68,13 @@ def watches_resume_at_the_present() -> None:
     Stream.create = create_now
 
 
-def replies_have_the_mirrors_revision() -> None:
-    reply = Stream._reply
-    Stream._reply = lambda stream, _=0, **fields: reply(stream, stream._watches.mirror.revision, **fields)
+def watches_begin_later_than_they_say() -> None:
+    create = Stream.create
+
+    def create_late(stream: Stream, request: etcd.WatchCreateRequest) -> None:
+        create(stream, replace(request, start_revision=request.start_revision or stream._watches.latest + 2))
+
+    Stream.create = create_late
 
 
 if __name__ == "__main__":

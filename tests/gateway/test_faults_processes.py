@@ -130,7 +130,7 @@ BUGS = [
     (program.writes_ignore_changes_in_a_range, [freeze_gateway] * 3, (), "not linearizable"),
     (program.renewals_do_not_reach_the_leader, [], LEASE_STEPS, "/lock/"),
     (program.watches_resume_at_the_present, [kill_gateway], (), "the watcher at gateway"),
-    (program.replies_have_the_mirrors_revision, [freeze_gateway], ("watch_and_read",), "was created at revision"),
+    (program.watches_begin_later_than_they_say, [freeze_gateway], ("watch_and_read",), "was created at revision"),
 ][: None if DEEP else 1]
 
 
