@@ -95,6 +95,7 @@ def test_up_starts_what_does_not_run_and_down_stops_it(cli: Cli, made: Path) -> 
     """Both are idempotent: a second time is changed false."""
     up = cli("cluster up -o json -f", str(made)).json
     assert (up["changed"], up["started"], up["status"]["health"]) == (True, ["n1", "n2", "n3"], "healthy")
+    assert up["status"]["quota"] == {"data_bytes": 0, "quota_bytes": 1 << 28, "member": "n1", "exceeded": False}
     again = cli("cluster up -o json -f", str(made)).json
     assert (again["changed"], again["running"]) == (False, ["n1", "n2", "n3"])
     endpoints = ",".join(n.address for n in load_cluster_file(str(made)).nodes)

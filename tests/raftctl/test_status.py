@@ -785,3 +785,13 @@ def test_a_leader_that_uses_up_the_time_is_up_if_it_is_heard(cluster: FakeCluste
 def test_a_node_whose_machine_does_not_answer_may_run() -> None:
     view = build_view([LEADER, FOLLOWER], failures={"10.0.0.3:1": "no route to host"}, unreached=["10.0.0.3:1"])
     assert view.reasons == ("n3 is down or partitioned",)
+
+
+def test_status_lists_a_gateway_that_it_cannot_ask(
+    cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    status, url = cluster.status, f"https://{cluster.nodes[2].address}"
+    monkeypatch.setattr(cluster, "status", lambda node: msgspec.structs.replace(status(node), gateways={2: url}))
+    (gateway,) = cli("status -o json").json["gateways"]
+    assert "no credentials" in gateway.pop("reason")
+    assert gateway == {"member_id": 2, "member": "n2", "url": url, "state": "unknown", "ending": []}

@@ -16,6 +16,7 @@ from pathlib import Path
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.settings import NodeSettings
 from raftnode.wire import client as wire
+from raftnode.wire.client import QuotaStatus
 from tests.support.fake_node import FakeNode, make_status
 
 
@@ -54,6 +55,7 @@ def run_node(data_dir: Path) -> None:
         own.id,
         members,
         role="leader" if own.id == 1 and not leaderless else "follower",
+        quota=QuotaStatus(0, 1 << 28, members[0].name, 1 << 28, 1 << 30),
         leader_id=None if leaderless else 1,
         leader_address="" if leaderless else members[0].address,
         cluster_id=cluster.id,
