@@ -24,11 +24,14 @@ from raftctl.offline.log_entries import stamp_record
 from raftctl.output.output import wipe_progress
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key, escape_text, key_shown_as
-from raftctl.view.keys import may_read_log
+from raftctl.view.keys import may_read_log, readable_prefixes
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NotAllowedError, NotFound
 from raftnode.client.deadline import Deadline
 from raftnode.config.values import WHOLE_MAX
+from raftnode.wire.client import GetCaller
 from raftnode.wire.counted import counted
+from raftnode.wire.identity import parse_identity
 
 DELETION = Opt("--deletion", "Undo the deletion that has this revision.", "N", bounds=(1, WHOLE_MAX))
 REVISION = Opt("--revision", "Use the state of this revision.", "N", bounds=(1, WHOLE_MAX))
@@ -109,12 +112,7 @@ def _export_deletion(
     ctx: CommandContext, cluster: Cluster, exporter: Exporter, prefix: bytes, revision: int | None, *, hex_: bool
 ) -> _Source:
     """Export the keys of the latest deletion, or of the one with this revision. Raises CommandError."""
-    if not may_read_log(cluster.call_any, named=cluster.uses_tls):
-        raise NotAllowedError(
-            "cannot look for the deletion",
-            "reading the log needs the role backup or admin, without a limit to prefixes",
-            "use other credentials; or pass --revision with a recent revision before the deletion",
-        )
+    _check_rights(cluster)
     names = [prefix] if hex_ or (shown := key_shown_as(prefix)) is None else [prefix, shown]
     found, reach = from_any_member(ctx, cluster, lambda past: (_find(ctx, past, names, revision), str(past)))
     from_backup = "take the keys from a backup: " + ctx.command_line(deletion=None, snapshot="SNAPSHOT", yes=False)
@@ -131,6 +129,20 @@ def _export_deletion(
         "the first keys of this deletion are no longer available", reach, from_backup, code="E_INCOMPLETE"
     )
     return _Source(str(found), {"deletion": record}, {"deletion": first}, None if found.is_whole else lost)
+
+
+def _check_rights(cluster: Cluster) -> None:
+    """Raise NotAllowedError unless the caller may read the log, and compare its keys with the store's."""
+    ask, named = cluster.call_any, cluster.uses_tls
+    if may_read_log(ask, named=named) and readable_prefixes(ask, named=named):
+        return
+    name = parse_identity(ask(GetCaller(0)).uri).name
+    raise NotAllowedError(
+        "cannot look for the deletion",
+        "that needs the role admin, or backup and writer, without a limit to prefixes",
+        "pass --revision with a recent revision before the deletion; "
+        + advise("or get other credentials", "tls client", f"{name}-restore", "--role", "backup", "--role", "writer"),
+    )
 
 
 def _find(ctx: CommandContext, past: Past, prefixes: list[bytes], revision: int | None) -> Deletion | None:
