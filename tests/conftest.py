@@ -14,6 +14,7 @@ from hypothesis import HealthCheck, settings
 from raftnode.testing.nodes import reserved_ports
 from tests.support.clock import Clock
 from tests.support.idle_time import idle_seconds
+from tests.support.parts import PARTS, is_slow, parts_of
 from tests.support.scale import scaled
 
 pytest_plugins = ["tests.compatibility.plugin"]
@@ -39,12 +40,6 @@ gc.set_threshold(50_000)
 settings.register_profile("seeded", derandomize=True, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("seeded")
 
-SLOW = (
-    *("*_processes.py", "test_installed.py", "test_installed_embedded.py", "test_dependencies.py"),
-    *("test_planted_*.py", "test_linearizability.py", "test_readers.py", "test_load.py"),
-)
-"""The files with tests of real programs or of the tests themselves: they take as long as all others together."""
-
 FIRST = frozenset(
     {"test_examples_processes.py", "test_service_examples_processes.py", "test_pytest_plugin_processes.py"}
     | {"test_silent_member.py"}
@@ -52,20 +47,16 @@ FIRST = frozenset(
 """Long files whose names come late: one worker would still run them when the others are done."""
 
 
-def is_slow(file: Path) -> bool:
-    return any(map(file.match, SLOW))
-
-
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--part", choices=("quick", "slow"), help="only files that are not in SLOW, or only these")
+    parser.addoption("--part", choices=PARTS, help="only the files of this part: see tests/support/parts.py")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Leave out the files of the other part. pytest does not ask about files that the command line names."""
+    """Leave out the files of the other parts. pytest does not ask about files that the command line names."""
     part = config.getoption("part")
     if part is None or not collection_path.match("test_*.py"):
         return None
-    return is_slow(collection_path) != (part == "slow") or None
+    return part not in parts_of(collection_path) or None
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -96,7 +87,7 @@ def idle_time() -> Iterator[Callable[[], float]]:
 
 @pytest.fixture(autouse=True, scope="module")
 def clock(request: pytest.FixtureRequest) -> Iterator[Clock | None]:
-    """The clock of the default tests. The files in SLOW keep real time, which they share with their processes."""
+    """The clock of the default tests. The slow files keep real time, which they share with their processes."""
     if is_slow(request.path):
         yield None
         return

@@ -117,7 +117,6 @@ def run_period(*clusters: Loaded) -> list[Period]:
     return [each.end_period() for each in clusters]
 
 
-@pytest.mark.alone
 @pytest.mark.skipif(not DEEP, reason="it takes an hour")
 @pytest.mark.timeout((PERIODS + 2) * PERIOD_SECONDS + 60)
 def test_an_hour_of_5000_puts_a_second_changes_neither_memory_nor_p99_nor_cpu_time() -> None:

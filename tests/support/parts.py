@@ -1,0 +1,33 @@
+"""Which test file belongs to which part of a run. `tests/run` gives the name of a part to pytest's `--part`."""
+
+from pathlib import Path
+
+SLOW = (
+    *("*_processes.py", "test_installed*.py", "test_dependencies.py"),
+    *("test_planted_*.py", "test_linearizability.py", "test_readers.py", "test_load.py"),
+)
+"""The files with tests of real programs or of the tests themselves: they take as long as all others together."""
+
+DEEP_PARTS = {
+    "hour": ("test_hour_processes.py",),
+    "machines": ("deployment/test_day_processes.py", "kubernetes/*"),
+    "simulation": ("simulation/*",),
+    "planted": ("test_planted_*.py",),
+    "releases": ("test_installed*.py", "test_dependencies.py"),
+    "faults": ("faults/*", "test_faults_processes.py"),
+    "processes": SLOW,
+    "unit": ("*",),
+}
+"""A file belongs to the first part that matches it, so the deep run has each file once."""
+
+PARTS = ("quick", "slow", *DEEP_PARTS)
+
+
+def is_slow(file: Path) -> bool:
+    return any(map(file.match, SLOW))
+
+
+def parts_of(file: Path) -> tuple[str, str]:
+    """Return a file's part in CI, and its part in the deep run."""
+    deep = next(part for part, patterns in DEEP_PARTS.items() if any(map(file.match, patterns)))
+    return "slow" if is_slow(file) else "quick", deep
