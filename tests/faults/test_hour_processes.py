@@ -1,23 +1,31 @@
 """An hour under a steady load makes a cluster neither larger nor slower.
 
-The speed of a shared machine changes by far more than 10% in an hour. So the last five minutes of the cluster are
-compared with the first five minutes of a second one, which runs at the same time and under the same load. Memory does
-not depend on the machine's speed, so it is compared with the cluster's own first five minutes.
+The cluster has default settings, a gateway, and the leases, watches and backups of routine.py. Its retained log reaches
+the budget in the first five minutes. From the next five on, memory, open files and disk use must stay level.
+
+The speed of a shared machine changes by far more than 10% in an hour. So the speed in the last five minutes is compared
+with that of a cluster that is five minutes old, and runs at the same time and under the same load.
 """
 
+import json
+import os
 import select
 import statistics
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
 from typing import Final, NamedTuple
 
 import pytest
 
 from raftctl.commands.cluster.figures import Figures
 from raftctl.commands.cluster.load import IDLE_S, Driver, Lane, Load
+from raftnode.client import Client
 from tests.benchmarks import costs
 from tests.faults.clusters import assert_members_equal
+from tests.faults.routine import PREFIX, routine
+from tests.gateway.processes import WAIT_S, Gateway, running_gateway, wait_until
 from tests.support.processes import ProcessCluster
 from tests.support.scale import DEEP
 
@@ -28,37 +36,65 @@ LOAD: Final = Load("put", connections=20, depth=25, keys=10_000, value=costs.VAL
 """The connections take turns. Each sends `depth` puts at once, whether or not the earlier ones are answered."""
 TURNS_PER_SECOND: Final = PUTS_PER_SECOND // LOAD.depth
 GROWTH_MAX: Final = 1.1
+SEGMENTS_MB: Final = 3 * 64
+"""Each of the three logs is freed in whole segments, so the peaks of the disk use differ by up to this much."""
+RETAINED_ENTRIES_MIN: Final = 400_000
+"""Twice what the two ordinary snapshots cover."""
+
+
+class Usage(NamedTuple):
+    """The resident memory and the descriptors of all nodes and of the gateway, and all their files with the backups."""
+
+    nodes_mb: float
+    gateway_mb: float
+    nodes_files: float
+    gateway_files: float
+    disk_mb: float
 
 
 class Period(NamedTuple):
     """The figures of five minutes."""
 
-    memory_mb: float
-    """The resident memory of all nodes, in the median."""
+    usage: Usage
+    """Medians, but the peak of the disk use, because the log shrinks in large steps."""
     p99_ms: float
     cpu_us: float
-    """The CPU time of all nodes for one put."""
+    """The CPU time of all nodes and the gateway for one put."""
+
+
+def disk_mb(directory: Path) -> float:
+    blocks = 0
+    for path in directory.rglob("*"):
+        with suppress(FileNotFoundError):  # a deleted segment or snapshot takes no space
+            blocks += path.stat().st_blocks
+    return blocks * 512 / 2**20
 
 
 class Loaded:
     """The connections that write to a cluster, and what they cost it."""
 
-    def __init__(self, cluster: ProcessCluster) -> None:
+    def __init__(self, cluster: ProcessCluster, gateway: Gateway, check_routine: Callable[[], None]) -> None:
+        self._directory, self._check_routine = cluster.path, check_routine
         self._figures = Figures()
         nodes = costs.nodes_of(cluster)
         self.lanes = [
             Lane(number, nodes, self._figures, LOAD.maker(number), depth=LOAD.depth, sessions=True)
             for number in range(LOAD.connections)
         ]
-        self._pids = [cluster.pid(name) for name in cluster.names]
-        self._memory: list[float] = []
+        self._pids = [*map(cluster.pid, cluster.names), gateway.process.pid]
+        self._samples: list[Usage] = []
         self._cpu_s = self._cpu_time()
 
     def _cpu_time(self) -> float:
         return sum(map(costs.processor_time, self._pids))
 
-    def measure_memory(self) -> None:
-        self._memory.append(sum(map(costs.resident_mb, self._pids)))
+    def measure_usage(self) -> None:
+        self._check_routine()
+        *nodes_mb, gateway_mb = map(costs.resident_mb, self._pids)
+        *nodes_files, gateway_files = (len(os.listdir(f"/proc/{pid}/fd")) for pid in self._pids)
+        self._samples.append(
+            Usage(sum(nodes_mb), gateway_mb, sum(nodes_files), gateway_files, disk_mb(self._directory))
+        )
 
     def end_period(self) -> Period:
         """Return the figures since the last call. Fails unless every put has succeeded."""
@@ -67,25 +103,39 @@ class Loaded:
         puts = len(figures.latencies)
         assert puts == PUTS_PER_SECOND * PERIOD_SECONDS
         figures.latencies.sort()
-        period = Period(
-            statistics.median(self._memory), figures.percentile_ms(0.99), (self._cpu_s - before) / puts * 1e6
-        )
+        *steady, disk = zip(*self._samples, strict=True)
+        usage = Usage(*(round(statistics.median(each)) for each in steady), round(max(disk)))
+        period = Period(usage, figures.percentile_ms(0.99), (self._cpu_s - before) / puts * 1e6)
         figures.latencies.clear()
-        self._memory.clear()
+        self._samples.clear()
         return period
 
 
 @contextmanager
 def loaded_cluster() -> Iterator[Loaded]:
-    with costs.cluster_of() as cluster:
-        loaded = Loaded(cluster)
-        driver = Driver(loaded.lanes)
-        try:
-            driver.open()
-            yield loaded
-        finally:
-            driver.close()
+    with (
+        costs.cluster_of() as cluster,
+        running_gateway(cluster.path, cluster.addresses[cluster.wait_leader()]) as gateway,
+    ):
+        with routine(cluster, gateway) as check_routine:
+            loaded = Loaded(cluster, gateway, check_routine)
+            driver = Driver(loaded.lanes)
+            try:
+                driver.open()
+                yield loaded
+            finally:
+                driver.close()
+        with Client(cluster.endpoints, timeout=WAIT_S) as client:
+            wait_until(lambda: not list(client.list(PREFIX)))
+            revision = client.put("last", "").revision
+        wait_until(lambda: gateway.metric("watchers") == 0)
+        assert_past_is_retained(cluster, revision - RETAINED_ENTRIES_MIN)
         assert_members_equal(cluster)
+
+
+def assert_past_is_retained(cluster: ProcessCluster, revision: int) -> None:
+    saved = cluster.raftctl("snapshot", "save", str(cluster.path / "past.snap"), f"--revision={revision}", "-o", "json")
+    assert json.loads(saved.stdout)["index"] == revision
 
 
 def take_answers(lanes: list[Lane], until: float) -> None:
@@ -107,7 +157,7 @@ def run_period(*clusters: Loaded) -> list[Period]:
         lanes[turn % len(lanes)].begin()
         if turn % per_second == 0:
             for each in clusters:
-                each.measure_memory()
+                each.measure_usage()
         take_answers(lanes, begun + (turn + 1) / per_second)
     assert time.perf_counter() - begun < 1.01 * PERIOD_SECONDS, "this machine is too busy to send the load"
     deadline = time.perf_counter() + IDLE_S
@@ -119,15 +169,18 @@ def run_period(*clusters: Loaded) -> list[Period]:
 
 @pytest.mark.skipif(not DEEP, reason="it takes an hour")
 @pytest.mark.timeout((PERIODS + 2) * PERIOD_SECONDS + 60)
-def test_an_hour_of_5000_puts_a_second_changes_neither_memory_nor_p99_nor_cpu_time() -> None:
+def test_an_hour_of_5000_puts_a_second_makes_a_cluster_neither_larger_nor_slower() -> None:
     with loaded_cluster() as old:
         periods: list[Period] = []
-        while len(periods) < PERIODS - 1:
+        while len(periods) < PERIODS - 2:
             periods += run_period(old)
             print(len(periods), periods[-1], flush=True)
         with loaded_cluster() as new:
-            last, control = run_period(old, new)
-        print(PERIODS, last, "and beside it a new cluster:", control)
-    assert max(period.memory_mb for period in (*periods, last)) <= GROWTH_MAX * periods[0].memory_mb
+            while len(periods) < PERIODS:
+                last, control = run_period(old, new)
+                periods.append(last)
+                print(len(periods), last, "and beside it a new cluster:", control, flush=True)
+    for name, _filling, settled, *later in zip(Usage._fields, *(period.usage for period in periods), strict=True):
+        assert max(later) <= (settled + SEGMENTS_MB if name == "disk_mb" else GROWTH_MAX * settled), name
     assert last.p99_ms <= GROWTH_MAX * control.p99_ms
     assert last.cpu_us <= GROWTH_MAX * control.cpu_us
