@@ -1,7 +1,7 @@
 """Makes mutants: functions of the program with one small mistake, such as `<=` for `<` or an assignment left out."""
 
 import ast
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
 from types import CodeType
@@ -17,6 +17,11 @@ SWAPPED: dict[type[ast.AST], type[ast.AST]] = {
 
 TEXTS = (ast.Raise, ast.Assert, ast.JoinedStr)
 """What is not mutated: mostly the words of messages."""
+
+MARKS = "_reached"
+"""The built-in name of the bytes that probes set."""
+
+Definition = ast.FunctionDef | ast.AsyncFunctionDef
 
 Place = tuple[str, int]
 """Where a module has a function: its qualified name, and its first line."""
@@ -34,6 +39,10 @@ class Mutant:
     line: int
     was: str
     now: str
+
+    @property
+    def package(self) -> str:
+        return "/".join(self.function[0].split("/")[:2])
 
     def __str__(self) -> str:
         path, (name, _) = self.function
@@ -61,14 +70,29 @@ def mutated(mutant: Mutant) -> CodeType:
     return _codes(tree, path)[place]
 
 
-def probed(path: str, statements: Mapping[Place, str]) -> dict[Place, CodeType]:
-    """Return the code of functions of a module, each with a statement that it executes first."""
-    tree = ast.parse(_source(path))
-    functions = dict(_functions(tree))
-    for place, statement in statements.items():
-        functions[place].body[:0] = ast.parse(statement).body
-    codes = _codes(tree, path)
-    return {place: codes[place] for place in statements}
+def probed(sample: Sequence[Mutant]) -> dict[Function, CodeType]:
+    """Return the functions of these mutants unchanged, but for a probe before each mutant's statement.
+
+    A probe sets the byte of `MARKS` at the mutant's position in the sample.
+    """
+    trees = {path: ast.parse(_source(path)) for path in {mutant.function[0] for mutant in sample}}
+    probes = _Probes()
+    for position, mutant in enumerate(sample):
+        path, place = mutant.function
+        function = dict(_functions(trees[path]))[place]
+        node, _, _ = list(_changes(function))[mutant.number]
+        probes.before.setdefault(_line_of(function, node), []).extend(ast.parse(f"{MARKS}[{position}] = 1").body)
+    codes = {path: _codes(probes.visit(tree), path) for path, tree in trees.items()}
+    return {(path, place): codes[path][place] for path, place in (mutant.function for mutant in sample)}
+
+
+class _Probes(ast.NodeTransformer):
+    def __init__(self) -> None:
+        self.before: dict[ast.AST, list[ast.stmt]] = {}
+
+    def visit(self, node: ast.AST) -> ast.AST | list[ast.AST]:
+        self.generic_visit(node)
+        return [*self.before[node], node] if node in self.before else node
 
 
 @cache
@@ -76,16 +100,16 @@ def _source(path: str) -> str:
     return (ROOT / path).read_text()
 
 
-def _functions(tree: ast.AST, prefix: str = "") -> Iterator[tuple[Place, ast.FunctionDef]]:
+def _functions(tree: ast.AST, prefix: str = "") -> Iterator[tuple[Place, Definition]]:
     """Give functions and methods with their places. Functions inside functions belong to these."""
     for node in ast.iter_child_nodes(tree):
-        if isinstance(node, ast.FunctionDef):
+        if isinstance(node, Definition):
             yield (prefix + node.name, min(n.lineno for n in (node, *node.decorator_list))), node
         elif isinstance(node, ast.ClassDef):
             yield from _functions(node, f"{prefix}{node.name}.")
 
 
-def _changes(function: ast.FunctionDef) -> Iterator[tuple[ast.expr | ast.stmt, str, object]]:
+def _changes(function: Definition) -> Iterator[tuple[ast.expr | ast.stmt, str, object]]:
     """Give each change as a node of the function, one of the node's fields, and the field's new value."""
     for statement in function.body:
         for node in _walk(statement):
@@ -117,7 +141,7 @@ def _changes_of(node: ast.AST) -> Iterator[tuple[str, object]]:
             yield "value", value + 1
         case ast.If(test=test) | ast.While(test=test) | ast.IfExp(test=test):
             yield "test", ast.UnaryOp(ast.Not(), test)
-        case ast.Expr(value=ast.Call()) if "super()" not in ast.unparse(node):
+        case ast.Expr(value=ast.Call() | ast.Await()) if "super()" not in ast.unparse(node):
             yield "value", ast.Constant(None)
         case ast.Assign(targets=[ast.Attribute() | ast.Subscript()]):
             yield "targets", [ast.Name("_", ast.Store())]
@@ -125,7 +149,7 @@ def _changes_of(node: ast.AST) -> Iterator[tuple[str, object]]:
             yield "id", {"min": "max", "max": "min"}[name]
 
 
-def _line_of(function: ast.FunctionDef, node: ast.AST) -> ast.AST:
+def _line_of(function: Definition, node: ast.AST) -> ast.AST:
     """Return the statement that holds `node`."""
     return min(
         (found for found in ast.walk(function) if isinstance(found, ast.stmt) and node in ast.walk(found)),

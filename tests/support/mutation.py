@@ -1,17 +1,16 @@
 """Mutants of the program: the deep run's search for lines that no directed test looks at.
 
-    python -m tests.support.mutation                  a sample of all mutants
-    python -m tests.support.mutation --seed 7         another sample
-    python -m tests.support.mutation --only core/log  the mutants of these modules
+    python -m tests.support.mutation gateway               a sample of the gateway's mutants
+    python -m tests.support.mutation gateway --seed 7      another sample
+    python -m tests.support.mutation node --only core/log  a sample of these modules
+    python -m tests.support.mutation node --at wal.py:120  all mutants of this line, to check a new test
 
-For each mutant, a forked process runs the directed tests that reach the mutated function, until one fails. Mutants that
+For each mutant, a forked process runs the directed tests that reach the mutated line, until one fails. Mutants that
 survive are printed. Some of them change nothing that anyone can observe, so the run fails only if fewer are caught than
 `CAUGHT_MIN` demands.
 """
 
 import argparse
-import builtins
-import gc
 import json
 import os
 import random
@@ -20,93 +19,52 @@ import signal
 import sys
 import tempfile
 import time
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from fnmatch import fnmatch
+from itertools import compress
 from pathlib import Path
-from types import CodeType, FunctionType
 from typing import TypeVar
 
 import pytest
 
-from tests.support.mutants import Function, Mutant, mutants, mutated, probed
-from tests.support.paths import ROOT
-from tests.support.scale import MUTANTS
-
-MUTATED = (
-    "raftnode/core/*.py",
-    "raftnode/storage/*.py",
-    "raftnode/machine/*.py",
-    "raftnode/wire/*.py",
-    "raftnode/replica/*.py",
-    "raftnode/daemon/network/inbound.py",
-    "raftnode/daemon/network/connections.py",
-    "raftnode/daemon/network/outbound.py",
-    "raftnode/daemon/network/flow_control.py",
-    "raftnode/daemon/loop.py",
-)
-"""fnmatch patterns: a star also stands for folders."""
-
-TESTS = ("core", "storage", "machine", "wire", "replica", "daemon")
-"""The packages with directed tests."""
-
-NO_DIRECTED_TESTS = (
-    "tests/core/test_exploration.py",
-    "tests/core/test_simulator.py",
-    "tests/core/test_planted_mistakes.py",
-    "tests/storage/test_wal_crash.py",
-    "tests/storage/test_wal_random.py",
-    "tests/machine/test_*_model.py",
-    "tests/replica/test_replica_hostile.py",
-)
-"""Tests of many random operations, too slow to run for each mutant."""
-
-PROCESSES = ("import subprocess", "from tests.support.processes")
-"""What a file says whose tests start processes: a mutant does not get into these."""
+from tests.support.mutants import Mutant, mutants, mutated, probed
+from tests.support.mutation_targets import TARGETS, Target, files
+from tests.support.patching import patch
 
 CAUGHT_MIN = 0.7
-"""The part of the sample that must be caught. Measured: 118 of 150."""
+"""The part of the sample that must be caught."""
 
 MEMORY_MAX = 4 << 30
 """Bytes of address space for each process: a mutant may collect things for ever."""
 
-TEST_SECONDS_MAX = 20.0
+TEST_SECONDS_MAX = 40.0
 """How long the tests of one mutant may take together, by their usual times. The shortest come first."""
 
 WORKERS = os.cpu_count() or 1
 
+BROKEN = 3
+"""The exit code of a forked process after an error outside the tests."""
+
 T = TypeVar("T")
 
 
-def directed_tests() -> list[str]:
-    """Return the test files that are run for the mutants."""
-    found = []
-    for path in sorted(path for package in TESTS for path in (ROOT / "tests" / package).rglob("test_*.py")):
-        name, text = str(path.relative_to(ROOT)), path.read_text()
-        if not any(fnmatch(name, slow) for slow in NO_DIRECTED_TESTS) and not any(word in text for word in PROCESSES):
-            found.append(name)
-    return found
-
-
-def draw(only: str, count: int, seed: int) -> list[Mutant]:
-    """Return a sample of the mutants of the modules whose path begins with `only`."""
-    paths = sorted(str(path.relative_to(ROOT)) for path in (ROOT / "raftnode").rglob("*.py"))
-    chosen = [path for path in paths if any(fnmatch(path, pattern) for pattern in MUTATED)]
-    every = [mutant for path in chosen if path.startswith(f"raftnode/{only}") for mutant in mutants(path)]
-    return sorted(random.Random(seed).sample(every, min(count, len(every))))
+def mutants_of(target: Target, only: str) -> list[Mutant]:
+    """Return the mutants of the modules whose path contains `only`."""
+    return [mutant for path in files(target.modules) if only in path for mutant in mutants(path)]
 
 
 @dataclass
 class Reach:
-    """How long each test takes, by its number, and which tests reach each function."""
+    """How long each test takes, by its number, and which tests reach each mutant."""
 
     seconds: dict[int, float] = field(default_factory=dict)
-    tests: dict[Function, list[int]] = field(default_factory=dict)
+    tests: dict[Mutant, list[int]] = field(default_factory=dict)
 
-    def tests_of(self, function: Function) -> list[int]:
-        """Return the tests to run for a mutant of `function`, the shortest first."""
+    def tests_of(self, mutant: Mutant) -> list[int]:
+        """Return the tests to run for a mutant, the shortest first."""
         chosen, left = [], TEST_SECONDS_MAX
-        for test in sorted(self.tests[function], key=self.seconds.__getitem__):
+        for test in sorted(self.tests[mutant], key=self.seconds.__getitem__):
             left -= self.seconds[test]
             if left < 0 and chosen:
                 break
@@ -120,7 +78,6 @@ class Mutation:
     def __init__(self, sample: Sequence[Mutant]) -> None:
         self._sample = sample
         self._items: list[pytest.Item] = []
-        self._functions: dict[Function, list[FunctionType]] = {}
         self._failed = False
         self.survived: list[Mutant] = []
 
@@ -140,19 +97,20 @@ class Mutation:
         if session.testsfailed:
             raise session.Interrupted(f"{session.testsfailed} errors during collection")
         self._items = session.items
-        self._find_functions()
         began = time.monotonic()
         reach = self._reach()
         print(f"{len(self._items)} directed tests, once: {time.monotonic() - began:.0f} s", flush=True)
         for mutant in self._sample:
-            if not reach.tests[mutant.function]:
+            if not reach.tests[mutant]:
                 self._note(mutant, "no directed test reaches it")
-        tried = [mutant for mutant in self._sample if reach.tests[mutant.function]]
+        tried = [mutant for mutant in self._sample if reach.tests[mutant]]
         # The longest first, so that no worker has a long one left when the others are done.
-        tried.sort(key=lambda mutant: -sum(reach.seconds[test] for test in reach.tests_of(mutant.function)))
+        tried.sort(key=lambda mutant: -sum(reach.seconds[test] for test in reach.tests_of(mutant)))
         for mutant, code in in_processes(tried, lambda mutant: self._try(mutant, reach)):
             if code == 0:
-                self._note(mutant, "survived")
+                self._note(mutant, f"survived {len(reach.tests_of(mutant))} of {len(reach.tests[mutant])} tests")
+            elif code == BROKEN:
+                raise RuntimeError(f"cannot try {mutant}")
         return True
 
     def _note(self, mutant: Mutant, what: str) -> None:
@@ -161,28 +119,14 @@ class Mutation:
 
     def _try(self, mutant: Mutant, reach: Reach) -> int:
         """Run the tests of a mutant in this process. Return 1 if one fails."""
-        tests = reach.tests_of(mutant.function)
-        limit = int(10 + 5 * sum(reach.seconds[test] for test in tests))
+        tests = reach.tests_of(mutant)
+        for test in tests:
+            self._items[test].add_marker(pytest.mark.timeout(20 + 3 * reach.seconds[test]), append=False)
+        limit = int(60 + 5 * sum(reach.seconds[test] for test in tests))
         resource.setrlimit(resource.RLIMIT_CPU, (limit, limit))
         resource.setrlimit(resource.RLIMIT_AS, (MEMORY_MAX, MEMORY_MAX))
-        self._replace(mutant.function, mutated(mutant))
-        for _ in self._run(tests):
-            if self._failed:
-                return 1
-        return 0
-
-    def _find_functions(self) -> None:
-        gc.unfreeze()  # see tests/conftest.py
-        for found in gc.get_objects():
-            if isinstance(found, FunctionType) and found.__code__.co_filename.startswith(f"{ROOT}/"):
-                code = found.__code__
-                path = code.co_filename.removeprefix(f"{ROOT}/")
-                self._functions.setdefault((path, (code.co_qualname, code.co_firstlineno)), []).append(found)
-        gc.freeze()
-
-    def _replace(self, function: Function, code: CodeType) -> None:
-        for found in self._functions.get(function, []):
-            found.__code__ = code
+        patch(Path(tempfile.mkdtemp()), {mutant.function: mutated(mutant)})
+        return int(any(self._failed for _ in self._run(tests)))
 
     def _run(self, tests: Sequence[int]) -> Iterator[int]:
         """Run tests, and give the number of each one when it has ended."""
@@ -193,39 +137,30 @@ class Mutation:
 
     def _reach(self) -> Reach:
         """Run every test once without mutants. Those that fail, such as for want of time, are left out."""
-        functions = sorted({mutant.function for mutant in self._sample})
-        files = sorted({item.path for item in self._items})
-        found = Reach(tests={function: [] for function in functions})
-        reached: set[int] = set()
-        vars(builtins)["_reached"] = reached
-        originals = [(found, found.__code__) for function in functions for found in self._functions.get(function, [])]
-        for path in sorted({path for path, _ in functions}):
-            statements = {place: f"_reached.add({n})" for n, (where, place) in enumerate(functions) if where == path}
-            for place, code in probed(path, statements).items():
-                self._replace((path, place), code)
+        paths = sorted({item.path for item in self._items})
+        found, codes = Reach(tests={mutant: [] for mutant in self._sample}), probed(self._sample)
+        directories = {path: Path(tempfile.mkdtemp()) for path in paths}
 
         def watch(path: Path) -> int:
+            marks = patch(directories[path], codes, len(self._sample))
             notes, began = [], time.monotonic()
             for test in self._run([number for number, item in enumerate(self._items) if item.path == path]):
-                notes.append((test, time.monotonic() - began, sorted(reached), self._failed))
-                reached.clear()
+                notes.append((test, time.monotonic() - began, list(marks[:]), self._failed))
+                marks[:] = bytes(len(marks))
                 began, self._failed = time.monotonic(), False
-            Path(directory, str(files.index(path))).write_text(json.dumps(notes))
+            (directories[path] / "notes").write_text(json.dumps(notes))
             return 0
 
-        with tempfile.TemporaryDirectory(prefix="raftnode-mutants-") as directory:
-            for path, code in in_processes(files, watch):
-                if code:
-                    raise RuntimeError(f"the process that ran {path} ended with {code}")
-                for test, seconds, numbers, failed in json.loads(Path(directory, str(files.index(path))).read_text()):
-                    if failed:
-                        print(f"left out, because it fails without a mutant: {self._items[test].nodeid}", flush=True)
-                        continue
-                    found.seconds[test] = seconds
-                    for number in numbers:
-                        found.tests[functions[number]].append(test)
-        for function, code in originals:
-            function.__code__ = code
+        for path, code in in_processes(paths, watch):
+            if code:
+                raise RuntimeError(f"the process that ran {path} ended with {code}")
+            for test, seconds, marks, failed in json.loads((directories[path] / "notes").read_text()):
+                if failed:
+                    print(f"left out, because it fails without a mutant: {self._items[test].nodeid}", flush=True)
+                    continue
+                found.seconds[test] = seconds
+                for mutant in compress(self._sample, marks):
+                    found.tests[mutant].append(test)
         return found
 
 
@@ -243,7 +178,7 @@ def in_processes(todo: Iterable[T], act: Callable[[T], int]) -> Iterator[tuple[T
                 yield ended()
             pid = os.fork()
             if pid == 0:
-                code = 3
+                code = BROKEN
                 try:
                     nothing = os.open(os.devnull, os.O_RDWR)
                     for standard in range(3):
@@ -267,25 +202,27 @@ def main() -> int:
     parser = argparse.ArgumentParser(
         prog=f"python -m {__spec__.name}", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("--mutants", type=int, default=MUTANTS, help=f"how many are drawn (default {MUTANTS})")
+    parser.add_argument("target", choices=TARGETS)
+    parser.add_argument("--mutants", type=int, help="how many are drawn")
     parser.add_argument("--seed", type=int, default=1, help="which are drawn (default 1)")
     parser.add_argument("--only", default="", help="only modules of this path, such as core/log or storage")
+    parser.add_argument("--at", nargs="+", default=[""], metavar="FILE:LINE", help="only the mutants of these lines")
+    parser.add_argument("--tests", nargs="+", metavar="FILE", help="run these tests instead of the target's")
     arguments = parser.parse_args()
-    began = time.monotonic()
-    sample = draw(arguments.only, arguments.mutants, arguments.seed)
+    began, target = time.monotonic(), TARGETS[arguments.target]
+    lines = tuple(arguments.at)
+    every = [each for each in mutants_of(target, arguments.only) if f"{each.function[0]}:{each.line}".endswith(lines)]
+    if not every:
+        parser.error(f"{arguments.target} has no such mutants")
+    sample = sorted(random.Random(arguments.seed).sample(every, min(arguments.mutants or target.mutants, len(every))))
+    print(f"{len(sample)} of {len(every)} mutants are drawn", flush=True)
     plugin = Mutation(sample)
-    options = [
-        "-q",
-        "--capture=no",
-        "-p",
-        "no:cacheprovider",
-        "-o",
-        "tmp_path_retention_policy=none",
-        "-o",
-        "timeout=20",
-    ]
-    with tempfile.TemporaryDirectory(prefix="raftnode-mutants-") as tempfile.tempdir:
-        code = pytest.main([*options, *directed_tests()], plugins=[plugin])
+    options = ["-q", "--capture=no", "-p", "no:cacheprovider", "-o", "tmp_path_retention_policy=none"]
+    with tempfile.TemporaryDirectory(prefix="mutants-") as tempfile.tempdir:
+        code = pytest.main([*options, *(arguments.tests or files(target.tests))], plugins=[plugin])
+    survivors = Counter(mutant.package for mutant in plugin.survived)
+    for package, count in Counter(mutant.package for mutant in sample).items():
+        print(f"{package}: {count - survivors[package]} of {count}")
     caught = len(sample) - len(plugin.survived)
     print(f"{caught} of {len(sample)} mutants are caught (seed {arguments.seed}, {time.monotonic() - began:.0f} s)")
     return int(code) or int(caught < CAUGHT_MIN * len(sample))

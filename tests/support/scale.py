@@ -158,8 +158,5 @@ THINK_SECONDS = 0.008
 Clients without a pause take both cores for as long as a test waits for anything.
 """
 
-MUTANTS = 150
-"""How many mutants are drawn of the 8,500 that there are (tests/support/mutation.py)."""
-
 SECONDS_MAX = scaled(900, 3600 * max(1, round(FACTOR)))
 """The time limit of a test that runs seeds. Every other test has the limit in pyproject.toml."""

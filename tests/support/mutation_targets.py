@@ -1,0 +1,66 @@
+"""Which modules are mutated, and which tests have to notice it. In the patterns, a star also stands for folders."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from fnmatch import fnmatch
+
+from tests.support.paths import ROOT
+
+LEFT_OUT = (
+    # A mutant does not get into the processes of nodes and machines.
+    "raftctl/deploy/machine/report.py",
+    *(f"tests/{package}/*_processes.py" for package in ("core", "storage", "daemon")),
+    # Too slow to run for each mutant.
+    "tests/*/test_planted_*.py",
+    "tests/core/test_exploration.py",
+    "tests/core/test_simulator.py",
+    "tests/deployment/test_day_processes.py",
+    "tests/gateway/test_faults_processes.py",
+    "tests/machine/test_*_model.py",
+    "tests/replica/test_replica_hostile.py",
+    "tests/storage/test_wal_crash.py",
+    "tests/storage/test_wal_random.py",
+)
+
+
+@dataclass(frozen=True)
+class Target:
+    modules: Sequence[str]
+    tests: Sequence[str]
+    mutants: int
+    """The size of the sample."""
+
+
+NODE_PACKAGES = ("core", "storage", "machine", "wire", "replica")
+TARGETS = {
+    "node": Target(
+        modules=[
+            *(f"raftnode/{package}/*" for package in NODE_PACKAGES),
+            *(f"raftnode/daemon/network/{name}.py" for name in ("inbound", "connections", "outbound", "flow_control")),
+            "raftnode/daemon/loop.py",
+        ],
+        tests=[f"tests/{package}/*test_*" for package in (*NODE_PACKAGES, "daemon")],
+        mutants=150,
+    ),
+    "gateway": Target(modules=["raftnode/gateway/*"], tests=["tests/gateway/test_*"], mutants=150),
+    "deploy": Target(modules=["raftctl/deploy/*"], tests=["tests/deployment/test_*"], mutants=100),
+    "replay": Target(
+        modules=["raftnode/storage/replay.py", "raftctl/commands/past/*"],
+        tests=[
+            "tests/storage/test_replay.py",
+            *(f"tests/raftctl/test_{name}.py" for name in ("past", "log_stamps", "kv_restore", "kv_undo", "recover")),
+        ],
+        mutants=150,
+    ),
+}
+
+
+def files(patterns: Sequence[str]) -> list[str]:
+    """Return the Python files that match, relative to the checkout."""
+    folders = {pattern.partition("/")[0] for pattern in patterns}
+    paths = (str(path.relative_to(ROOT)) for folder in folders for path in (ROOT / folder).rglob("*.py"))
+    return sorted(path for path in paths if _matches(path, patterns) and not _matches(path, LEFT_OUT))
+
+
+def _matches(path: str, patterns: Sequence[str]) -> bool:
+    return any(fnmatch(path, pattern) for pattern in patterns)
