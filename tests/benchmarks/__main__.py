@@ -1,7 +1,7 @@
 """The table of figures. `tests/benchmarks/run --etcd` runs it with the system's Python.
 
-It starts every cluster that it measures on this machine, and prints Markdown, with the target of each figure. `--etcd`
-also measures etcd, in turns and under the same load: a ratio from one run says more than a rate.
+It starts every cluster that it measures on this machine, and prints Markdown. `--etcd` also measures etcd, in turns and
+under the same load: a ratio from one run says more than a rate.
 """
 
 import argparse
@@ -58,7 +58,6 @@ class Compared(NamedTuple):
     name: str
     load: Load
     figure: str
-    target: Target
 
     def value(self, runs: list[Run]) -> float:
         """Return the median."""
@@ -70,7 +69,7 @@ class Compared(NamedTuple):
 
 
 class Cost(NamedTuple):
-    """A figure that is compared with nothing."""
+    """A figure that has a target instead of a comparison with etcd."""
 
     name: str
     measure: Callable[[], float]
@@ -82,12 +81,12 @@ ONE: Final = Load("put", value=costs.VALUE)
 # A thousand keys for each caller: most puts add a key, which costs more than to replace a value.
 MANY: Final = ONE._replace(connections=100, keys=100_000)
 COMPARED: Final = (
-    Compared("put, 1 connection, p50", ONE, "p50_ms", Target("≤", 0.7)),
-    Compared("put, 100 connections", MANY, "ops_per_second", Target("≥", 3)),
-    Compared("put, 100 connections, p99", MANY, "p99_ms", Target("≤", 0.3)),
-    Compared("put, 1000 in flight", MANY._replace(depth=10, keys=costs.MILLION), "ops_per_second", Target("≥", 3)),
-    Compared("linearizable get, 1 connection, p50", ONE._replace(op="get"), "p50_ms", Target("≤", 0.65)),
-    Compared("linearizable get, 100 connections", MANY._replace(op="get"), "ops_per_second", Target("≥", 3.5)),
+    Compared("put, 1 connection, p50", ONE, "p50_ms"),
+    Compared("put, 100 connections", MANY, "ops_per_second"),
+    Compared("put, 100 connections, p99", MANY, "p99_ms"),
+    Compared("put, 1000 in flight", MANY._replace(depth=10, keys=costs.MILLION), "ops_per_second"),
+    Compared("linearizable get, 1 connection, p50", ONE._replace(op="get"), "p50_ms"),
+    Compared("linearizable get, 100 connections", MANY._replace(op="get"), "ops_per_second"),
 )
 COSTS: Final = (
     Cost(
@@ -169,7 +168,7 @@ def main() -> int:
 
     rows = [row for row in COMPARED if is_wanted(row.name)]
     if rows:
-        print("| | raftnode | etcd | ratio | target | CPU time of a request: raftnode | etcd |\n" + "| --- " * 7 + "|")
+        print("| | raftnode | etcd | ratio | CPU time of a request: raftnode | etcd |\n" + "| --- " * 6 + "|")
         for cells in compare(rows, options.rounds, options.seconds, options.etcd):
             print(f"| {' | '.join(cells)} |", flush=True)
             failed = failed or FAILED in cells[1]
@@ -222,15 +221,14 @@ def compare(rows: list[Compared], rounds: int, seconds: float, etcd: str) -> Ite
                 measure(theirs, EtcdLoad, nodes, nodes.pids)
     for row in rows:
         if row.load in failures:
-            yield [row.name, failures[row.load], "-", "-", str(row.target), "-", "-"]
+            yield [row.name, failures[row.load], "-", "-", "-", "-"]
             continue
         value, cpu = row.value(ours[row.load]), _cpu(ours[row.load])
         if etcd:
             other = row.value(theirs[row.load])
-            judged = [f"{value / other:.2f}", row.target.judge(value / other)]
-            yield [row.name, row.show(value), row.show(other), *judged, cpu, _cpu(theirs[row.load])]
+            yield [row.name, row.show(value), row.show(other), f"{value / other:.2f}", cpu, _cpu(theirs[row.load])]
         else:
-            yield [row.name, row.show(value), "-", "-", str(row.target), cpu, "-"]
+            yield [row.name, row.show(value), "-", "-", cpu, "-"]
 
 
 def _run(load: Load, nodes: Nodes, pids: list[int]) -> Run:

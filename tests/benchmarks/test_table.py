@@ -63,9 +63,9 @@ def test_a_load_with_errors_spoils_only_its_own_rows(monkeypatch: pytest.MonkeyP
     monkeypatch.setattr(costs, "cluster_of", lambda: nullcontext(SimpleNamespace(names=[])))
     monkeypatch.setattr(costs, "nodes_of", lambda cluster: None)
     monkeypatch.setattr(table, "_run", run)
-    rows = [table.Compared(op, Load(op), "p50_ms", table.Target("≤", 1)) for op in ("put", "get")]
+    rows = [table.Compared(op, Load(op), "p50_ms") for op in ("put", "get")]
     assert list(table.compare(rows, 2, 1.0, "")) == [
-        ["put", "failed: AssertionError 3 timed_out", "-", "-", "≤ 1", "-", "-"],
-        ["get", "2.00 ms", "-", "-", "≤ 1", "40 µs", "-"],
+        ["put", "failed: AssertionError 3 timed_out", "-", "-", "-", "-"],
+        ["get", "2.00 ms", "-", "-", "40 µs", "-"],
     ]
     assert seen == ["put", "get", "get"]
