@@ -18,9 +18,17 @@ import tomli_w
 from raftctl import main as raftctl_main
 from tests.support.documents import OPERATIONS, README, blocks
 from tests.support.paths import ROOT
-from tests.support.processes import ProcessCluster, free_ports, neighboring_ports, python_module, running_cluster
+from tests.support.processes import (
+    PATIENT,
+    ProcessCluster,
+    free_ports,
+    neighboring_ports,
+    python_module,
+    running_cluster,
+)
 from tests.support.scale import DEEP
 from tests.support.screenshot import picture_lines
+from tests.support.terminal import Terminal
 
 INSTALL = """\
 python3 -m venv .venv && . .venv/bin/activate
@@ -30,6 +38,7 @@ SESSION = """
 set -euo pipefail
 cd "$checkout"
 {start}
+raftctl status
 echo
 mkdir "$machines/own" && cd "$machines/own" && cp "$checkout/examples/clusters/three-node/cluster.toml" .
 {certificates}
@@ -80,17 +89,16 @@ def test_the_readme_and_the_steps_that_form_a_cluster_can_be_typed(tmp_path: Pat
                 assert raftctl_main.run(["cluster", "down", "-f", str(file), "--kill"]) == 0
     assert done.returncode == 0, done.stderr
     first, second = done.stdout.split("\n\n", 1)
-    assert "\nhello, raft\n" in first
     picture = picture_lines()
     table = picture[picture.index("$ raftctl status") + 1 :][:5]
     assert shape(first.splitlines()[-len(table) :]) == shape(table)
     assert "\ncluster prod  HEALTHY  3/3 voters up" in second
-    assert re.search(r"^b'hello'\nTrue 1\nb'greeting' \d+\n\Z", second, re.MULTILINE)
+    assert re.search(r"^b'hello'\n\Z", second, re.MULTILINE)
 
 
 def readme_session() -> str:
     """Return the snippets as one script, with the lines for the first machine repeated for the others."""
-    _tour_and_tests, start, _deploy, program = blocks(README)
+    _tour_and_tests, start, _transcript, _deploy, program = blocks(README)
     assert start.startswith(INSTALL)
     steps = OPERATIONS["by-hand"].partition("\n## Use cloud-init or Ansible\n")[2].partition("\n##")[0]
     snippets = re.findall(r"^ +```sh\n(.*?)^ +```$", steps, re.MULTILINE | re.DOTALL)
@@ -110,6 +118,20 @@ def readme_session() -> str:
         status=status,
         program=program,
     )
+
+
+def test_a_terminal_shows_the_transcript_of_the_readme(tmp_path: Path) -> None:
+    (transcript,) = blocks(README, "console")
+    with running_cluster(tmp_path, settings=PATIENT) as cluster:
+        environment = shell_environment(tmp_path) | {"RAFTCTL_ENDPOINTS": ",".join(cluster.endpoints)}
+        cluster.raftctl("wait", "--health", "healthy")
+        cluster.raftctl("kv", "put", "greeting", "hello, raft")
+        for step in transcript.split("$ raftctl ")[1:]:
+            typed, _, shown = step.partition("\n")
+            with Terminal(*shlex.split(typed), columns=120, environment=environment) as terminal:
+                assert terminal.end() == 0, terminal.text
+            assert stable_lines(terminal.text) == stable_lines(shown), terminal.text
+        assert cluster.raftctl("kv", "get", "greeting").stdout.strip() == "hello, raft"
 
 
 def test_the_tutorial_can_be_typed_and_prints_what_it_shows(tmp_path: Path) -> None:

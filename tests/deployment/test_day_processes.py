@@ -188,7 +188,7 @@ def edit_nodes(ops: Machine, *, delete: tuple[int, ...] = (), add: tuple[int, ..
 
 
 def install(ops: Machine) -> None:
-    *lines, last = blocks(README)[2].splitlines()
+    *lines, last = blocks(README, "sh")[2].splitlines()
     assert last == DEPLOY
     step("build and install", ops, "\n".join(["cd checkout", *lines]))
 

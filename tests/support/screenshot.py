@@ -1,4 +1,4 @@
-"""Makes the README's picture from a real run: `.venv/bin/python -m tests.support.screenshot`."""
+"""Makes the manual's picture from a real run: `.venv/bin/python -m tests.support.screenshot`."""
 
 import io
 import re
