@@ -9,6 +9,7 @@ import pytest
 from docs.tools import api, manual
 from docs.tools.api_contents import PACKAGES, Package
 from docs.tools.pages import DOCS, anchors, paragraph, parse
+from raftnode import RaftNode
 
 
 def roff(folder: Path, markdown: str) -> list[str]:
@@ -63,6 +64,13 @@ def test_the_python_reference_has_every_exported_name_that_is_not_internal(packa
     exported = {name for name in import_module(package.module).__all__ if not name.startswith("_")}
     assert exported >= {*package.internal.split(), *(name for _, names in package.elsewhere for name in names.split())}
     assert exported - set(re.findall(r"(?:## |`)(\w+)[`\n]", text)) <= set(package.internal.split())
+
+
+def test_the_python_reference_has_every_public_name_of_the_core() -> None:
+    text = (
+        dict(api.pages())[DOCS / "reference" / "python-core.md"].partition("\n## RaftNode\n")[2].partition("\n## ")[0]
+    )
+    assert {name for name in dir(RaftNode) if not name.startswith("_")} <= set(re.findall(r"[`.](\w+)[`(]", text))
 
 
 def test_a_citation_in_a_docstring_becomes_a_link() -> None:

@@ -17,6 +17,7 @@ import pytest
 
 from raftnode.client import Client
 from raftnode.testing.cluster import running_node
+from tests.gateway.processes import wait_until
 from tests.support.documents import blocks
 from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, free_ports
@@ -96,6 +97,16 @@ def test_the_client_programs_print_what_they_say(tmp_path: Path, endpoint: str) 
     assert len(programs) >= 8
     for program in programs:
         check_output(program)
+
+
+def test_a_registration_comes_back_with_a_new_lease(tmp_path: Path, endpoint: str) -> None:
+    write_programs("how-to/python-client.md", tmp_path, ENDPOINTS, endpoint)
+    program = f"from registration import *; stay_registered(Client({endpoint!r}), 'here', 'h1')"
+    with Client(endpoint, timeout=READY_SECONDS) as client, started(tmp_path, "-c", program):
+        wait_until(lambda: client.get("here"))
+        (lease,) = run_python(tmp_path, "-m", "raftctl", "-e", endpoint, "lease", "list", "-o", "name").split()
+        run_python(tmp_path, "-m", "raftctl", "-e", endpoint, "lease", "revoke", lease, "--yes")
+        wait_until(lambda: client.get("here"))
 
 
 def test_a_second_copy_of_the_service_takes_over(tmp_path: Path, endpoint: str) -> None:

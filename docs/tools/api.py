@@ -15,7 +15,17 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from docs.tools.api_contents import GROUPS, MAIN_METHODS, NAMED, PACKAGES, SUMMARIZED, TWINS, UNLISTED_METHODS, Package
+from docs.tools.api_contents import (
+    GROUP_NOTES,
+    GROUPS,
+    MAIN_METHODS,
+    NAMED,
+    PACKAGES,
+    SUMMARIZED,
+    TWINS,
+    UNLISTED_METHODS,
+    Package,
+)
 from docs.tools.manual import link_citations
 from docs.tools.pages import DOCS, ROOT, fenced, paragraph
 
@@ -255,6 +265,8 @@ def _methods(name: str, found: Definition) -> Iterator[str]:
     for title, keys in GROUPS.get(name, {"Other methods" if main else "": " ".join(methods)}).items():
         if title:
             yield f"### {title}"
+        if title in GROUP_NOTES:
+            yield paragraph(GROUP_NOTES[title])
         for key in keys.split():
             yield _item(_signature(key, methods[key]), markdown(_doc(f"{name}.{key}", methods[key])))
 

@@ -113,6 +113,12 @@ GROUPS: Final = {
 }
 """Classes with many internal methods. They show only these, under these headings."""
 
+GROUP_NOTES: Final = {
+    "Membership changes that are not replicated": "These write no log entry, and change only this node. Make the same "
+    "call on every member, or use `propose_conf_change()`, which is replicated.",
+}
+"""The paragraph below a heading of GROUPS."""
+
 NAMED: Final = {
     "Client": "counters members status call",
     "AsyncClient": "close",
@@ -125,7 +131,10 @@ NAMED: Final = {
     "Machine": "upgrade migrate dump load frozen_copy",
     "RaftNode": "node_id role leader_id current_term commit_index last_applied last_log_index configuration "
     "log_entries_range term_at configuration_at knows_configuration_at abort_incoming_snapshot report_snapshot_failed "
-    "status promote_when_caught_up cancel_transfer set_priority report_unreachable on_leader_unreachable report_delay",
+    "status promote_when_caught_up cancel_transfer set_priority report_unreachable on_leader_unreachable report_delay "
+    "config group_id peers voters learners observers "
+    "voted_for last_log_term leader_commit term_start_index log_snapshot_index log_snapshot_term transfer_target "
+    "snapshot_arriving configuration_before log_entries_within can_wait next_send_deadline probe_members",
     "RaftConfig": "append_entries_max append_bytes_max inflight_messages_max inflight_bytes_max "
     "observer_inflight_messages_max observer_inflight_bytes_max ready_bytes_max log_cache_bytes_max "
     "log_cache_bytes_min commit_broadcast_delay read_hedge_delay spare_batch_delay catch_up_timeout "
