@@ -62,6 +62,7 @@ def exchange_two_voters(cluster: ProcessCluster, clients: Load) -> None:
     assert sorted(kinds(cluster.statuses(), leader).values()) == ["voter"] * 3
 
 
+@pytest.mark.alone
 @pytest.mark.parametrize("killed_leads", scaled([True], [True, False]))
 def test_a_killed_node_is_replaced_under_load_in_ten_seconds(tmp_path: Path, killed_leads: bool) -> None:
     """From `raftnode join` until the new member votes and has all that was written; no client's session fails."""

@@ -237,9 +237,12 @@ def compare(cluster: ProcessCluster, writers: Writers, since: float, *, has_all_
 
     Once a member is removed, its events are missing, and with them the proof of what went before.
     """
-    gaps = [(a, b) for a, b in pairwise(writers.acknowledged) if b - a > PAUSE_SECONDS and b >= since]
+    asked_at = time.time()
     outages = [(a, b) for a, b in told(cluster, has_all_events=has_all_events) if b >= since]
-    assert_covered(gaps, outages)
+    # On a busy machine, another outage can happen while explain runs.
+    writers.progress(0)
+    gaps = [(a, b) for a, b in pairwise(writers.acknowledged) if b - a > PAUSE_SECONDS and b >= since]
+    assert_covered([(a, b) for a, b in gaps if b <= asked_at], outages)
     assert_covered(outages, gaps)
 
 
