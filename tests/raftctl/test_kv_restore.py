@@ -45,6 +45,22 @@ def test_all_batches_come_back_and_nothing_else(filled: LoggedCluster, cli: Cli,
     assert cli("kv restore a/ --yes --overwrite -o json").json["written"] == 1
 
 
+def test_a_range_comes_back_that_is_larger_than_the_batch_of_a_prefix(logged: LoggedCluster, cli: Cli) -> None:
+    logged.raise_level(4)
+    logged.write(*(kv.Put(b"a/%d" % n, b"") for n in range(kv.CHANGED_KEYS_MAX + 1)), DeleteRange(b"a", b"b"))
+    cli("kv restore a/ --yes")
+    assert len(logged.machine) == kv.CHANGED_KEYS_MAX + 1
+
+
+@pytest.mark.parametrize(("seconds", "restored"), [((0, 3000, 6000), 5), ((None, 0, 1), 5), ((0, 4000, 4001), 3)])
+def test_batches_are_one_deletion_unless_an_hour_lies_between_them(
+    filled: LoggedCluster, cli: Cli, seconds: tuple[int | None, ...], restored: int
+) -> None:
+    for filled.second in seconds:
+        filled.write(BATCH)
+    assert cli("kv restore a/ --yes -o json").json["written"] == restored
+
+
 def test_only_a_clients_deletion_of_data_is_the_latest(filled: LoggedCluster, cli: Cli) -> None:
     assert cli("kv restore a/ --yes").error == "E_NOT_FOUND"
     filled.write(Txn([], [DeleteRange(b"a/0", b"a/2")]), kv.Delete(b"a/3", 999), LOCK, kv.Delete(b"a/l"))

@@ -85,8 +85,30 @@ def test_a_moment_that_is_gone_is_refused_with_the_oldest_one(logged: LoggedClus
     for line in (f"kv export --at {at(2)}", "kv export --revision 2", "snapshot save - --revision 2"):
         got = cli(line)
         assert (got.error, got.out, f"revision 3 of {at(3)}" in got.err) == ("E_COMPACTED", "", True)
-    assert cli(f"kv export --at {at(5)}").lines[1]["value"] == "3"
+    assert [cli(f"kv export --at {at(second)}").lines[1]["value"] for second in (3, 5)] == ["3", "3"]
     assert cli("snapshot save - --revision 5").error == "E_NOT_FOUND"
+
+
+def test_a_log_that_is_read_in_parts_is_applied_once(
+    logged: LoggedCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftctl.commands.past.replay.PART_ENTRIES", 3)
+    revision = logged.write(*[kv.Increment(b"k", 1)] * 10)
+    logged.write_at(1)
+    logged.restart()
+    assert cli(f"kv export --revision {revision}").lines[1]["value"] == "10"
+
+
+def test_the_last_member_gives_its_newest_revision_with_a_warning(
+    logged: LoggedCluster, cli: Cli, tmp_path: Path
+) -> None:
+    """That entry is no command, so it has the time of the one before."""
+    logged.write_at(1, 2)
+    logged.raise_level(2)
+    logged.stop(1)
+    logged.stop(2)
+    got = cli(f"snapshot save {tmp_path}/s --revision 3 -o json")
+    assert (got.json["revision"], got.json["ts"], "may be missing" in got.err) == (3, at(2), True)
 
 
 def test_a_member_that_lags_gives_no_state_for_a_later_time(logged: LoggedCluster, cli: Cli) -> None:
@@ -129,6 +151,8 @@ def test_a_data_directory_gives_its_committed_past(cli: Cli, tmp_path: Path) -> 
         assert cli(f"snapshot save {tmp_path}/s --force --data-dir {long} --revision {revision}").code == 0
         assert saved_state(tmp_path / "s") == saved_state(next(short.glob("snapshots/*")))
     assert cli(f"snapshot save - --data-dir {long} --revision 11").error == "E_NOT_FOUND"
+    flip(long / SEGMENT, middle(long))
+    assert cli(f"snapshot save - --data-dir {long} --at 1s").error == "E_DAMAGED"
 
 
 @pytest.mark.parametrize(

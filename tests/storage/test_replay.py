@@ -1,6 +1,8 @@
 """The state of a data directory, rebuilt without its node: the way of a start, whatever a crash or damage left."""
 
+from functools import partial
 from pathlib import Path
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -117,3 +119,37 @@ def test_members_that_nothing_names_do_not_hide_the_data(tmp_path: Path) -> None
     path = make_data_dir(tmp_path / "d", entries=12, snapshot=0)
     flip(path / "identity.json", 60)
     assert state_at(path, 12)[1] == UNKNOWN_MEMBERS.voters != configuration().voters
+
+
+def test_each_entry_after_the_base_is_applied_once(tmp_path: Path) -> None:
+    machine = Mock()
+    with DataDirReader(make_data_dir(tmp_path / "d", snapshot=6)) as reader:
+        replay(reader, find_extent(reader, reader.verify()), 9, machine)
+    assert [call.args[0] for call in machine.apply.call_args_list] == [7, 8, 9]
+
+
+@pytest.mark.parametrize(("snapshot", "compact"), [(6, 6), (6, 5), (8, 0), (9, 0)])
+def test_the_log_continues_a_snapshot_at_its_start_or_at_a_new_term(
+    tmp_path: Path, snapshot: int, compact: int
+) -> None:
+    assert reach(make_data_dir(tmp_path / "d", snapshot=snapshot, compact=compact)) == (snapshot, 12, 2, snapshot)
+
+
+def test_a_lost_first_segment_needs_a_snapshot_that_covers_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(Wal, "open", partial(Wal.open, segment_bytes=1024))
+        path = make_data_dir(tmp_path / "d", entries=60, snapshot=0)
+    min(path.glob("wal/segment-*")).unlink()
+    assert extent(path) is None
+    for index in range(1, 40):
+        make_snapshot(path / "snapshots", log_entries(60)[:index])
+        if reach(path) != (index, index, 1, index):
+            break
+    with DataDirReader(path) as reader:
+        assert reader.verify().terms[0].first_index == index + 1
+    assert reach(path) == (index, 60, 2, index)
+    assert state_at(path, 60)[0] == digest_after(60)
+
+
+def test_a_compacted_log_without_entries_or_a_snapshot_has_no_state(tmp_path: Path) -> None:
+    assert extent(make_data_dir(tmp_path / "d", snapshot=0, compact=12)) is None
