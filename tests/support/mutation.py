@@ -11,6 +11,7 @@ survive are printed. Some of them change nothing that anyone can observe, so the
 """
 
 import argparse
+import faulthandler
 import json
 import os
 import random
@@ -24,7 +25,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import compress
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import pytest
 
@@ -41,7 +42,10 @@ MEMORY_MAX = 4 << 30
 TEST_SECONDS_MAX = 40.0
 """How long the tests of one mutant may take together, by their usual times. The shortest come first."""
 
-WORKERS = os.cpu_count() or 1
+TEARDOWN_SECONDS = 10
+
+WORKERS = 2 * (os.cpu_count() or 1)
+"""Many tests wait, above all those that a mutant makes hang."""
 
 BROKEN = 3
 """The exit code of a forked process after an error outside the tests."""
@@ -88,6 +92,11 @@ class Mutation:
         settings.register_profile("mutants", database=None)
         settings.load_profile("mutants")
 
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_timeout_set_timer(self, settings: Any) -> None:
+        """End a process that hangs after its timeout: an asyncio task can swallow that exception."""
+        faulthandler.dump_traceback_later(settings.timeout + TEARDOWN_SECONDS, exit=True)
+
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Note a failure, in a process that runs tests."""
         self._failed = self._failed or report.failed
@@ -122,8 +131,6 @@ class Mutation:
         tests = reach.tests_of(mutant)
         for test in tests:
             self._items[test].add_marker(pytest.mark.timeout(20 + 3 * reach.seconds[test]), append=False)
-        limit = int(60 + 5 * sum(reach.seconds[test] for test in tests))
-        resource.setrlimit(resource.RLIMIT_CPU, (limit, limit))
         resource.setrlimit(resource.RLIMIT_AS, (MEMORY_MAX, MEMORY_MAX))
         patch(Path(tempfile.mkdtemp()), {mutant.function: mutated(mutant)})
         return int(any(self._failed for _ in self._run(tests)))
@@ -217,7 +224,15 @@ def main() -> int:
     sample = sorted(random.Random(arguments.seed).sample(every, min(arguments.mutants or target.mutants, len(every))))
     print(f"{len(sample)} of {len(every)} mutants are drawn", flush=True)
     plugin = Mutation(sample)
-    options = ["-q", "--capture=no", "-p", "no:cacheprovider", "-o", "tmp_path_retention_policy=none"]
+    options = [
+        "-q",
+        "--capture=no",
+        "-pno:cacheprovider",
+        "-pno:faulthandler",
+        "--tb=no",
+        "-o",
+        "tmp_path_retention_policy=none",
+    ]
     with tempfile.TemporaryDirectory(prefix="mutants-") as tempfile.tempdir:
         code = pytest.main([*options, *(arguments.tests or files(target.tests))], plugins=[plugin])
     survivors = Counter(mutant.package for mutant in plugin.survived)

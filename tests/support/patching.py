@@ -12,7 +12,7 @@ import runpy
 import sys
 from collections.abc import Mapping
 from functools import partial
-from importlib import import_module
+from importlib.machinery import SourceFileLoader
 from pathlib import Path
 from types import CodeType, FunctionType
 
@@ -34,15 +34,21 @@ def _apply(directory: Path) -> mmap.mmap:
     codes = marshal.loads((directory / "codes").read_bytes())
     with (directory / "marks").open("r+b") as file:
         marks = vars(builtins)[MARKS] = mmap.mmap(file.fileno(), 0)
-    for path, _ in codes:
-        import_module(path.removesuffix(".py").removesuffix("/__init__").replace("/", "."))
+
+    def patched(code: CodeType) -> CodeType:
+        path = code.co_filename.removeprefix(f"{ROOT}/")
+        if path not in paths:
+            return code
+        inner = tuple(patched(each) if isinstance(each, CodeType) else each for each in code.co_consts)
+        return codes.get((path, (code.co_qualname, code.co_firstlineno))) or code.replace(co_consts=inner)
+
+    # First the modules that are imported later, then the functions that exist.
+    paths, get_code = {path for path, _ in codes}, SourceFileLoader.get_code
+    SourceFileLoader.get_code = lambda loader, name: patched(get_code(loader, name))
     gc.unfreeze()  # see tests/conftest.py
     for found in gc.get_objects():
-        if type(found) is FunctionType:
-            code = found.__code__
-            function = code.co_filename.removeprefix(f"{ROOT}/"), (code.co_qualname, code.co_firstlineno)
-            if function in codes:
-                found.__code__ = codes[function]
+        if type(found) is FunctionType and (code := patched(found.__code__)) is not found.__code__:
+            found.__code__ = code
     gc.freeze()
     return marks
 
