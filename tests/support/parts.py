@@ -10,8 +10,9 @@ SLOW = (
 
 DEEP_PARTS = {
     "hour": ("test_hour_processes.py",),
-    "machines": ("deployment/test_day_processes.py", "kubernetes/*"),
-    "simulation": ("simulation/*",),
+    "machines": ("deployment/test_day_processes.py",),
+    "simulation": ("simulation/test_simulation.py", "simulation/test_mixed.py"),
+    "scenarios": ("simulation/*",),
     "planted": ("test_planted_*.py",),
     "releases": ("test_installed*.py", "test_dependencies.py"),
     "faults": ("faults/*", "test_faults_processes.py"),
