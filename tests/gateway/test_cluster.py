@@ -36,6 +36,14 @@ async def test_members_have_the_urls_of_their_gateways(gateways: Gateways) -> No
 
 
 @with_gateways
+async def test_only_the_gateway_of_a_learner_says_that_it_is_one(gateways: Gateways) -> None:
+    gateways.cluster.members[2] = replace(gateways.cluster.members[2], kind="learner")
+    for node in (1, 3):
+        service = await gateways.start(node)
+        assert (await service.status(ANONYMOUS, StatusRequest())).isLearner == (node == 3)
+
+
+@with_gateways
 async def test_the_alarm_lasts_while_the_data_has_reached_the_quota(
     gateways: Gateways, monkeypatch: pytest.MonkeyPatch
 ) -> None:

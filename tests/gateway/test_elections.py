@@ -90,6 +90,7 @@ async def test_a_refused_call_leaves_no_key(gateways: Gateways, monkeypatch: pyt
     service, caller = await gateways.start(), Caller("app", ROLES["writer"], (b"job/",))
     held = await service.lock(caller, etcd.LockRequest(b"job"))
     assert await error_of(service.lock(caller, etcd.LockRequest(b"other"))) == "permission denied"
+    assert len((await service.lease_leases(ANONYMOUS, etcd.LeaseLeasesRequest())).leases) == 1
     assert "watches" in await error_of(service.lock(caller, etcd.LockRequest(b"job")))
     (item,) = await read(service)
     assert item.key == held.key == b"job/%x" % item.lease

@@ -114,6 +114,12 @@ def test_a_request_that_is_too_deep_or_has_too_many_parts_is_refused(txn: m.TxnR
         list(from_json(m.TxnRequest, msgspec.json.encode(to_json(txn))))
 
 
+def test_a_request_just_within_the_depth_is_accepted() -> None:
+    txn = _nested(DEPTH_MAX // 2 - 1)
+    assert from_protobuf(m.TxnRequest, to_protobuf(txn)) == txn
+    assert list(from_json(m.TxnRequest, msgspec.json.encode(to_json(txn)))) == [txn]
+
+
 @pytest.mark.parametrize("size", [1, 57, 58, 59, 200])
 @pytest.mark.parametrize("line_end", ["\n", "\r\n"])
 def test_base64_may_have_line_breaks(size: int, line_end: str) -> None:

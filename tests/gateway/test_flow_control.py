@@ -284,3 +284,13 @@ def test_paced_work_leaves_the_loop_to_others_after_each_slice(monkeypatch: pyte
     paced, steps = pacer.Pacer(), []
     asyncio.run(run())
     assert "".join(steps).split() == list("aabcabcbc")
+
+
+def test_a_message_of_a_stream_gives_back_all_its_room() -> None:
+    reservation = Reservation(memory := Memory(), "stream")
+    asyncio.run(
+        reservation.cover(m.WatchResponse(events=[m.Event(kv=m.KeyValue(value=bytes(limits.SMALL_MESSAGE_BYTES)))]))
+    )
+    assert memory.responses == reservation.size > 0
+    reservation.release()
+    assert memory.responses == 0

@@ -78,6 +78,13 @@ async def test_the_keys_are_gone_when_a_client_learns_of_the_end(
 
 
 @with_gateways
+async def test_a_grant_that_is_refused_for_another_reason_is_not_repeated(gateways: Gateways) -> None:
+    service, refusals = await gateways.start(), [wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "unusable")]
+    gateways.cluster.interfere = lambda _, request: refusals.pop() if type(request) is wire.Write and refusals else None
+    assert "unusable" in await error_of(grant(service))
+
+
+@with_gateways
 async def test_a_ttl_is_raised_to_the_least_of_the_leader(gateways: Gateways) -> None:
     def refuse_short(_: int, request: Any) -> wire.Failed | None:
         command = kv.decode_command(request.command) if isinstance(request, wire.Write) else None

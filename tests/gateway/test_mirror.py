@@ -99,3 +99,10 @@ def test_a_key_that_is_deleted_after_the_last_page_keeps_its_past(monkeypatch):
 
     mirror = asyncio.run(load_mirror(read))
     assert [mirror.scan(Span(b"a", b""), revision, {})[0] for revision in (1, 2, 3)] == [2, 1, 0]
+
+
+def test_a_full_history_keeps_the_newest_revisions_that_fit():
+    mirror = Mirror([], 0)
+    for revision in range(1, 101):
+        (change,) = mirror.apply([Record(b"%03d" % revision, bytes(1000), revision, revision, 1)], revision, 20_000)
+    assert mirror.revision - mirror.readable_from - 20_000 // change.size in (0, 1, 2)

@@ -187,6 +187,14 @@ def test_json_errors_have_the_form_of_etcd(gateway: Gateway) -> None:
     assert gateway.post("/v3/cluster/member/add", {})[0] == gateway.post("/v2/keys/a", {})[0] == 501
     assert gateway.post("/health", {}) == (200, {"health": "true", "reason": ""})
     assert gateway.post("/version", {})[1]["etcdcluster"] == "3.5.0"
+    with gateway.connect() as connection:
+        connection.request("GET", "/other")
+        assert connection.getresponse().status == 404
+
+
+def test_the_list_of_members_has_the_advertised_url(tmp_path: Path) -> None:
+    with running_node(tmp_path) as node, running_gateway(tmp_path, node, "--advertise=http://g1.test:2379/") as gateway:
+        assert gateway.post("/v3/cluster/member/list", {})[1]["members"][0]["clientURLs"] == ["http://g1.test:2379"]
 
 
 @pytest.mark.parametrize("path", ["/readyz", "/livez"])

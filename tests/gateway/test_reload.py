@@ -64,3 +64,32 @@ async def test_a_reload_holds_one_copy(gateways: Gateways, monkeypatch: pytest.M
         may_load.set()
     await service.wait_for_copy()
     assert await keys(service, key=b"a", range_end=b"c") == [b"a", b"b"]
+
+
+@with_gateways
+async def test_a_current_copy_outlasts_the_loss_of_the_nodes_history(gateways: Gateways) -> None:
+    service, machine = await gateways.start(), gateways.cluster.machine
+    copy = service.store.mirror
+    with machine.lock:
+        machine.restore(list(machine.snapshot()))
+    await put(service, b"a")
+    assert await keys(service) == [b"a"]
+    assert service.store.mirror is copy
+
+
+@with_gateways
+async def test_a_deletion_fails_if_a_reload_loses_its_former_values(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    service, machine = await gateways.start(), gateways.cluster.machine
+    await put(service, b"a")
+
+    async def reload(_revision: int) -> None:
+        with machine.lock:
+            gateways.write(kv.Put(b"b", b""))
+            machine.restore(list(machine.snapshot()))
+        await service.store.sync()
+
+    monkeypatch.setattr(service.store, "reach", reload)
+    deletion = service.delete_range(ANONYMOUS, etcd.DeleteRangeRequest(b"a", prev_kv=True))
+    assert await error_of(deletion) == "request timed out"

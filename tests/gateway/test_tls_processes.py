@@ -19,7 +19,7 @@ from raftnode.gateway.tls import GatewayTls
 from raftnode.testing.nodes import NodeProcesses, reserved_ports
 from raftnode.wire.identity import CLIENT, Identity
 from tests.gateway.processes import Gateway, running_gateway, unary, wait_until
-from tests.support.certificates import Authority, authority
+from tests.support.certificates import Authority, authority, trust
 
 PUT = {"key": "YS9i"}
 OUTSIDE = {"key": "Yg=="}
@@ -124,6 +124,23 @@ def test_revocation_ends_open_watches(gateway: Gateway, tmp_path: Path) -> None:
         _assert_ends(one)
         _assert_ends(other)
     assert gateway.post("/v3/kv/put", PUT, _tls(gateway), "secret-leaked")[0] == 401
+
+
+def test_the_removal_of_its_ca_ends_an_open_watch(gateway: Gateway, tmp_path: Path) -> None:
+    own, other = gateway.log.parent / "gateway", Authority.create("test")
+    tls = _tls(gateway, other.issue(tmp_path, "raft://test/client/old?role=reader"))
+
+    def is_admitted() -> bool:
+        try:
+            return gateway.post("/v3/kv/range", PUT, tls)[0] == 200
+        except (OSError, http.client.HTTPException):
+            return False
+
+    trust(own, [authority(), other])
+    wait_until(is_admitted)
+    with gateway.watch("YS94", tls) as watch:
+        trust(own, [authority()])
+        _assert_ends(watch)
 
 
 def test_expiry_ends_an_open_watch(gateway: Gateway, tmp_path: Path) -> None:

@@ -239,3 +239,29 @@ async def test_a_watch_from_a_negative_revision_is_refused_as_compacted(gateways
     assert (watching.created.canceled, watching.created.watch_id) == (True, watches.NO_WATCH)
     assert watching.created.cancel_reason == "etcdserver: mvcc: required revision has been compacted"
     assert not (await watching.create(key=b"a")).canceled
+
+
+@with_gateways
+async def test_a_closed_stream_stops_reading_its_requests(gateways: Gateways) -> None:
+    """Otherwise a late request would begin a watch that never ends."""
+    service = await gateways.start()
+    watching = await gateways.watch(service, key=b"a")
+    await watching.responses.aclose()
+    watching.requests.put_nowait(WatchRequest(WatchCreateRequest(b"b")))
+    await put(service, b"b")
+    assert (watching.requests.qsize(), service.store.watches.count) == (1, 0)
+
+
+@with_gateways
+async def test_a_backlog_comes_in_batches_and_ends_with_its_watch(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(watches, "BATCH_BYTES", 1500)
+    service = await gateways.start()
+    first, *_ = [await put(service, b"a", bytes(1000)) for _ in range(5)]
+    watching = await gateways.watch(service, key=b"a", start_revision=first)
+    assert len((await watching.next()).events) == 2
+    watching.requests.put_nowait(WatchRequest(cancel_request=WatchCancelRequest(0)))
+    await until(lambda: not service.store.watches.count)
+    assert (await watching.next()).canceled
+    assert not (await watching.ask(progress_request=WatchProgressRequest())).events
