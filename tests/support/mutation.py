@@ -23,7 +23,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
-from itertools import compress
+from itertools import accumulate, compress
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -31,6 +31,7 @@ import pytest
 
 from tests.support.mutants import Mutant, mutants, mutated, probed
 from tests.support.mutation_targets import TARGETS, Target, files
+from tests.support.parts import is_slow
 from tests.support.patching import patch
 
 CAUGHT_MIN = 0.7
@@ -39,8 +40,9 @@ CAUGHT_MIN = 0.7
 MEMORY_MAX = 4 << 30
 """Bytes of address space for each process: a mutant may collect things for ever."""
 
-TEST_SECONDS_MAX = 40.0
-"""How long the tests of one mutant may take together, by their usual times. The shortest come first."""
+TEST_SECONDS_MAX = 20.0
+TESTS_MIN = 4
+"""A mutant gets the tests of each kind that fit into this time, but at least this many, however busy the machine is."""
 
 TEARDOWN_SECONDS = 10
 
@@ -64,15 +66,15 @@ class Reach:
 
     seconds: dict[int, float] = field(default_factory=dict)
     tests: dict[Mutant, list[int]] = field(default_factory=dict)
+    slow: set[int] = field(default_factory=set)
 
     def tests_of(self, mutant: Mutant) -> list[int]:
-        """Return the tests to run for a mutant, the shortest first."""
-        chosen, left = [], TEST_SECONDS_MAX
-        for test in sorted(self.tests[mutant], key=self.seconds.__getitem__):
-            left -= self.seconds[test]
-            if left < 0 and chosen:
-                break
-            chosen.append(test)
+        """Return the tests to run for a mutant: those without processes first, and of each kind the shortest."""
+        chosen, tests = [], set(self.tests[mutant])
+        for kind in (tests - self.slow, tests & self.slow):
+            ordered = sorted(kind, key=self.seconds.__getitem__)
+            fitting = sum(total <= TEST_SECONDS_MAX for total in accumulate(map(self.seconds.get, ordered)))
+            chosen += ordered[: max(fitting, TESTS_MIN)]
         return chosen
 
 
@@ -166,6 +168,8 @@ class Mutation:
                     print(f"left out, because it fails without a mutant: {self._items[test].nodeid}", flush=True)
                     continue
                 found.seconds[test] = seconds
+                if is_slow(path):
+                    found.slow.add(test)
                 for mutant in compress(self._sample, marks):
                     found.tests[mutant].append(test)
         return found
