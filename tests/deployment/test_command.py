@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import shutil
 from pathlib import Path
 from typing import Any
 
@@ -155,6 +156,13 @@ def test_a_renewal_keeps_the_hosts_and_the_lifetime(days: int, due_after: float)
     assert lifetime_days(pki.current["n1-gateway"]) == days
     assert set(pki.hosts_of("n1-gateway")) == {"m1", "etcd.example.org"}
     assert len(certificates.issued_files(pki)["n1-gateway"].valid_serials) == 2
+
+
+def test_a_node_can_be_revoked_without_its_directory() -> None:
+    certificates.issue(pki := open_pki("pki"), ClusterFile.load(FILE), ["admin", "n1"])
+    serial = pki.current["n1"].serial
+    shutil.rmtree("pki/n1")
+    assert certificates.issued_files(open_pki("pki"))["n1"].valid_serials == (serial,)
 
 
 def test_the_records_follow_the_members() -> None:

@@ -1,6 +1,7 @@
 """The planner of `raftctl deploy`, on the model in world.py."""
 
 import copy
+import dataclasses
 import itertools
 from collections.abc import Callable
 from typing import Any
@@ -8,7 +9,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from raftctl.deploy.facts import DataOwner, place_of
+from raftctl.deploy.facts import DataOwner, Wishes, place_of
+from raftctl.deploy.plan import make_plan
 from raftctl.deploy.state import RESCUE, State
 from raftctl.deploy.steps import Do
 from raftnode.cli_common.errors import CommandError
@@ -307,7 +309,7 @@ def test_old_gateways_keep_running_until_every_member_is_upgraded(world: World, 
     """A new gateway would only wait for that member."""
     world.level, world.version = 3, "2"
     getattr(world, fault).add("m3")
-    assert world.deploy(upgrade=True).left
+    assert any("gateways" in line and "n3" in line for line in world.deploy(upgrade=True).left)
     assert world.did(Do.RESTART_GATEWAY) == []
     getattr(world, fault).clear()
     assert not world.deploy(upgrade=True).left
@@ -432,6 +434,23 @@ def test_a_revoked_member_can_be_replaced(world: World) -> None:
     world.revoked = {"n3/0"}
     world.deploy(**replace_dead(world))
     assert_matches(world)
+
+
+def test_a_revoked_member_that_runs_can_be_removed_if_the_others_have_a_quorum(world: World) -> None:
+    world.revoked, world.nodes = {"n3/0"}, world.nodes[:2]
+    world.deploy(remove=("n3",))
+    assert list(world.members) == ["n1", "n2"]
+
+
+def test_outdated_records_are_the_only_step(world: World) -> None:
+    plan = make_plan(dataclasses.replace(world.facts(), unrecorded=("the context",)), Wishes())
+    assert [(step.action, step.arguments) for step in plan.steps] == [(Do.RECORD, ("the context",))]
+
+
+def test_a_new_machine_gets_the_version_that_all_run_whatever_was_recorded(world: World) -> None:
+    world.state = replace(world.state, package="0.4.0+9")
+    world.deploy(**add(world))
+    assert world.machines["m4"].package == "1"
 
 
 def test_a_restore_can_be_taken_back_only_before_its_new_id(world: World) -> None:

@@ -7,6 +7,8 @@ from pathlib import Path
 import pytest
 
 from raftctl.deploy import probation
+from raftctl.deploy.runner import Runner
+from raftctl.deploy.steps import DeployStep, Do
 from tests.deployment.loopback import FIRST, Loopback
 
 EXITS_AFTER_ITS_START = """exec "$PYTHON" -c 'import os, socket
@@ -35,6 +37,37 @@ def test_a_faulty_package_reaches_one_machine_and_is_taken_back(site: Loopback) 
     assert before.isdisjoint(map(site.process, numbers))
     assert sorted(os.listdir("prod/deployed/packages")) == [FIRST, good]
     assert not site.deploy(f"--upgrade --package {good}")["changed"]
+
+
+def test_a_setting_that_needs_a_restart_stays_in_the_plan_until_then(site: Loopback) -> None:
+    """A dry run changes no record."""
+    site.form(1)
+    Path("prod/targets.json").unlink()
+    Path("prod/node.toml").write_text('[storage]\nsegment_bytes = "1MiB"\n')
+    assert site.deploy("--dry-run", 6)["would_change"]
+    assert not Path("prod/targets.json").exists()
+    site.deploy(code=7)
+    assert "1MiB" in (site.data(1) / "node.toml").read_text()
+    assert site.deploy(code=7)["left"]
+    assert site.deploy("--restart --yes")["steps"]
+    assert not site.deploy()["changed"]
+
+
+def test_a_cluster_that_has_started_is_not_formed_again(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Once a node has run, lost data must not lead to a new, empty cluster."""
+    take = Runner.take
+
+    def interrupt(self: Runner, step: DeployStep) -> None:
+        if step.action is Do.AWAIT_LEADER:
+            raise KeyboardInterrupt
+        take(self, step)
+
+    site.write_file(1)
+    with monkeypatch.context() as patch:
+        patch.setattr(Runner, "take", interrupt)
+        site.deploy(f"--package {FIRST}", 130)
+    site.wipe(1)
+    assert site.deploy(f"--package {FIRST}", 6)["code"] == "E_LOST_DATA"
 
 
 def test_the_life_of_a_single_node(site: Loopback) -> None:
