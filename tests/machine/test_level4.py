@@ -22,6 +22,7 @@ from raftnode.wire.txn import (
     Assign,
     Cause,
     Compare,
+    Decided,
     DeleteRange,
     Relation,
     RequireRevision,
@@ -183,3 +184,11 @@ def test_an_impossible_snapshot_is_refused_and_the_state_stays(flaw):
     with pytest.raises(SerializationError):
         machine.restore(map(encode_frame, IMPOSSIBLE[flaw]))
     assert apply(machine, NOW, Revoke(7, "owner")) == kv.Deleted(NOW, 1, False)
+
+
+def test_a_compare_and_swap_says_whether_it_has_written():
+    machine = KvMachine()
+    machine.raise_level(4)
+    swap = Txn([Compare(b"k", None, Target.MOD, Relation.EQUAL, 0)], [Assign(b"k", b"v")])
+    assert apply(machine, 1, swap) == Decided(1, [True], [1])
+    assert apply(machine, 2, swap) == Decided(1, [False], [])
