@@ -123,7 +123,10 @@ def readme_session() -> str:
 def test_a_terminal_shows_the_transcript_of_the_readme(tmp_path: Path) -> None:
     (transcript,) = blocks(README, "console")
     with running_cluster(tmp_path, settings=PATIENT) as cluster:
-        environment = shell_environment(tmp_path) | {"RAFTCTL_ENDPOINTS": ",".join(cluster.endpoints), "COLUMNS": "120"}
+        environment = {
+            "RAFTCTL_ENDPOINTS": ",".join(cluster.endpoints),
+            "RAFTCTL_CONFIG": str(tmp_path / "contexts.toml"),
+        }
         cluster.raftctl("wait", "--health", "healthy")
         cluster.raftctl("kv", "put", "greeting", "hello, raft")
         for step in transcript.split("$ raftctl ")[1:]:

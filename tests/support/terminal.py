@@ -50,13 +50,15 @@ class Terminal:
         self.settings = termios.tcgetattr(self._slave)
         self.output = b""
         """Everything that was written, with its control sequences."""
+        # A worker of xdist has these variables, and they would override the terminal's size.
+        inherited = {name: value for name, value in os.environ.items() if name not in ("COLUMNS", "LINES")}
         self.process = subprocess.Popen(
             [sys.executable, "-c", WITH_TERMINAL, *program, *words],
             stdin=self._slave,
             stdout=self._slave,
             stderr=self._slave,
             start_new_session=True,
-            env={**os.environ, "TERM": "xterm-256color", **(environment or {})},
+            env={**inherited, "TERM": "xterm-256color", **(environment or {})},
         )
 
     def __enter__(self) -> Self:
