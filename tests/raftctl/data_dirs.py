@@ -15,7 +15,7 @@ from raftnode.storage.data_dir import DataDir, format_data_dir
 from raftnode.storage.segment import HEAD_BYTES
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
-from raftnode.storage.wal import Wal
+from raftnode.storage.wal import SEGMENT_BYTES, Wal
 from raftnode.wire.kv import Put, encode
 from raftnode.wire.peer import encode_member_context
 
@@ -50,6 +50,7 @@ def make_data_dir(
     instance_id: str | None = None,
     formatted_at: float | None = None,
     known: dict[int, str] | None = None,
+    segment_bytes: int = SEGMENT_BYTES,
 ) -> Path:
     """Format a data directory of n1 with a log and, unless `snapshot` is 0, the snapshot after that entry.
 
@@ -74,7 +75,7 @@ def make_data_dir(
             for other, instance in known.items():
                 opened.remember_instance(other, instance)
     log = log_entries(entries)
-    wal = Wal.open(path / "wal")
+    wal = Wal.open(path / "wal", segment_bytes=segment_bytes)
     wal.save_hard_state(HardState(2, 3))
     for entry in log:
         wal.append([entry])

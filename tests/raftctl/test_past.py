@@ -1,6 +1,5 @@
 """kv export and snapshot save give the state of any moment that a member still has."""
 
-from functools import partial
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -11,7 +10,6 @@ from msgspec.structs import replace
 from raftctl.offline.data_dir import chunks_of
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.snapshot_file import read_head
-from raftnode.storage.wal import Wal
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.machine.lease_commands import Commands
@@ -170,10 +168,8 @@ def test_options_that_name_no_moment_are_refused(logged: LoggedCluster, cli: Cli
     assert cli(line).code == 2
 
 
-def test_damage_in_the_past_costs_a_rescue_no_write(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with monkeypatch.context() as patch:
-        patch.setattr(Wal, "open", partial(Wal.open, segment_bytes=1024))
-        data_dir = make_data_dir(tmp_path / "n1", entries=40, snapshot=30, commit=40)
+def test_damage_in_the_past_costs_a_rescue_no_write(cli: Cli, tmp_path: Path) -> None:
+    data_dir = make_data_dir(tmp_path / "n1", entries=40, snapshot=30, commit=40, segment_bytes=1024)
     intact = cli(f"recover {data_dir} -o json").json["directories"]
     flip(data_dir / SEGMENT, middle(data_dir))
     assert cli(f"snapshot save {tmp_path}/s --data-dir {data_dir} -o json").json["index"] == 40

@@ -1,6 +1,5 @@
 """The state of a data directory, rebuilt without its node: the way of a start, whatever a crash or damage left."""
 
-from functools import partial
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -135,10 +134,8 @@ def test_the_log_continues_a_snapshot_at_its_start_or_at_a_new_term(
     assert reach(make_data_dir(tmp_path / "d", snapshot=snapshot, compact=compact)) == (snapshot, 12, 2, snapshot)
 
 
-def test_a_lost_first_segment_needs_a_snapshot_that_covers_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    with monkeypatch.context() as patch:
-        patch.setattr(Wal, "open", partial(Wal.open, segment_bytes=1024))
-        path = make_data_dir(tmp_path / "d", entries=60, snapshot=0)
+def test_a_lost_first_segment_needs_a_snapshot_that_covers_it(tmp_path: Path) -> None:
+    path = make_data_dir(tmp_path / "d", entries=60, snapshot=0, segment_bytes=1024)
     min(path.glob("wal/segment-*")).unlink()
     assert extent(path) is None
     for index in range(1, 40):
