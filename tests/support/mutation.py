@@ -47,7 +47,7 @@ TESTS_MIN = 4
 TEARDOWN_SECONDS = 10
 
 WORKERS = 2 * (os.cpu_count() or 1)
-"""Many tests wait, above all those that a mutant makes hang."""
+"""Each core gets two workers, because tests often wait for a process or a timeout."""
 
 BROKEN = 3
 """The exit code of a forked process after an error outside the tests."""
