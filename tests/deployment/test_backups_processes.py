@@ -28,6 +28,8 @@ def test_the_printed_commands_bring_back_the_keys_of_wiped_machines(
     for value in ("old", "new"):
         site.raftctl(f"kv put key {value}")
         site.systemctl(1, "start raftnode-backup")
+    newer, older = site.deploy("--list-backups")["backups"]
+    assert newer["index"] > older["index"] > 0
     for number in (1, 2):
         site.wipe(number)
     newest, oldest = names(site)

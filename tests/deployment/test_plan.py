@@ -497,3 +497,12 @@ def test_a_lost_majority_is_looked_for_until_it_is_stopped_or_forgotten(world: W
     assert len(world.deploy().notes) == 1
     world.deploy(forget=("n3",))
     assert world.deploy().notes == []
+
+
+def test_a_new_machine_gets_the_release_of_members_that_have_no_package(world: World) -> None:
+    for machine in world.machines:
+        world.change(machine, package="")
+    world.state, world.version = replace(world.state, package=""), "0.6.0+1"
+    world.nodes.append(node(4))
+    steps = make_plan(world.facts(), Wishes()).steps
+    assert [step.arguments for step in steps if step.action is Do.INSTALL] == [("0.5.0",)]

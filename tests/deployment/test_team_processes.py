@@ -13,6 +13,7 @@ import pytest
 from raftctl.deploy import machines
 from raftctl.deploy.machines import LockedOut, Machines, operator
 from raftctl.deploy.state import Placement
+from raftctl.pki.certificates import make_authority
 from tests.deployment.loopback import FIRST, Loopback
 
 N1 = Placement("n1", "127.0.0.1:1")
@@ -114,7 +115,11 @@ def test_a_lost_directory_is_adopted_while_its_clients_keep_working(site: Loopba
 
     site.deploy("--adopt 127.0.0.1", 2, "new")
     assert files("new") == {}
+    foreign = make_authority("another").key
+    Path("new/pki").mkdir(parents=True)
+    Path("new/pki/ca.key").write_bytes(foreign)
     notes = site.deploy("--adopt 127.0.0.1 --yes", directory="new")["notes"]
+    assert foreign in files("new/deployed").values(), "this may be the only copy of another CA's key"
     assert Path("new/cluster.toml").read_text() == text
     assert not site.deploy(directory="new")["changed"]
     site.raftctl("kv put b/ old --credentials billing")

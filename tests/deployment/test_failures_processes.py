@@ -1,0 +1,46 @@
+"""A step that fails on some of the machines of loopback.py."""
+
+from pathlib import Path
+
+import pytest
+
+from raftctl.deploy.machines import MachineError
+from raftctl.deploy.site import Site
+from tests.deployment.loopback import Loopback
+
+
+def break_step(patch: pytest.MonkeyPatch, step: str, *names: str) -> list[str]:
+    """Make a step of steps.sh fail for some nodes. The returned list gets a name for each failure."""
+    failed, run = [], Site.run
+
+    def fail_or_run(self, place, *words, files=None):
+        if words[0] == step and place.name in names:
+            failed.append(place.name)
+            raise MachineError("No space left on device")
+        return run(self, place, *words, files=files)
+
+    patch.setattr(Site, "run", fail_or_run)
+    return failed
+
+
+def test_settings_that_fail_on_one_node_reach_no_other(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.form(1, 2)
+    Path("prod/node.toml").write_text('[log]\nlevel = "warn"\n')
+    failed = break_step(monkeypatch, "settings", "n1", "n2")
+    site.deploy(code=7)
+    assert len(failed) == 1
+
+
+def test_a_change_needs_one_machine_that_records_it(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.form(1, 2)
+    Path("prod/node.toml").write_text('[log]\nlevel = "warn"\n')
+    settings = [site.data(number) / "node.toml" for number in (1, 2)]
+    before = [path.read_text() for path in settings]
+    with monkeypatch.context() as patch:
+        break_step(patch, "certificate", "n1", "n2")
+        assert site.deploy(code=7)["code"] == "E_MACHINE_FAILED"
+    assert [path.read_text() for path in settings] == before
+
+    break_step(monkeypatch, "certificate", "n2")
+    assert any("cannot record the deployment on n2" in note for note in site.deploy()["notes"])
+    assert all('level = "warn"' in path.read_text() for path in settings)
