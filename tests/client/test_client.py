@@ -278,6 +278,8 @@ def test_a_cluster_id_that_the_endpoints_do_not_have_is_an_error(nodes: FakeClus
     with Client(nodes.endpoints, cluster_id="beef") as client, pytest.raises(WrongCluster) as raised:
         client.get("k")
     assert raised.value.expected == "beef"
+    assert str(raised.value).count("another cluster answers") == 1
+    assert all(endpoint in str(raised.value) for endpoint in nodes.endpoints)
     with Client(nodes.endpoints, cluster_id="c0ffee") as client:
         assert client.get("k") is None
 

@@ -285,8 +285,11 @@ class KnownNodes:
         for address in filter(every.answers.__contains__, self.endpoints):
             status = every.answers[address].status
             whose.setdefault((status.cluster_name, status.cluster_id), []).append(address)
-        error = WrongCluster(self._network.guard.cluster_id, whose, "; ".join(found.foreign.values()))
-        return every, error
+        by_reason: dict[str, list[str]] = {}
+        for address, reason in sorted(found.foreign.items()):
+            by_reason.setdefault(reason, []).append(address)
+        reasons = "; ".join(f"{', '.join(addresses)}: {reason}" for reason, addresses in by_reason.items())
+        return every, WrongCluster(self._network.guard.cluster_id, whose, reasons)
 
     async def look_for(
         self, deadline: Deadline, found: Callable[[StatusAnswers], bool], *, quick: bool
