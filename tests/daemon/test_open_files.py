@@ -3,6 +3,7 @@
 import os
 import resource
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -61,3 +62,17 @@ def test_a_file_is_opened_when_connections_have_used_up_all_descriptors(
     fs.create(str(tmp_path / "c")).close()
     files.pop().close()
     spare.keep(0)
+
+
+def test_the_reserve_is_refilled_for_the_next_shortage(limit: Callable[[int], None]) -> None:
+    spare = SpareDescriptors()
+    spare.keep(1)
+    with ExitStack() as connections:
+        for _ in range(2):
+            probe = os.open(os.devnull, os.O_RDONLY)
+            os.close(probe)
+            limit(probe)
+            connections.callback(os.close, borrowed := spare.open(os.devnull, os.O_RDONLY))
+            assert borrowed < probe
+            limit(probe + 1000)
+            spare.lend(lambda: None)

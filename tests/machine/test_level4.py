@@ -109,6 +109,16 @@ def test_all_comparisons_share_one_limit_and_a_long_operand_counts_more(monkeypa
         assert apply(machine, NOW, Txn(when, [Txn([compare], [])])) == TOO_MANY
 
 
+@pytest.mark.parametrize(
+    ("value", "lease", "left"), [(b"new", None, None), (None, None, None), (None, 0, b"old"), (None, 2, b"old")]
+)
+def test_a_key_ends_with_its_old_lease_only_if_an_assignment_kept_that(value, lease, left):
+    writes = [Txn([], [step]) for step in (Assign(b"a", b"old", 1), Assign(b"a", value, lease))]
+    machine = machine_after(*leased(1, 1), *leased(2, 1), *writes, Revoke(1))
+    record = machine.record(b"a")
+    assert (record and record.value) == left
+
+
 def test_values_that_a_transaction_keeps_count_as_written():
     """Otherwise a short command could make a revision that no answer to a watch can hold."""
     machine = machine_after(*(kv.Put(key, bytes(5 << 20)) for key in (b"a", b"b")))

@@ -431,3 +431,11 @@ def test_an_owner_is_kept_in_snapshots_and_changes_nothing_of_the_state() -> Non
     restored.apply(3, encode_write(1, 2, 1, encode(Put(b"k", b"w")), "alice"))
     assert restored.owner_of(1) == "alice", "also in the copy that a write makes after a snapshot"
     assert restored.owner_of(2) == ""
+
+
+def test_a_write_is_settled_if_its_result_is_kept_or_acknowledged(log: Log) -> None:
+    """The quota must not answer a retry of either with "not done"."""
+    session = log.open()
+    log.write(session, 1)
+    log.write(session, 2, acknowledged=1)
+    assert [log.machine.is_settled(session, sequence) for sequence in (1, 2, 3)] == [True, True, False]

@@ -86,6 +86,16 @@ def test_a_torn_last_line_is_cut_by_the_next_event() -> None:
     assert fs.contents(path).count(b"\n") == 4
 
 
+def test_damage_that_is_longer_than_the_next_event_is_cut() -> None:
+    fs, intact = SimulatedFilesystem(), SimulatedFilesystem()
+    written(intact, range(1, 3))
+    written(fs, range(1, 2))
+    (path,) = fs.files()
+    fs.put(path, fs.contents(path) + bytes(500))
+    written(fs, range(2, 3))
+    assert fs.contents(path) == intact.contents(path)
+
+
 def test_a_line_with_a_flipped_bit_is_left_out() -> None:
     """All others are as they were; a lost end of a line costs two."""
     fs = SimulatedFilesystem()

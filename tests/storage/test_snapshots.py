@@ -12,7 +12,7 @@ from raftnode.core.errors import SerializationError, StorageError
 from raftnode.core.membership import make_configuration
 from raftnode.storage import snapshots
 from raftnode.storage.filesystem import NoSpaceError
-from raftnode.storage.snapshot_file import BLOCK, MAGIC, SnapshotDamaged, StoredSnapshot, block_crc
+from raftnode.storage.snapshot_file import BLOCK, MAGIC, SnapshotDamaged, StoredSnapshot, block_crc, read_head
 from raftnode.storage.snapshots import SnapshotRejected, SnapshotStore
 from tests.support.filesystem import Fault, SimulatedCrash, SimulatedFilesystem, crash_masks
 
@@ -455,3 +455,13 @@ def test_a_damaged_snapshot_gives_its_place_to_another_of_the_same_entry() -> No
     whole = write(store, 7)
     store.verify(whole)
     assert store.list() == [whole]
+
+
+def test_a_file_that_ends_at_any_byte_has_no_valid_head() -> None:
+    fs = SimulatedFilesystem()
+    path = write(open_store(fs), 10).path
+    whole = fs.contents(path)
+    for size in range(len(whole)):
+        fs.put(path, whole[:size])
+        with pytest.raises(SnapshotDamaged):
+            read_head(path, fs)
