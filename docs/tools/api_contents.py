@@ -114,8 +114,9 @@ GROUPS: Final = {
 """Classes with many internal methods. They show only these, under these headings."""
 
 GROUP_NOTES: Final = {
-    "Membership changes that are not replicated": "These write no log entry, and change only this node. Make the same "
-    "call on every member, or use `propose_conf_change()`, which is replicated.",
+    "Membership changes that are not replicated": "These write no log entry, and change only this node's memory, "
+    "so a restart can undo them. The next replicated change gives every node the leader's membership. Nodes that "
+    "disagree about the voters can elect two leaders: prefer `propose_conf_change()`, which is replicated.",
 }
 """The paragraph below a heading of GROUPS."""
 

@@ -311,7 +311,7 @@ class RaftNode:
 
     @_after_restore
     def match_index_for(self, peer: NodeId) -> int | None:
-        """Return how far `peer`'s log is known to match; None unless this node leads and knows the peer."""
+        """Return how far `peer`'s log is known to match; None unless this node leads and replicates to `peer`."""
         progress = self._state.progress.get(peer)
         return progress.match_index if progress is not None else None
 
@@ -852,7 +852,7 @@ class RaftNode:
 
     @_guarded
     def remove_peer(self, peer: NodeId) -> None:
-        """Remove the voter `peer`. No effect on this node itself, or on a node that is not a voter."""
+        """Remove the voter `peer`. No effect unless it is in `peers`, so a node cannot remove itself."""
         check_node_id("peer", peer)
         if peer in self.peers:
             self._change(ConfChange.remove(peer))
@@ -866,7 +866,7 @@ class RaftNode:
 
     @_guarded
     def remove_learner(self, peer: NodeId) -> None:
-        """Remove the learner `peer`. No effect on any other node."""
+        """Remove the learner `peer`. No effect unless it is in `learners`."""
         check_node_id("peer", peer)
         if peer in self.learners:
             self._change(ConfChange.remove(peer))
@@ -880,14 +880,14 @@ class RaftNode:
 
     @_guarded
     def remove_observer(self, peer: NodeId) -> None:
-        """Remove the observer `peer`. No effect on any other node."""
+        """Remove the observer `peer`. No effect unless it is in `observers`."""
         check_node_id("peer", peer)
         if peer in self.observers:
             self._change(ConfChange.remove(peer))
 
     @_guarded
     def promote_learner(self, peer: NodeId) -> bool:
-        """Make the learner `peer` a voter. Return whether it was a learner."""
+        """Make the learner `peer` a voter. Return whether it was in `learners`, which never has this node."""
         check_node_id("peer", peer)
         if peer not in self.learners:
             return False
