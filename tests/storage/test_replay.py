@@ -148,5 +148,14 @@ def test_a_lost_first_segment_needs_a_snapshot_that_covers_it(tmp_path: Path) ->
     assert state_at(path, 60)[0] == digest_after(60)
 
 
+def test_a_snapshot_of_a_later_term_supersedes_the_log_after_a_lost_segment(tmp_path: Path) -> None:
+    path = make_data_dir(tmp_path / "d", entries=60, snapshot=0, segment_bytes=1024)
+    min(path.glob("wal/segment-*")).unlink()
+    with DataDirReader(path) as reader:
+        index = reader.verify().terms[0].first_index - 1
+    make_snapshot(path / "snapshots", log_entries(index))
+    assert reach(path) == (index, index, 2, index)
+
+
 def test_a_compacted_log_without_entries_or_a_snapshot_has_no_state(tmp_path: Path) -> None:
     assert extent(make_data_dir(tmp_path / "d", snapshot=0, compact=12)) is None
