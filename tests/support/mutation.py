@@ -3,7 +3,7 @@
     python -m tests.support.mutation gateway               a sample of the gateway's mutants
     python -m tests.support.mutation gateway --seed 7      another sample
     python -m tests.support.mutation node --only core/log  a sample of these modules
-    python -m tests.support.mutation node --at wal.py:120  all mutants of this line, to check a new test
+    python -m tests.support.mutation node --at wal.py:120  all mutants of this line, each with all tests that reach it
 
 For each mutant, a forked process runs the directed tests that reach the mutated line, until one fails. Mutants that
 survive are printed. Some of them change nothing that anyone can observe, so the run fails only if fewer are caught than
@@ -67,6 +67,7 @@ class Reach:
     seconds: dict[int, float] = field(default_factory=dict)
     tests: dict[Mutant, list[int]] = field(default_factory=dict)
     slow: set[int] = field(default_factory=set)
+    tests_min: int = TESTS_MIN
 
     def tests_of(self, mutant: Mutant) -> list[int]:
         """Return the tests to run for a mutant: those without processes first, and of each kind the shortest."""
@@ -74,15 +75,16 @@ class Reach:
         for kind in (tests - self.slow, tests & self.slow):
             ordered = sorted(kind, key=self.seconds.__getitem__)
             fitting = sum(total <= TEST_SECONDS_MAX for total in accumulate(map(self.seconds.get, ordered)))
-            chosen += ordered[: max(fitting, TESTS_MIN)]
+            chosen += ordered[: max(fitting, self.tests_min)]
         return chosen
 
 
 class Mutation:
     """A pytest plugin that runs the collected tests for each mutant of a sample, in place of once."""
 
-    def __init__(self, sample: Sequence[Mutant]) -> None:
+    def __init__(self, sample: Sequence[Mutant], tests_min: int = TESTS_MIN) -> None:
         self._sample = sample
+        self._tests_min = tests_min
         self._items: list[pytest.Item] = []
         self._failed = False
         self.survived: list[Mutant] = []
@@ -147,7 +149,8 @@ class Mutation:
     def _reach(self) -> Reach:
         """Run every test once without mutants. Those that fail, such as for want of time, are left out."""
         paths = sorted({item.path for item in self._items})
-        found, codes = Reach(tests={mutant: [] for mutant in self._sample}), probed(self._sample)
+        found = Reach(tests={mutant: [] for mutant in self._sample}, tests_min=self._tests_min)
+        codes = probed(self._sample)
         directories = {path: Path(tempfile.mkdtemp()) for path in paths}
 
         def watch(path: Path) -> int:
@@ -227,7 +230,7 @@ def main() -> int:
         parser.error(f"{arguments.target} has no such mutants")
     sample = sorted(random.Random(arguments.seed).sample(every, min(arguments.mutants or target.mutants, len(every))))
     print(f"{len(sample)} of {len(every)} mutants are drawn", flush=True)
-    plugin = Mutation(sample)
+    plugin = Mutation(sample, sys.maxsize if any(lines) else TESTS_MIN)
     options = [
         "-q",
         "--capture=no",
