@@ -27,7 +27,7 @@ def test_settings_that_fail_on_one_node_reach_no_other(site: Loopback, monkeypat
     site.form(1, 2)
     Path("prod/node.toml").write_text('[log]\nlevel = "warn"\n')
     failed = break_step(monkeypatch, "settings", "n1", "n2")
-    site.deploy(code=7)
+    assert site.deploy(code=7)["error"] == "cannot send and reload node.toml (log.level)"
     assert len(failed) == 1
 
 

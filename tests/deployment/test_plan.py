@@ -506,3 +506,13 @@ def test_a_new_machine_gets_the_release_of_members_that_have_no_package(world: W
     world.nodes.append(node(4))
     steps = make_plan(world.facts(), Wishes()).steps
     assert [step.arguments for step in steps if step.action is Do.INSTALL] == [("0.5.0",)]
+
+
+def test_a_new_machine_gets_the_version_of_the_members_while_a_gateway_lags(world: World) -> None:
+    before = world.version
+    world.deploy(**upgrade(world))
+    world.state = replace(world.state, package=before)
+    world.change("m1", gateway=replace(world.machines["m1"].gateway, is_outdated=True))
+    world.nodes.append(node(4))
+    steps = make_plan(world.facts(), Wishes()).steps
+    assert [step.arguments for step in steps if step.action is Do.INSTALL] == [(world.version,)]
