@@ -35,6 +35,8 @@ PUTS_PER_SECOND: Final = 5000
 LOAD: Final = Load("put", connections=20, depth=25, keys=10_000, value=costs.VALUE)
 """The connections take turns. Each sends `depth` puts at once, whether or not the earlier ones are answered."""
 TURNS_PER_SECOND: Final = PUTS_PER_SECOND // LOAD.depth
+TURNS_PER_SAMPLE: Final = TURNS_PER_SECOND + 1
+"""A sample delays the puts around it. This number is odd, so that two clusters take turns and bear that equally."""
 GROWTH_MAX: Final = 1.1
 SEGMENTS_MB: Final = 3 * 64
 """Each of the three logs is freed in whole segments, so the peaks of the disk use differ by up to this much."""
@@ -154,10 +156,9 @@ def run_period(*clusters: Loaded) -> list[Period]:
     lanes = [lane for in_turn in zip(*(each.lanes for each in clusters), strict=True) for lane in in_turn]
     per_second, begun = TURNS_PER_SECOND * len(clusters), time.perf_counter()
     for turn in range(PERIOD_SECONDS * per_second):
+        if turn % TURNS_PER_SAMPLE == 0:
+            clusters[turn % len(clusters)].measure_usage()
         lanes[turn % len(lanes)].begin()
-        if turn % per_second == 0:
-            for each in clusters:
-                each.measure_usage()
         take_answers(lanes, begun + (turn + 1) / per_second)
     assert time.perf_counter() - begun < 1.01 * PERIOD_SECONDS, "this machine is too busy to send the load"
     deadline = time.perf_counter() + IDLE_S
