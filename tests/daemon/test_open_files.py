@@ -24,6 +24,12 @@ def limit() -> Iterator[Callable[[int], None]]:
     resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 
 
+def lowest_free_descriptor() -> int:
+    probe = os.open(os.devnull, os.O_RDONLY)
+    os.close(probe)
+    return probe
+
+
 def test_the_limit_of_open_files_leaves_room_for_the_node_itself(limit: Callable[[int], None], tmp_path: Path) -> None:
     """Half of a very low limit; and the log says how many clients there may be."""
     used = len(os.listdir("/proc/self/fd"))
@@ -50,9 +56,7 @@ def test_a_file_is_opened_when_connections_have_used_up_all_descriptors(
     spare = SpareDescriptors()
     monkeypatch.setattr("raftnode.storage.filesystem.SPARE", spare)
     spare.keep(2)
-    probe = os.open(os.devnull, os.O_RDONLY)
-    os.close(probe)
-    limit(probe)
+    limit(lowest_free_descriptor())
     fs = RealFilesystem()
     assert fs.list_directory(str(tmp_path)) == []
     files = [fs.create(str(tmp_path / name)) for name in ("a", "b")]
@@ -69,8 +73,7 @@ def test_the_reserve_is_refilled_for_the_next_shortage(limit: Callable[[int], No
     spare.keep(1)
     with ExitStack() as connections:
         for _ in range(2):
-            probe = os.open(os.devnull, os.O_RDONLY)
-            os.close(probe)
+            probe = lowest_free_descriptor()
             limit(probe)
             connections.callback(os.close, borrowed := spare.open(os.devnull, os.O_RDONLY))
             assert borrowed < probe

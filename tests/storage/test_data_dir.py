@@ -54,16 +54,21 @@ def test_format_refuses_a_directory_that_holds_anything(tmp_path: Path) -> None:
         make(str(tmp_path / "file"))
 
 
-def test_a_log_without_its_identity_is_not_formatted_over(tmp_path: Path) -> None:
-    """Votes and entries of a lost identity are never mistaken for an unfinished format."""
+@pytest.mark.parametrize("tail", [b"", b"torn"])
+def test_a_log_without_its_identity_is_not_formatted_over(tmp_path: Path, tail: bytes) -> None:
+    """Votes and entries of a lost identity are never mistaken for an unfinished format, nor is the log repaired."""
     make(str(tmp_path))
     wal = Wal.open(tmp_path / "wal")
     wal.compact(1, 1)
     wal.sync()
     wal.close()
     (tmp_path / "identity.json").unlink()
+    with max(tmp_path.glob("wal/segment-*")).open("ab") as segment:
+        segment.write(tail)
+    before = {path: path.read_bytes() for path in tmp_path.glob("wal/*")}
     with pytest.raises(DataDirError, match="data in wal without identity"):
         make(str(tmp_path))
+    assert {path: path.read_bytes() for path in tmp_path.glob("wal/*")} == before
     shutil.rmtree(tmp_path / "wal")
     (tmp_path / "events").mkdir()
     (tmp_path / "events" / "events-1.jsonl").write_text("{}\n")
@@ -177,18 +182,3 @@ def test_every_crash_point_of_format_leaves_a_directory_that_can_be_formatted_or
         break
     assert crash_at > 5
     assert read_identity(DIRECTORY, fs.crash()) == identity
-
-
-def test_a_refused_format_does_not_repair_the_log(tmp_path: Path) -> None:
-    make(str(tmp_path))
-    wal = Wal.open(tmp_path / "wal")
-    wal.compact(1, 1)
-    wal.sync()
-    wal.close()
-    (tmp_path / "identity.json").unlink()
-    with max(tmp_path.glob("wal/segment-*")).open("ab") as segment:
-        segment.write(b"torn")
-    before = {path: path.read_bytes() for path in tmp_path.glob("wal/*")}
-    with pytest.raises(DataDirError, match="data in wal without identity"):
-        make(str(tmp_path))
-    assert {path: path.read_bytes() for path in tmp_path.glob("wal/*")} == before
