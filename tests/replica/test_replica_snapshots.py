@@ -354,6 +354,22 @@ def test_a_snapshot_keeps_pace_with_writes_in_steps_of_limited_length(
     assert ((writes - 2) * value_bytes <= 40 * 60_000 / scheduler.PACE) == keeps_pace
 
 
+@pytest.mark.parametrize(("value_bytes", "rests"), [(2000, True), (20_000, False)])
+def test_sessions_count_for_the_pace_of_a_snapshot_with_their_memory(
+    value_bytes: int, rests: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """These sessions take 1 KB in the file. By that measure, any write would leave their snapshot behind."""
+    cluster, leader, client = node_with_40_keys(60_000)
+    for _ in range(200):
+        client.ask(leader, wire.OpenSession(client.next_id()))
+    steps = take_small_steps(cluster, monkeypatch, seconds_each=1e-6)
+    monkeypatch.setattr(scheduler, "BUSY_SHARE", 1e-9)
+    client.send(1, wire.TriggerSnapshot(client.next_id()))
+    cluster.run_until(lambda: steps)
+    client.ask(leader, put(client, b"k0", bytes(value_bytes)))
+    assert (len(steps) == 1) == rests
+
+
 def test_a_snapshot_is_finished_if_the_writes_end_while_it_rests(monkeypatch: pytest.MonkeyPatch) -> None:
     """A step that catches up with a write prolongs the rest. The alarm of the shorter rest then rings too early."""
     cluster, leader, client = node_with_40_keys(60_000)

@@ -4,6 +4,8 @@ from typing import Final
 
 RESULT_OVERHEAD_BYTES: Final = 128
 """The approximate overhead of a remembered result, without its bytes."""
+SESSION_OVERHEAD_BYTES: Final = 400
+"""The approximate memory of an idle session, without the bytes of its last result."""
 
 
 class Session:

@@ -12,6 +12,7 @@ from raftnode.core.messages import InstallSnapshotRequest, InstallSnapshotRespon
 from raftnode.core.types import NodeId
 from raftnode.machine.protocol import Loader
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.machine.sessions.session import SESSION_OVERHEAD_BYTES
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotReceiver, SnapshotRejected, SnapshotStore, SnapshotWriter
 from raftnode.wire.calls import EXACT_LEVEL
@@ -54,11 +55,16 @@ class SnapshotTaking:
         """How long all steps have taken."""
         self._writer: SnapshotWriter = store.writer(index, term, configuration, is_exact=machine.level >= EXACT_LEVEL)
         self._chunks = machine.snapshot()
+        self._session_bytes = machine.session_count * SESSION_OVERHEAD_BYTES
 
     @property
     def is_behind(self) -> bool:
-        """Whether less than `due_bytes` is written."""
-        return self._writer.size_bytes < self.due_bytes
+        """Whether less than `due_bytes` is written.
+
+        Sessions count with their size in memory. In the file they are so small that a node could not write them fast
+        enough, and would never rest.
+        """
+        return self._session_bytes + self._writer.size_bytes < self.due_bytes
 
     def step(self, clock: Callable[[], float]) -> StoredSnapshot | None:
         """Write for about STEP_SECONDS, or up to CATCH_UP_STEPS times as long while the snapshot is behind.
