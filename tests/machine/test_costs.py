@@ -51,6 +51,15 @@ def test_a_put_takes_few_calls_also_after_a_snapshot() -> None:
     assert len(calls) <= 4, calls
 
 
+def test_a_snapshot_takes_no_call_for_each_session() -> None:
+    """Each short-lived client leaves a session, so an old cluster may have more of them than keys."""
+    machine = with_session()
+    for session in range(10, 2010, 2):
+        machine.apply(session, encode_open_session())
+        machine.apply(session + 1, encode_write(session, 1, 0, encode(Put(b"k", b"v"))))
+    assert len(calls_of(lambda: list(machine.snapshot()))) < 200
+
+
 def test_a_get_takes_few_calls() -> None:
     machine, query = with_session(), encode(Get(b"k"))
     calls = calls_of(lambda: machine.query(query))

@@ -17,7 +17,7 @@ from raftnode.machine.sessions.machine import (
     encode_write,
 )
 from raftnode.wire.counted import counted
-from raftnode.wire.frame import encode_frame
+from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.kv import Changes, Get, Increment, Put, encode
 from raftnode.wire.snapshot import (
     SESSIONS_FORMAT_VERSION,
@@ -27,6 +27,7 @@ from raftnode.wire.snapshot import (
     SessionEnd,
     SessionHeader,
     SessionRecord,
+    decode_part,
 )
 from tests.support.recorder import Recorder
 
@@ -314,6 +315,20 @@ def test_a_snapshot_is_of_one_moment_for_sessions_and_machine_alike() -> None:
     copy = SessionMachine(KvMachine(), sessions_max=40)
     copy.restore(chunks)
     assert copy.digest() == expected != log.machine.digest()
+
+
+@pytest.mark.parametrize(("by", "lengths"), [("", [1725, 1725, 550]), ("app", [1692, 1692, 616])])
+def test_batches_of_records_end_where_they_did_in_earlier_versions(by: str, lengths: list[int]) -> None:
+    """A node of another version may continue to send a snapshot, so both must write the same bytes."""
+    machine = SessionMachine(KvMachine())
+    for session in range(1000, 5000, 4):
+        machine.apply(session, encode_open_session(by))
+        for index, sequence in enumerate((3, 1, 2), session + 1):
+            machine.apply(index, encode_write(session, sequence, 0, encode(Put(b"k", b"v"))))
+    parts = map(decode_part, FrameDecoder().feed(b"".join(machine.snapshot())))
+    batches = [part.records for part in parts if isinstance(part, RecordBatch)]
+    assert [len(batch) for batch in batches] == lengths
+    assert [record.sequence for record in batches[0][1:4]] == [1, 2, 3]
 
 
 def test_a_closed_snapshot_closes_the_inner_one() -> None:

@@ -35,7 +35,7 @@ from raftnode.machine.kv.pages import Pages
 from raftnode.machine.kv.record import key_of, pack
 from raftnode.machine.kv.snapshot import KvSnapshot
 from raftnode.machine.sessions.machine import Applied, Result, SessionMachine
-from raftnode.machine.sessions.snapshot import SessionSnapshot, session_records
+from raftnode.machine.sessions.snapshot import SessionSnapshot
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.failure_detector import HealthByMember
 from raftnode.replica.replica import Replica
@@ -363,7 +363,7 @@ def a_cas_that_always_succeeds(patch: Patch) -> None:
 @noticed_by(r"from a snapshot, has the sessions|copy of node \d+'s snapshot has the sessions")
 def sessions_left_out_of_a_snapshot(patch: Patch) -> None:
     def snapshot(self: SessionMachine) -> SessionSnapshot:
-        return SessionSnapshot(SessionHeader.of(self._limits, 0), session_records([]), self.inner.snapshot())
+        return SessionSnapshot(SessionHeader.of(self._limits, 0), [], self.inner.snapshot())
 
     patch.setattr(SessionMachine, "snapshot", snapshot)
 

@@ -37,7 +37,7 @@ from raftnode.core.errors import StorageError
 from raftnode.core.types import FEATURE_LEVEL, INDEX_MAX, LogEntry
 from raftnode.machine.protocol import CommandRefused, LeveledMachine, MachineWatch, StateMachine, load_all
 from raftnode.machine.sessions.session import RESULT_OVERHEAD_BYTES, Session
-from raftnode.machine.sessions.snapshot import SessionLoader, SessionSnapshot, session_records
+from raftnode.machine.sessions.snapshot import SessionLoader, SessionSnapshot, session_batches
 from raftnode.wire.entries import LevelEntry, OpenEntry, WriteEntry, decode_level, describe_data, read_entry
 from raftnode.wire.frame import FRAME_BYTES_MAX, UNREADABLE
 from raftnode.wire.snapshot import SessionHeader
@@ -290,7 +290,7 @@ class SessionMachine:
         """Return the sessions and the inner machine as they are at this call, in chunks."""
         self._generation += 1
         header = SessionHeader.of(self._limits, len(self._sessions))
-        return SessionSnapshot(header, session_records(list(self._sessions.values())), self.inner.snapshot())
+        return SessionSnapshot(header, list(self._sessions.values()), self.inner.snapshot())
 
     def loader(self) -> SessionLoader:
         """Return a loader that replaces the whole state with a snapshot's."""
@@ -312,8 +312,8 @@ class SessionMachine:
         """
         state = hashlib.blake2b(digest_size=32)
         state.update(_encoder.encode(SessionHeader.of(self._limits, len(self._sessions))))
-        for record in session_records(self._sessions.values(), owners=False):
-            state.update(_encoder.encode(record))
+        for batch in session_batches(self._sessions.values(), owners=False):
+            state.update(b"".join(map(_encoder.encode, batch.records)))
         state.update(self.inner.digest())
         return state.digest()
 

@@ -2,7 +2,7 @@
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, cast
+from typing import Any, Final
 
 from raftnode.core.errors import SerializationError
 from raftnode.machine.protocol import Loader
@@ -26,17 +26,18 @@ RECORD_BYTES: Final = 32
 """The largest overhead of a record, without its result or owner."""
 
 _SESSION_TAG: Final = SessionRecord.__struct_config__.tag
+_RESULT_TAG: Final = ResultRecord.__struct_config__.tag
 
 
 class SessionSnapshot:
     """The chunks of a session machine's snapshot.
 
-    `records` and `inner` are of one moment and do not change.
+    `sessions` and `inner` are of one moment and do not change.
     """
 
-    def __init__(self, header: SessionHeader, records: Iterator[Record], inner: Iterator[bytes]) -> None:
+    def __init__(self, header: SessionHeader, sessions: list[Session], inner: Iterator[bytes]) -> None:
         self._inner = inner
-        self._chunks = self._write(header, records)
+        self._chunks = self._write(header, sessions)
 
     def __iter__(self) -> Iterator[bytes]:
         return self
@@ -51,10 +52,10 @@ class SessionSnapshot:
             close()
         self._chunks = iter(())
 
-    def _write(self, header: SessionHeader, records: Iterator[Record]) -> Iterator[bytes]:
+    def _write(self, header: SessionHeader, sessions: list[Session]) -> Iterator[bytes]:
         yield from frame_chunks(header)
-        for batch in _batches(records):
-            yield from frame_chunks(RecordBatch(batch))
+        for batch in session_batches(sessions):
+            yield from frame_chunks(batch)
         count = 0
         for data in self._inner:
             if not data:
@@ -66,34 +67,35 @@ class SessionSnapshot:
         yield from frame_chunks(SessionEnd(count))
 
 
-def _batches(records: Iterator[Record]) -> Iterator[list[Record]]:
-    batch: list[Record] = []
+def session_batches(sessions: Iterable[Session], *, owners: bool = True) -> Iterator[RecordBatch]:
+    """Give each session, with its owner if `owners`, followed by its results in the order of their sequences.
+
+    A batch ends with the record that fills CHUNK_BYTES. The records are tuples, which have the same encoding as the
+    structs and are made faster: an old cluster may have more sessions than keys.
+    """
+    records: list[Any] = []
     size = 0
-    for record in records:
-        batch.append(record)
-        size += RECORD_BYTES
-        if isinstance(record, ResultRecord):
-            size += len(record.result)
-        elif isinstance(record, SessionRecord):
-            size += len(record.by)
-        if size >= CHUNK_BYTES:
-            yield batch
-            batch, size = [], 0
-    if batch:
-        yield batch
-
-
-def session_records(sessions: Iterable[Session], *, owners: bool = True) -> Iterator[Record]:
-    """Give each session, with its owner if `owners`, followed by its results in the order of their sequences."""
     for session in sessions:
         if owners and session.by:
-            yield SessionRecord(session.id, session.acknowledged, session.by)
+            records.append((_SESSION_TAG, session.id, session.acknowledged, session.by))
         else:
-            # A struct would add an empty `by` to the bytes, which are to stay those of 0.1.0.
-            yield cast(SessionRecord, (_SESSION_TAG, session.id, session.acknowledged))
-        for sequence, result in sorted(session.results.items()):
+            # Without an owner, the bytes are to stay those of 0.1.0.
+            records.append((_SESSION_TAG, session.id, session.acknowledged))
+        size += RECORD_BYTES + len(session.by)
+        results = session.results
+        for sequence in sorted(results) if len(results) > 1 else results:
+            if size >= CHUNK_BYTES:
+                yield RecordBatch(records)
+                records, size = [], 0
+            result = results[sequence]
             # An embedded machine may return a subclass of bytes.
-            yield ResultRecord(sequence, bytes(result))
+            records.append((_RESULT_TAG, sequence, result if type(result) is bytes else bytes(result)))
+            size += RECORD_BYTES + len(result)
+        if size >= CHUNK_BYTES:
+            yield RecordBatch(records)
+            records, size = [], 0
+    if records:
+        yield RecordBatch(records)
 
 
 class SessionLoader(FrameLoader):
