@@ -60,6 +60,16 @@ def test_a_snapshot_takes_no_call_for_each_session() -> None:
     assert len(calls_of(lambda: list(machine.snapshot()))) < 200
 
 
+def test_a_snapshot_releases_the_sessions_before_it_writes_the_keys() -> None:
+    machine = with_session()
+    session = machine._sessions[1]
+    before = sys.getrefcount(session)
+    chunks = machine.snapshot()
+    _header, _sessions, _first_of_the_store = next(chunks), next(chunks), next(chunks)
+    after = sys.getrefcount(session)
+    assert after == before
+
+
 def test_a_get_takes_few_calls() -> None:
     machine, query = with_session(), encode(Get(b"k"))
     calls = calls_of(lambda: machine.query(query))

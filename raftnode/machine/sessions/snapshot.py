@@ -37,7 +37,7 @@ class SessionSnapshot:
 
     def __init__(self, header: SessionHeader, sessions: list[Session], inner: Iterator[bytes]) -> None:
         self._inner = inner
-        self._chunks = self._write(header, sessions)
+        self._chunks = self._write(header, session_batches(sessions))
 
     def __iter__(self) -> Iterator[bytes]:
         return self
@@ -52,9 +52,9 @@ class SessionSnapshot:
             close()
         self._chunks = iter(())
 
-    def _write(self, header: SessionHeader, sessions: list[Session]) -> Iterator[bytes]:
+    def _write(self, header: SessionHeader, batches: Iterator[RecordBatch]) -> Iterator[bytes]:
         yield from frame_chunks(header)
-        for batch in session_batches(sessions):
+        for batch in batches:
             yield from frame_chunks(batch)
         count = 0
         for data in self._inner:
