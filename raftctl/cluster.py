@@ -17,13 +17,19 @@ from raftnode.client.errors import ClientError, NoNodeAnswers
 from raftnode.wire.client import GetStatus, NodeStatus, Request, StatusResult
 
 if TYPE_CHECKING:
-    from raftctl.bundle.recording import Recording
     from raftnode.client.connections.tls import TlsConfig
 
 FOLLOWER_ANSWER_S: Final = 0.2
 """The least time for a follower to say whether it still hears from a leader that does not answer us."""
 
 T = TypeVar("T")
+
+
+class RecordedNetwork(BlockingNetwork):
+    """A network that replays earlier answers, such as those in a bundle."""
+
+    as_of: float
+    """The time of the answers, in seconds since the epoch."""
 
 
 class Cluster:
@@ -40,7 +46,7 @@ class Cluster:
         deadline: Deadline,
         cluster_id: str = "",
         trust: TlsConfig | None = None,
-        recording: Recording | None = None,
+        recording: RecordedNetwork | None = None,
         warn: Callable[[str], object] = note,
     ) -> None:
         self.deadline = deadline

@@ -29,12 +29,12 @@ from raftctl.bundle.format import (
     log_entry,
     node_file,
 )
+from raftctl.cluster import RecordedNetwork
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NotFound
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.blocking import BlockingNetwork
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ConnectionFailed, NoNodeAnswers
 from raftnode.wire import client as wire
@@ -171,7 +171,7 @@ class RecordedNode:
         return wire.LogResult(0, found, last, first)
 
 
-class Recording(BlockingNetwork):
+class Recording(RecordedNetwork):
     """The nodes of a bundle. The constructor and every request raise ConditionFalse if the file is damaged."""
 
     def __init__(self, path: str) -> None:
@@ -180,7 +180,6 @@ class Recording(BlockingNetwork):
         super().__init__(ClusterGuard(manifest.cluster_id))
         self.created_at = manifest.created_at
         self.as_of = self._bundle.created
-        """The time of the answers, in seconds since the epoch."""
         self._nodes = {node.address: RecordedNode(self._bundle, node) for node in manifest.nodes}
         if not self._nodes:
             raise self._bundle.damaged(MANIFEST, "it names no node")

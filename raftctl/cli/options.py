@@ -9,12 +9,15 @@ from raftnode.cli_common.interrupts import Interrupted
 from raftnode.cli_common.text import printable
 
 FOLLOW: Final = Opt("-f/--follow", "Keep running, and show new ones as they arrive.")
-
-
 CHECK: Final = Opt("--check", "Print one line, and use the exit codes of Nagios and Icinga plugins.")
-
-
 YES: Final = Opt("-y/--yes", "Do not ask for confirmation.")
+REPLACE_FILE: Final = Opt("--force", "Replace FILE if it exists.", minor=True)
+FILE_MODE: Final = Opt(
+    "--mode", "Who may read FILE, as for chmod(1).", "MODE", ("600", "640", "644"), default_text="600", minor=True
+)
+CLUSTER_FILE: Final = Opt("-f/--cluster-file", "The cluster file.", "FILE")
+ONLY_NODES: Final = Opt("--node", "Only this node; may be repeated.", "NODE")
+DATA_DIR: Final = Opt("--data-dir", "Read this data directory instead of asking a node; it may be in use.", "DIR")
 
 
 def require_yes(yes: bool, what: str, what_next: str) -> None:

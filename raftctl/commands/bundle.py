@@ -8,8 +8,9 @@ from raftctl.bundle.format import CONTENTS, EVERYTHING, README, SCHEMA, VERSION,
 from raftctl.bundle.gather import ANSWER_S, Gatherer
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cli.options import REPLACE_FILE
 from raftctl.cluster import Cluster
-from raftctl.local.atomic_write import FORCE, STANDARD_OUTPUT, check_target, destination, refuse_terminal
+from raftctl.local.atomic_write import STANDARD_OUTPUT, check_target, destination, refuse_terminal
 from raftctl.output.report import Report
 from raftctl.output.table import plain_lines
 from raftctl.output.text import escape_text, format_bytes
@@ -33,7 +34,7 @@ def create(
         Opt("-n/--lines", "Save the last N log entries and log lines of each node.", "N", bounds=(0, LINES_MAX)),
     ] = 1000,
     values: Annotated[bool, Opt("--values", "Include keys and values.")] = False,
-    force: Annotated[bool, FORCE] = False,
+    force: Annotated[bool, REPLACE_FILE] = False,
     dry_run: Annotated[bool, Opt("--dry-run", "Show which nodes answer, and save nothing.")] = False,
 ) -> None:
     """Save diagnostics of all nodes in one file, for a bug report or for later analysis.

@@ -20,7 +20,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
 
-from raftctl.cli.command import Opt
 from raftctl.output.output import Output
 from raftctl.output.progress import reported
 from raftnode.cli_common.errors import CommandError, ConditionFalse, RefusedError, UsageError
@@ -40,13 +39,8 @@ NAME_MAX: Final = 50
 """How many characters of a file's name its temporary name keeps, so that it is never too long."""
 
 STANDARD_OUTPUT: Final = "-"
-FORCE: Final = Opt("--force", "Replace FILE if it exists.", minor=True)
 
 Write = Callable[[bytes], object]
-
-MODE: Final = Opt(
-    "--mode", "Who may read FILE, as for chmod(1).", "MODE", ("600", "640", "644"), default_text="600", minor=True
-)
 
 
 class Writer:

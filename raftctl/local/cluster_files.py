@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from raftctl.cli.command import Opt
 from raftctl.local.credentials import load_credentials
 from raftctl.output.output import note
 from raftnode.cli_common.advice import advise
@@ -31,8 +30,6 @@ from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home
 
 EXAMPLE: Final = advise("see node.toml(5), or create one", "cluster init DIR")
-CLUSTER_FILE: Final = Opt("-f/--cluster-file", "The cluster file.", "FILE")
-NODE: Final = Opt("--node", "Only this node; may be repeated.", "NODE")
 
 
 def load_cluster_file(path: str, *, data_dirs: bool = True, warn: Callable[..., None] | None = None) -> ClusterFile:

@@ -12,14 +12,12 @@ from typing import Final
 
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.processes import POLL_S, Child, check_alive, lock_held, raftnode_command, start_node
-from raftctl.pki import open_pki_beside
-from raftctl.pki.rules import NODE_DAYS
 from raftnode.cli_common.errors import UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
+from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 URL_FILE: Final = "url"
 
@@ -36,10 +34,15 @@ def gateway_of(file: ClusterFile, node: ClusterNode) -> ClusterNode:
     return replace(node, name=node.name + GATEWAY_SUFFIX, data_dir=directory)
 
 
-def start_gateways(file: ClusterFile, nodes: Sequence[ClusterNode], first_port: int, *, uses_tls: bool) -> list[Child]:
-    """Start the gateways of these nodes. The file's first node has `first_port`. Raises CommandError."""
+def start_gateways(
+    file: ClusterFile, nodes: Sequence[ClusterNode], first_port: int, credentials: Mapping[str, str]
+) -> list[Child]:
+    """Start the gateways of these nodes. The file's first node has `first_port`. Raises CommandError.
+
+    `credentials` has each gateway's directory of certificates by the name of its node. It is empty without TLS.
+    """
     ports = {node.name: first_port + index for index, node in enumerate(file.nodes)}
-    credentials = _credentials(file, nodes) if uses_tls and nodes else {}
+    uses_tls = bool(credentials)
     children = []
     for node in nodes:
         gateway, listen = gateway_of(file, node), f"{node.address.rpartition(':')[0]}:{ports[node.name]}"
@@ -55,20 +58,6 @@ def start_gateways(file: ClusterFile, nodes: Sequence[ClusterNode], first_port: 
         command = raftnode_command("gateway", "--node", node.address, "--listen", listen, *tls)
         children.append(start_node(gateway.name, gateway.data_path, [sys.executable, "-ISc", _LOCK_AND_RUN, *command]))
     return children
-
-
-def _credentials(file: ClusterFile, nodes: Sequence[ClusterNode]) -> Mapping[str, str]:
-    """Return the directory of each node's gateway in the CA's directory, and issue the missing certificates."""
-    pki, directories = open_pki_beside(str(file.path)), {}
-    pki.check_exists()
-    with pki.changing():
-        for node in nodes:
-            identity = gateway_identity(pki.cluster, node.name)
-            if identity.name not in pki.gateways:
-                pki.check_name(identity.name)
-                pki.issue(identity, NODE_DAYS, pki.signer, node.address.rpartition(":")[0])
-            directories[node.name] = os.path.abspath(pki.directory / identity.name)
-    return directories
 
 
 def wait_for_gateways(children: Sequence[Child], deadline: Deadline) -> None:

@@ -9,7 +9,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
-from raftctl.cli.command import Opt
 from raftctl.offline.log_entries import call_of
 from raftnode import __version__
 from raftnode.cli_common.advice import advise
@@ -26,8 +25,6 @@ from raftnode.wire.client import LogEntryView
 from raftnode.wire.describe import describe_entries
 from raftnode.wire.frame import FrameError
 from raftnode.wire.peer import MemberContext, decode_member_context
-
-DATA_DIR: Final = Opt("--data-dir", "Read this data directory instead of asking a node; it may be in use.", "DIR")
 
 
 @dataclass(frozen=True)

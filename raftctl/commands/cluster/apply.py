@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import YES, require_yes
+from raftctl.cli.options import CLUSTER_FILE, YES, require_yes
 from raftctl.cluster import Cluster
 from raftctl.commands.member.apply import effect_text, say_how_to_revoke, say_if_access_differs
 from raftctl.commands.member.catch_up import certificate_hint, change_when_caught_up
@@ -23,7 +23,7 @@ from raftctl.commands.member.operations import (
     wait_for_move,
     wait_for_new_leader,
 )
-from raftctl.local.cluster_files import CLUSTER_FILE, data_dir_of, load_compared_file, local_credentials
+from raftctl.local.cluster_files import data_dir_of, load_compared_file, local_credentials
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.view.cluster_view import DOWN, Member, View, find_one_member

@@ -1,6 +1,7 @@
-"""The TLS part of cluster init: certificates and a context that uses them, or a setting that turns TLS off."""
+"""TLS for a cluster on this machine: certificates and a context that uses them, or a setting that turns TLS off."""
 
 import os
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -12,9 +13,10 @@ from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError
 from raftnode.config import data_files
-from raftnode.config.cluster_file import ClusterFile
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
 from raftnode.config.settings import template
+from raftnode.wire.gateway import gateway_identity
 from raftnode.wire.identity import CLIENT, NODE, Identity
 
 if TYPE_CHECKING:
@@ -55,6 +57,20 @@ def issue_all(pki: "Pki", plan: ClusterFile) -> None:
             assert node.data_dir is not None, "each node of the plan has one"
             pki.issue(Identity(plan.name, NODE, node.name), NODE_DAYS, signer, node.address.rpartition(":")[0])
             pki.install(node.name, plan.path.parent / node.data_dir / data_files.TLS)
+
+
+def gateway_credentials(file: ClusterFile, nodes: Sequence[ClusterNode]) -> Mapping[str, str]:
+    """Return the directory of each node's gateway in the CA's directory, and issue the missing certificates."""
+    pki, directories = open_pki_beside(str(file.path)), {}
+    pki.check_exists()
+    with pki.changing():
+        for node in nodes:
+            identity = gateway_identity(pki.cluster, node.name)
+            if identity.name not in pki.gateways:
+                pki.check_name(identity.name)
+                pki.issue(identity, NODE_DAYS, pki.signer, node.address.rpartition(":")[0])
+            directories[node.name] = os.path.abspath(pki.directory / identity.name)
+    return directories
 
 
 def turn_off(data_dir: Path) -> None:

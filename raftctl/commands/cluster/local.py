@@ -16,10 +16,10 @@ from typing import Annotated, Final
 
 from raftctl.cli.command import CREDENTIALS, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cli.options import CLUSTER_FILE, ONLY_NODES
 from raftctl.cluster import Cluster
+from raftctl.commands.cluster.init_tls import gateway_credentials
 from raftctl.local.cluster_files import (
-    CLUSTER_FILE,
-    NODE,
     answering_for,
     chosen_credentials,
     find_lost_data,
@@ -76,7 +76,7 @@ def up(
     ctx: CommandContext,
     *,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
-    node: Annotated[tuple[str, ...], NODE] = (),
+    node: Annotated[tuple[str, ...], ONLY_NODES] = (),
     wait: Annotated[
         bool, Opt("--wait", "Wait until the nodes answer and one leads (the default).", negative="--no-wait")
     ] = True,
@@ -142,7 +142,8 @@ def up(
                 run = f"{', '.join(started)} were started; see which of them are running"
                 error.details = (*error.details, advise(run, "cluster list -f", cluster_file))
             raise
-        gateways = start_gateways(file, lacking, gateway_port, uses_tls=bool(credentials))
+        certificates = gateway_credentials(file, lacking) if credentials and lacking else {}
+        gateways = start_gateways(file, lacking, gateway_port, certificates)
         children += gateways
         if report is not None and any(member["role"] == "leader" for member in report.data["members"]):
             wait_for_gateways(gateways, deadline)
@@ -313,7 +314,7 @@ def down(
     ctx: CommandContext,
     *,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
-    node: Annotated[tuple[str, ...], NODE] = (),
+    node: Annotated[tuple[str, ...], ONLY_NODES] = (),
     wait: Annotated[
         bool, Opt("--wait", "Wait until the nodes have exited (the default).", negative="--no-wait")
     ] = True,

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import FOLLOW
+from raftctl.cli.options import DATA_DIR, FILE_MODE, FOLLOW, REPLACE_FILE
 from raftctl.commands.log.filter import (
     BY,
     KEY,
@@ -43,8 +43,7 @@ from raftctl.commands.log.source import (
 )
 from raftctl.commands.log.table import entry_table
 from raftctl.commands.reconnect import LONG_POLL_S, Reconnector
-from raftctl.local.atomic_write import FORCE, MODE, STANDARD_OUTPUT, Write, check_target, destination
-from raftctl.offline.data_dir import DATA_DIR
+from raftctl.local.atomic_write import STANDARD_OUTPUT, Write, check_target, destination
 from raftctl.offline.log_entries import data_of, stamp, stamp_record
 from raftctl.output.formats import json_text, with_schema
 from raftctl.output.report import Report, StreamedList
@@ -333,8 +332,8 @@ def export(
     ] = None,
     *,
     file: Annotated[str, Opt("--file", "The file to write; - is standard output.", "FILE")] = STANDARD_OUTPUT,
-    force: Annotated[bool, FORCE] = False,
-    mode: Annotated[str | None, MODE] = None,
+    force: Annotated[bool, REPLACE_FILE] = False,
+    mode: Annotated[str | None, FILE_MODE] = None,
     where: Annotated[str | None, WHERE] = None,
     term: Annotated[TermRange | None, TERM] = None,
     key: Annotated[str | None, KEY] = None,

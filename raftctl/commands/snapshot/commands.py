@@ -4,6 +4,7 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cli.options import DATA_DIR
 from raftctl.cluster import Cluster
 from raftctl.commands.snapshot.barrier import (
     Barrier,
@@ -29,7 +30,7 @@ from raftctl.commands.snapshot.nodes import (
     snapshot_record,
     view_with_time_left,
 )
-from raftctl.offline.data_dir import DATA_DIR, members_record
+from raftctl.offline.data_dir import members_record
 from raftctl.offline.snapshot_contents import Contents, Weight
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report, table_rows

@@ -13,6 +13,7 @@ from typing import Annotated, Final, NamedTuple, TypeVar
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cli.options import FILE_MODE, REPLACE_FILE
 from raftctl.cluster import Cluster
 from raftctl.commands.kv.revisions import REVISION
 from raftctl.commands.past.moment import AT, require_one
@@ -36,15 +37,7 @@ from raftctl.commands.snapshot.nodes import (
     view_with_time_left,
 )
 from raftctl.commands.snapshot.rebuilt import ALL, COMMITTED, save_offline, save_past
-from raftctl.local.atomic_write import (
-    FORCE,
-    MODE,
-    STANDARD_OUTPUT,
-    check_target,
-    destination,
-    is_special,
-    refuse_terminal,
-)
+from raftctl.local.atomic_write import STANDARD_OUTPUT, check_target, destination, is_special, refuse_terminal
 from raftctl.output.progress import reported
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
@@ -114,8 +107,8 @@ def save(
     accept_damage: Annotated[
         bool, Opt("--accept-damage", "With --data-dir: save the part that is not damaged.", minor=True)
     ] = False,
-    force: Annotated[bool, FORCE] = False,
-    mode: Annotated[str | None, MODE] = None,
+    force: Annotated[bool, REPLACE_FILE] = False,
+    mode: Annotated[str | None, FILE_MODE] = None,
     dry_run: Annotated[bool, Opt("--dry-run", "Show what would be saved, and save nothing.")] = False,
 ) -> None:
     """Save a backup of the cluster's state, for snapshot restore.
