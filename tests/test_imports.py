@@ -163,7 +163,7 @@ RULES = (
     ),
     # It says why a node would not start, in the node's own words.
     Rule(
-        "raftctl.offline.node_directory",
+        "raftctl.diagnosis.node_directory",
         _own("wire", "cli_common", "config", "provisioning", "storage") | {"raftctl"},
         lazily=_own("daemon"),
         forbidden=EVENT_LOOP | {"cryptography"},
@@ -404,9 +404,9 @@ def test_every_module_imports_only_what_its_room_may() -> None:
         ("raftnode/replica/replica.py", "import time", "imports time"),
         ("raftnode/daemon/loop.py", "import raftctl.output.output", "imports raftctl"),
         ("raftnode/__init__.py", "from raftnode.replica import replica", "imports raftnode.replica"),
-        ("raftctl/cluster.py", "from raftnode.core.types import LogEntry", "imports raftnode.core"),
-        ("raftctl/offline/node_directory.py", "from raftnode.daemon import run", "imports raftnode.daemon"),
-        ("raftctl/cluster.py", "async def f():\n    import asyncio", "imports asyncio"),
+        ("raftctl/cluster/connection.py", "from raftnode.core.types import LogEntry", "imports raftnode.core"),
+        ("raftctl/diagnosis/node_directory.py", "from raftnode.daemon import run", "imports raftnode.daemon"),
+        ("raftctl/cluster/connection.py", "async def f():\n    import asyncio", "imports asyncio"),
         ("raftctl/commands/kv.py", "class C:\n    from raftnode.replica import x", "imports raftnode.replica"),
     ],
 )
@@ -424,7 +424,7 @@ def test_the_checker_catches_a_planted_violation(tmp_path: Path, file: str, sour
         ("raftnode/core/node.py", "import random\ndef f(): return random.Random()"),
         ("raftnode/core/clock.py", "import time\nf = time.clock_gettime"),
         ("raftnode/core/log.py", "from bisect import bisect\nfrom raftnode.core import types"),
-        ("raftctl/offline/node_directory.py", "def f():\n    from raftnode.daemon import run"),
+        ("raftctl/diagnosis/node_directory.py", "def f():\n    from raftnode.daemon import run"),
         ("raftctl/commands/version.py", "from raftnode import __version__\nfrom raftnode.wire import hello"),
         ("raftnode/daemon/loop.py", "import asyncio, time\nfrom raftnode.machine import kv"),
     ],

@@ -30,7 +30,7 @@ from raftctl.bundle.format import (
     node_file,
     to_json,
 )
-from raftctl.cluster import Cluster
+from raftctl.cluster.connection import Cluster
 from raftctl.offline.log_entries import EntryWithoutData, Statistics, operation_of
 from raftnode.cli_common.text import printable
 from raftnode.client.deadline import Deadline

@@ -29,7 +29,7 @@ from raftctl.bundle.format import (
     log_entry,
     node_file,
 )
-from raftctl.cluster import RecordedNetwork
+from raftctl.cluster.connection import RecordedNetwork
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NotFound
 from raftnode.client.connections.guard import ClusterGuard

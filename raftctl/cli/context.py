@@ -36,7 +36,7 @@ from raftnode.config.values import format_duration
 
 if TYPE_CHECKING:
     from raftctl.bundle.recording import Recording
-    from raftctl.cluster import Cluster
+    from raftctl.cluster.connection import Cluster
     from raftctl.output.progress import ProgressReporter
     from raftnode.client.connections.tls import TlsConfig
 
@@ -197,7 +197,7 @@ class CommandContext:
         name = self.endpoint_origin.context
         if not name:
             return
-        from raftctl.view.fetch import former_members
+        from raftctl.cluster.fetch import former_members
 
         former, members = former_members(self.source.endpoints, self._cluster.asked)
         if former:
@@ -264,7 +264,7 @@ class CommandContext:
 
         Raises CommandError.
         """
-        from raftctl.cluster import Cluster
+        from raftctl.cluster.connection import Cluster
         from raftnode.client.deadline import Deadline
 
         if self.recording is not None:

@@ -17,8 +17,8 @@ class Entry(NamedTuple):
 
 
 COMMANDS: Final = {
-    "status": Entry("status:status", "Show the cluster's health, its leader, and each member's lag"),
-    "top": Entry("top:top", "Show members, throughput and recent events live"),
+    "status": Entry("monitor.status:status", "Show the cluster's health, its leader, and each member's lag"),
+    "top": Entry("monitor.top:top", "Show members, throughput and recent events live"),
     "wait": Entry("wait:wait", "Wait until all given conditions are true"),
     "whoami": Entry("whoami:whoami", "Show your identity and permissions in the cluster"),
     "deploy": Entry("deploy:deploy", "Form, change, upgrade or restore a cluster over ssh"),
@@ -81,8 +81,8 @@ COMMANDS: Final = {
     "lease list": Entry("lease:list_leases", "List the leases, with their owner and time left"),
     "lease show": Entry("lease:show", "Show a lease and its keys"),
     "lease revoke": Entry("lease:revoke", "End leases, and delete their keys"),
-    "lock": Entry("lock.commands:lock", "Run COMMAND on one host at a time, and exit with its exit code"),
-    "elect": Entry("lock.commands:elect", "Run COMMAND whenever this host is elected"),
+    "lock": Entry("lock:lock", "Run COMMAND on one host at a time, and exit with its exit code"),
+    "elect": Entry("lock:elect", "Run COMMAND whenever this host is elected"),
     "context list": Entry("context:list_contexts", "List the saved contexts"),
     "context use": Entry("context:use", "Make a saved context the current one"),
     "context set": Entry("context:set_", "Save a context: a name for a cluster's endpoints"),

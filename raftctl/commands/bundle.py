@@ -9,12 +9,12 @@ from raftctl.bundle.gather import ANSWER_S, Gatherer
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import REPLACE_FILE
-from raftctl.cluster import Cluster
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.view import View, status_report, view_of
 from raftctl.local.atomic_write import STANDARD_OUTPUT, check_target, destination, refuse_terminal
 from raftctl.output.report import Report
 from raftctl.output.table import plain_lines
 from raftctl.output.text import escape_text, format_bytes
-from raftctl.view.cluster_view import View, status_report, view_of
 from raftnode import __version__
 from raftnode.cli_common.text import printable
 from raftnode.client.dispatch.fanout import Answers

@@ -6,6 +6,8 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import CREDENTIALS, Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cluster.fetch import ROUND_S, fetch_view, take_details
+from raftctl.cluster.view import find_one_member
 from raftctl.local.contexts import (
     EndpointOrigin,
     EndpointSource,
@@ -20,8 +22,6 @@ from raftctl.local.contexts import (
 )
 from raftctl.output.report import Column, Json, Report, list_report
 from raftctl.output.text import escape_text
-from raftctl.view.cluster_view import find_one_member
-from raftctl.view.fetch import ROUND_S, fetch_view, take_details
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 

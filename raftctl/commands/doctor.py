@@ -13,21 +13,21 @@ from typing import Annotated, Final
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CHECK
-from raftctl.cluster import Cluster
+from raftctl.cluster.certificates import present_access
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import UNKNOWN_DIR
+from raftctl.cluster.view import HEALTHY, View, headline
 from raftctl.deploy.state import load_state
 from raftctl.diagnosis.diagnose import ask_cluster, diagnose, run_check
 from raftctl.diagnosis.directories import diagnose_directories
 from raftctl.diagnosis.findings import Facts, Finding, Severity, count_findings, findings_report, worst
 from raftctl.diagnosis.gather import gather
 from raftctl.diagnosis.local_node import ask_occupant, ask_running_node
+from raftctl.diagnosis.node_directory import read_node_directory
 from raftctl.local.cluster_files import load_compared_file
 from raftctl.local.deployment import is_deployment
-from raftctl.offline.node_directory import read_node_directory
 from raftctl.output.output import note
 from raftctl.output.shell_commands import terminal_width, wrap
-from raftctl.view.certificates import present_access
-from raftctl.view.cluster_view import HEALTHY, View, headline
-from raftctl.view.fetch import UNKNOWN_DIR
 from raftnode.cli_common.advice import advise, completed
 from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.cli_common.text import printable

@@ -9,13 +9,13 @@ from typing import Annotated, Final
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, confirm, require_yes
-from raftctl.cluster import Cluster
-from raftctl.commands.kv.paging import ask_leases, read_leases
-from raftctl.commands.kv.pipeline import Pipeline
-from raftctl.commands.kv.store import DRY_RUN, read, stopped_halfway
-from raftctl.commands.kv.values import key_record
+from raftctl.cluster.connection import Cluster
 from raftctl.output.report import Column, Json, Report, StreamedList
 from raftctl.output.text import escape_key, human_duration
+from raftctl.store.paging import ask_leases, read_leases
+from raftctl.store.pipeline import Pipeline
+from raftctl.store.requests import DRY_RUN, read, stopped_halfway
+from raftctl.store.values import key_record
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.interrupts import tell_if_interrupted

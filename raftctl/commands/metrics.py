@@ -4,9 +4,9 @@ from typing import Annotated
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
+from raftctl.cluster.fetch import ROUND_S, fetch_view, take_details
+from raftctl.cluster.view import find_one_member
 from raftctl.output.report import Report
-from raftctl.view.cluster_view import find_one_member
-from raftctl.view.fetch import ROUND_S, fetch_view, take_details
 from raftnode.metrics import NodeFigures, NodeMetrics, metrics_text
 
 

@@ -10,10 +10,11 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
+from raftctl.diagnosis.node_directory import read_settings
+from raftctl.diagnosis.remedies import Deployed
 from raftctl.local.cluster_files import is_surely_here
 from raftctl.local.processes import locked_by
 from raftctl.offline.data_dir import of_later_version, storage_errors
-from raftctl.offline.node_directory import read_settings
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
 from raftctl.recovery.rescue import HOST, OldNodes, RescueStep, rescue_steps
@@ -27,7 +28,6 @@ from raftctl.recovery.survivors import (
     remarks,
     voters_of,
 )
-from raftctl.view.remedies import Deployed
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotFound, RefusedError
 from raftnode.config.deployed import deployed_from

@@ -8,11 +8,11 @@ from typing import Annotated, Final
 
 from raftctl.cli.command import SHOWN_MAX, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cluster.fetch import ROUND_S, fetch_view
+from raftctl.cluster.problems import LEADER_UNREACHABLE
+from raftctl.cluster.view import View, count_up, find_member
 from raftctl.output.report import Report
 from raftctl.output.text import human_duration
-from raftctl.view.cluster_view import View, count_up, find_member
-from raftctl.view.fetch import ROUND_S, fetch_view
-from raftctl.view.problems import LEADER_UNREACHABLE
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.config.values import parse_whole

@@ -133,7 +133,7 @@ class _Nodes:
         if line.command is None or not line.command.connects or "data_dir" in line.raw:
             raise ValueError("the command asks no cluster")
         # Loading this takes much of the available time.
-        import raftctl.cluster  # noqa: F401
+        import raftctl.cluster.connection  # noqa: F401
 
         given = {p.name: line.raw[p.name] for p in (*CONNECT_PARAMS, BUNDLE_PARAM) if p.name in line.raw}
         context = CommandContext(line.command, line.command.bind(given) | {"timeout": _time_left()})
@@ -166,8 +166,8 @@ def _members(line: Line, _begun: str) -> Iterable[str]:
 
 def _keys(line: Line, begun: str) -> Iterable[str]:
     """Return the first keys that begin like this, in hexadecimal where the line says so."""
-    from raftctl.commands.kv.values import decode_text
-    from raftctl.view.keys import readable_prefixes
+    from raftctl.store.search import readable_prefixes
+    from raftctl.store.values import decode_text
 
     hex_ = bool(line.raw.get("hex_"))
     typed = decode_text(begun[: len(begun) // 2 * 2] if hex_ else begun, hex_=hex_, what="key")
@@ -185,8 +185,8 @@ def _keys_below(nodes: _Nodes, prefix: bytes, begun: str, *, hex_: bool) -> list
     Shells insert the common beginning of all offered words. If there are more keys than are offered, some others are
     added, so that the common beginning is that of all keys.
     """
-    from raftctl.commands.kv.values import decode_text
-    from raftctl.view.keys import list_keys
+    from raftctl.store.search import list_keys
+    from raftctl.store.values import decode_text
 
     def key(text: str, half: str) -> bytes:
         """Return a key; `half` completes the last byte if only one of its digits was typed."""

@@ -1,4 +1,4 @@
-"""The logic of `raftctl deploy`, which makes machines match the directory of a cluster file.
+"""Makes machines match the directory of a cluster file. Begin with session.py.
 
     survey.py       locks and asks the machines, asks the nodes, and returns the `Facts` of facts.py
     plan.py         turns the facts into the steps of steps.py, without I/O: founding.py plans a new cluster, and
@@ -10,6 +10,8 @@ The machines hold the truth about a deployment, and a directory is a working cop
 before the next step, lineage.py refuses a stale directory, and adoption.py refreshes it.
 
 schedule.py and machine/backup.py make the scheduled backups, and catalog.py and retrieval.py find them.
+
+tls_install.py copies files for `tls --install`, also to machines that were set up by hand. All steps use ssh.py.
 
 No list of finished steps is kept. After an interruption, a new survey shows what is left. state.py has only the facts
 that a survey cannot show, such as that the cluster was formed.

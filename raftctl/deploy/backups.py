@@ -12,7 +12,6 @@ from datetime import datetime
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftctl.commands.snapshot.files import level_of, machine_of, opened, sha256_of
 from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts
 from raftctl.deploy.revisions import Evidence
@@ -23,6 +22,7 @@ from raftctl.offline.snapshot_contents import read_ttls
 from raftctl.output.text import human_duration
 from raftctl.recovery.dated_id import LONG, SHORT, index_of, scale_of
 from raftctl.recovery.survivors import DAMAGED, Survivor, mark_reformatted, rank, read_survivor, remarks
+from raftctl.snapshots.files import level_of, machine_of, opened, sha256_of
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, RefusedError, Unreachable
 from raftnode.wire.counted import counted

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 from raftctl.deploy.facts import Facts, IssuedFiles, MachineReport, place_of
 from raftctl.deploy.machines import Machines
+from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import State
 from raftctl.deploy.steps import ADMIN
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, is_due, lifetime_days
-from raftctl.remote.ssh import MachineError
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import UsageError
 from raftnode.config.access_file import render_revoked

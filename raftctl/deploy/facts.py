@@ -7,9 +7,9 @@ from typing import NamedTuple
 
 import msgspec
 
+from raftctl.cluster.view import View
 from raftctl.deploy.schedule import Schedule
 from raftctl.deploy.state import Deployment, Placement, State
-from raftctl.view.cluster_view import View
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
 

@@ -25,9 +25,9 @@ from typing import IO, Final, TypeVar
 import msgspec
 
 from raftctl.deploy.facts import MachineReport
+from raftctl.deploy.ssh import Files, MachineError, Ssh, SshCall, write_archive
 from raftctl.deploy.state import Placement
-from raftctl.remote.ssh import Files, MachineError, Ssh, SshCall, write_archive
-from raftctl.remote.tls_files import extract
+from raftctl.deploy.tls_files import extract
 from raftnode.cli_common.errors import ConflictError
 from raftnode.config.values import rfc3339
 

@@ -13,9 +13,9 @@ from typing import Final, NamedTuple
 
 from raftctl.deploy.facts import Facts, Platform
 from raftctl.deploy.machines import Machines
+from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import Placement
 from raftctl.deploy.versions import fits, programs_of, release_of
-from raftctl.remote.ssh import MachineError
 from raftnode.cli_common.errors import Unreachable, UsageError
 
 BUILD: Final = "packaging/build.sh"

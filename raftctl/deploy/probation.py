@@ -3,14 +3,14 @@
 from collections.abc import Callable
 from typing import Final
 
+from raftctl.cluster.view import View
 from raftctl.deploy.facts import Facts
 from raftctl.deploy.site import Site
+from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import Placement
 from raftctl.deploy.steps import UNCHECKED, DeployStep, Do
 from raftctl.deploy.survey import find_view
 from raftctl.deploy.versions import programs_of
-from raftctl.remote.ssh import MachineError
-from raftctl.view.cluster_view import View
 from raftnode.cli_common.errors import CommandError, ConditionFalse
 from raftnode.cli_common.interrupts import Interrupted
 from raftnode.client.deadline import Deadline

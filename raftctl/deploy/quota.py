@@ -4,11 +4,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from raftctl.cluster.quota import falling_quota
 from raftctl.deploy.facts import Facts
 from raftctl.deploy.settings import SettingsFile, values_in
 from raftctl.deploy.steps import Do, Plan
 from raftctl.output.text import format_bytes
-from raftctl.view.quota import falling_quota
 from raftnode.config.memory_budget import memory_budget
 from raftnode.config.settings import NodeSettings
 

@@ -6,15 +6,15 @@ from pathlib import Path
 
 import tomli_w
 
-from raftctl.cluster import Cluster
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import view_when_led
 from raftctl.deploy.facts import MachineReport
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.settings import HEAD
+from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import CLUSTER_FILE, Placement
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.credentials import load_credentials
-from raftctl.remote.ssh import MachineError
-from raftctl.view.fetch import view_when_led
 from raftnode.cli_common.errors import NotAllowedError, NotFound, Unreachable
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterNode

@@ -13,12 +13,12 @@ from raftctl.deploy.backups import Backup, read_backup
 from raftctl.deploy.catalog import KeptBackup, is_backup_name, kept_backups
 from raftctl.deploy.facts import place_of
 from raftctl.deploy.machines import Machines
+from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import load_state
 from raftctl.local.atomic_write import cannot_write
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.report import Column, list_report
 from raftctl.output.text import format_bytes
-from raftctl.remote.ssh import MachineError
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, Unreachable
 

@@ -2,12 +2,12 @@
 
 from typing import Final
 
+from raftctl.cluster.view import Member
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.schedule import OFF
 from raftctl.deploy.state import Placement
 from raftctl.deploy.steps import UNCHECKED, Do, Planner
 from raftctl.deploy.versions import EARLY_LEVELS, release_of
-from raftctl.view.cluster_view import Member
 from raftnode.cli_common.advice import raftctl
 from raftnode.config.settings import SETTINGS
 from raftnode.wire.gateway import GATEWAY_SUFFIX

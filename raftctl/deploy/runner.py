@@ -17,12 +17,12 @@ from raftctl.deploy.packages import Wanted
 from raftctl.deploy.records import update_records, write_ids
 from raftctl.deploy.revisions import choose_scale
 from raftctl.deploy.site import Site
+from raftctl.deploy.ssh import Files
 from raftctl.deploy.state import Founding, Placement
 from raftctl.deploy.steps import DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
 from raftctl.deploy.upkeep import settled
 from raftctl.recovery.dated_id import dated_id
-from raftctl.remote.ssh import Files
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted

@@ -13,12 +13,13 @@ from msgspec.structs import replace
 from raftctl.cli import registry
 from raftctl.cli.context import run_command
 from raftctl.cli.parser import parse
-from raftctl.cluster import Cluster
+from raftctl.cluster.connection import Cluster
 from raftctl.deploy.certificates import admin_credentials
 from raftctl.deploy.facts import place_of
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.packages import Packages
 from raftctl.deploy.settings import SettingsFile, gateway_arguments, settings_files, wanted_settings
+from raftctl.deploy.ssh import Files
 from raftctl.deploy.state import (
     CLUSTER_FILE,
     DIRECTORY,
@@ -33,7 +34,6 @@ from raftctl.deploy.steps import ADMIN
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.credentials import load_credentials
 from raftctl.pki import open_pki_beside
-from raftctl.remote.ssh import Files
 from raftnode.cli_common.advice import advise, render
 from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.client.deadline import Deadline

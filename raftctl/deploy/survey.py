@@ -5,6 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 
+from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, view_when_led
+from raftctl.cluster.view import View
 from raftctl.deploy.certificates import admin_credentials, check_authority, with_certificates
 from raftctl.deploy.facts import Facts, MachineReport, Wishes
 from raftctl.deploy.lineage import check_current
@@ -16,8 +18,6 @@ from raftctl.deploy.settings import changed_keys
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import Placement
 from raftctl.local.contexts import config_path, load_contexts
-from raftctl.view.cluster_view import View
-from raftctl.view.fetch import POLL_S, ROUND_S, ask_details, view_when_led
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotAllowedError, RefusedError, Unreachable
 from raftnode.config.cluster_file import derived_id

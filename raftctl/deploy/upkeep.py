@@ -5,13 +5,13 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from raftctl.cluster.view import Member
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.rollout import RolloutPlanner
 from raftctl.deploy.state import Placement, Removal, State
 from raftctl.deploy.steps import Do, Plan
 from raftctl.deploy.versions import programs_of, running_version
-from raftctl.view.cluster_view import Member
-from raftctl.view.plan import Action, plan_steps
+from raftctl.members.plan import Action, plan_steps
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterNode

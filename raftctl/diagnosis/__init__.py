@@ -1,1 +1,4 @@
-"""The checks of `raftctl doctor`: `gather.py` collects the facts, and `diagnose.py` lists the checks."""
+"""The checks of `raftctl doctor`. Begin with diagnose.py, which lists them.
+
+gather.py collects the facts, and remedies.py has the next step for each way to run a node.
+"""

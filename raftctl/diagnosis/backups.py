@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from raftctl.diagnosis.findings import Facts, Finding, Severity
+from raftctl.diagnosis.remedies import Deployed, Step
 from raftctl.output.text import human_duration
-from raftctl.view.remedies import Deployed, Step
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.cli_common.text import name_list
 from raftnode.config.values import rfc3339

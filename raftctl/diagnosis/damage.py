@@ -3,11 +3,11 @@
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from raftctl.cluster.problems import DAMAGED, describe_damage
 from raftctl.diagnosis.findings import MANUAL_PAGE, Facts, Finding, Severity
-from raftctl.incidents.fields import seconds_of
+from raftctl.events.damage import Damage, find_damage
+from raftctl.events.fields import seconds_of
 from raftctl.output.text import human_duration
-from raftctl.view.damage import Damage, find_damage
-from raftctl.view.problems import DAMAGED, describe_damage
 from raftnode.cli_common.advice import raftctl
 from raftnode.wire.counted import counted
 

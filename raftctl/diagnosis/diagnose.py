@@ -8,11 +8,11 @@ from itertools import chain
 from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
+from raftctl.cluster.view import HEALTHY, View
 from raftctl.diagnosis import backups, damage, event_checks, gateways, members, nodes, settings, votes
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, worst
-from raftctl.view.cluster_view import HEALTHY, View
-from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
 from raftnode.cli_common.errors import (
     PLUGIN_CRITICAL,
     PLUGIN_OK,

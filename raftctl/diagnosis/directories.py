@@ -20,12 +20,12 @@ from raftctl.diagnosis.findings import (
 )
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.diagnosis.local_node import RunningNode, address_taken, diagnose_running
+from raftctl.diagnosis.node_directory import REVOKED, NodeDirectory, NodeProcess
 from raftctl.diagnosis.nodes import is_small_disk
+from raftctl.diagnosis.remedies import Deployed, Embedded, Manual, Step, Target, find_remedies
 from raftctl.local.processes import locked_by
-from raftctl.offline.node_directory import REVOKED, NodeDirectory, NodeProcess
 from raftctl.output.text import format_bytes
 from raftctl.recovery.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
-from raftctl.view.remedies import Deployed, Embedded, Manual, Step, Target, find_remedies
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.cli_common.errors import system_error
 from raftnode.cli_common.text import quote, quote_path

@@ -5,10 +5,10 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import Final
 
+from raftctl.cluster.problems import SNAPSHOT_FAILED, snapshot_problem
 from raftctl.diagnosis.findings import Facts, Finding, Severity
-from raftctl.incidents.grouping import find_incidents
-from raftctl.incidents.incident import Incident
-from raftctl.view.problems import SNAPSHOT_FAILED, snapshot_problem
+from raftctl.events.grouping import find_incidents
+from raftctl.events.incident import Incident
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.text import name_list
 from raftnode.config.values import rfc3339

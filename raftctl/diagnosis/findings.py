@@ -7,13 +7,13 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
+from raftctl.cluster.view import Member, View, headline, verdict
+from raftctl.diagnosis.node_directory import NodeProcess
+from raftctl.diagnosis.remedies import LOST_DIRECTORY, Embedded, Manual, Step, Target
 from raftctl.local.cluster_files import data_dir_of
-from raftctl.offline.node_directory import NodeProcess
 from raftctl.output.report import Highlight, Report
 from raftctl.output.shell_commands import wrap, wrap_advice
-from raftctl.view.cluster_view import Member, View, headline, verdict
-from raftctl.view.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
-from raftctl.view.remedies import LOST_DIRECTORY, Embedded, Manual, Step, Target
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.text import printable, quote
 from raftnode.config import data_files
@@ -22,7 +22,7 @@ from raftnode.wire.client import EventRecord, Failed, NodeStatus
 from raftnode.wire.details import NodeDetails
 
 if TYPE_CHECKING:
-    from raftctl.view.gateway_health import Gateway
+    from raftctl.cluster.gateway_health import Gateway
 
 MANUAL_PAGE: Final = "raft-operations(7)"
 MANUAL: Final = "man raft-operations"

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
+from raftctl.cluster.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gateway_problems
+from raftctl.cluster.view import DOWN, HEALTHY
 from raftctl.diagnosis.findings import Facts, Finding, Severity
-from raftctl.view.cluster_view import DOWN, HEALTHY
-from raftctl.view.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gateway_problems
-from raftctl.view.remedies import Deployed, Step
+from raftctl.diagnosis.remedies import Deployed, Step
 
 
 def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:

@@ -6,17 +6,17 @@ from datetime import datetime
 from itertools import chain
 from typing import Final
 
-from raftctl.cluster import Cluster
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
+from raftctl.cluster.gateway_health import ask_gateways
+from raftctl.cluster.view import Member, View, view_of
 from raftctl.diagnosis.event_checks import REFUSED_S
 from raftctl.diagnosis.findings import Facts, usual_clock
-from raftctl.incidents.clocks import clock_offsets, with_right_times
-from raftctl.incidents.ordering import in_order
+from raftctl.diagnosis.node_directory import NodeProcess, find_process
+from raftctl.diagnosis.remedies import find_remedies
+from raftctl.events.clocks import clock_offsets, with_right_times
+from raftctl.events.ordering import in_order
 from raftctl.local.cluster_files import holder_of, is_surely_here
-from raftctl.offline.node_directory import NodeProcess, find_process
-from raftctl.view.cluster_view import Member, View, view_of
-from raftctl.view.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
-from raftctl.view.gateway_health import ask_gateways
-from raftctl.view.remedies import find_remedies
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
 from raftnode.config.cluster_file import ClusterFile

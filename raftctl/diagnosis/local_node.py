@@ -13,6 +13,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
+from raftctl.cluster.fetch import NodeReport
+from raftctl.cluster.problems import COPIED, COPY_ADVICE, HEARD_MS, describe_copies, hosts_of
+from raftctl.cluster.view import build_view
 from raftctl.diagnosis import nodes, settings
 from raftctl.diagnosis.damage import find_damaged_files
 from raftctl.diagnosis.findings import (
@@ -25,14 +28,11 @@ from raftctl.diagnosis.findings import (
     find_large_files,
 )
 from raftctl.diagnosis.members import member_findings
+from raftctl.diagnosis.node_directory import NodeDirectory, NodeProcess, read_settings
+from raftctl.diagnosis.remedies import Manual, Target, find_remedies
 from raftctl.local.cluster_files import is_of_this_machine
 from raftctl.local.credentials import load_credentials
-from raftctl.offline.node_directory import NodeDirectory, NodeProcess, read_settings
 from raftctl.recovery.survivors import voters_of
-from raftctl.view.cluster_view import build_view
-from raftctl.view.fetch import NodeReport
-from raftctl.view.problems import COPIED, COPY_ADVICE, HEARD_MS, describe_copies, hosts_of
-from raftctl.view.remedies import Manual, Target, find_remedies
 from raftnode.cli_common.advice import Advice, Arguments, advise, raftctl, render
 from raftnode.cli_common.errors import CommandError, system_error
 from raftnode.cli_common.text import quote

@@ -8,12 +8,9 @@ from itertools import count
 from pathlib import Path
 from typing import Final
 
-from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
-from raftctl.output.text import human_duration
-from raftctl.view.certificates import ROTATE
-from raftctl.view.cluster_view import CUT_OFF, DOWN, FOREIGN, FULL, SAVE_FIRST, Member, foreign_options
-from raftctl.view.fetch import UNKNOWN_DIR
-from raftctl.view.problems import (
+from raftctl.cluster.certificates import ROTATE
+from raftctl.cluster.fetch import UNKNOWN_DIR
+from raftctl.cluster.problems import (
     COPIED,
     DAMAGED,
     REPLACED,
@@ -23,7 +20,10 @@ from raftctl.view.problems import (
     reach_table,
     replaced_data,
 )
-from raftctl.view.remedies import Deployed, Step
+from raftctl.cluster.view import CUT_OFF, DOWN, FOREIGN, FULL, SAVE_FIRST, Member, foreign_options
+from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
+from raftctl.diagnosis.remedies import Deployed, Step
+from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise, advise_shell, raftctl
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import join_command, move_away

@@ -3,10 +3,10 @@
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from raftctl.cluster.quota import EXCEEDED, quota_problems
+from raftctl.cluster.view import FULL
 from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, find_large_files, usual_clock
 from raftctl.output.text import format_bytes, human_duration
-from raftctl.view.cluster_view import FULL
-from raftctl.view.quota import EXCEEDED, quota_problems
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.config.values import parse_duration, rfc3339
 from raftnode.wire import legacy

@@ -4,11 +4,11 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from raftctl.cluster.certificates import access_problem, client_problems, inherited_problem
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.nodes import find_slow_links
-from raftctl.view.certificates import access_problem, client_problems, inherited_problem
-from raftctl.view.plan import plan_steps
-from raftctl.view.remedies import Deployed, Step
+from raftctl.diagnosis.remedies import Deployed, Step
+from raftctl.members.plan import plan_steps
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.text import quote

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 from pathlib import Path
 
+from raftctl.cluster.problems import COPIED, COPY_ADVICE
 from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, renew_before_joining
-from raftctl.view.problems import COPIED, COPY_ADVICE
-from raftctl.view.remedies import Deployed, Target
+from raftctl.diagnosis.remedies import Deployed, Target
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.config.cluster_file import join_command, move_away
 

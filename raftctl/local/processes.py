@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from typing import Final
 
 import raftnode
-from raftctl.cluster import Cluster, command_error
+from raftctl.cluster.connection import Cluster, command_error
+from raftctl.cluster.fetch import ROUND_S
+from raftctl.cluster.view import REJECTED, count_up, status_report, view_of
 from raftctl.output.output import note
 from raftctl.output.report import Report
-from raftctl.view.cluster_view import REJECTED, count_up, status_report, view_of
-from raftctl.view.fetch import ROUND_S
 from raftnode.cli_common.advice import Arguments, advise
 from raftnode.cli_common.errors import (
     EXIT_INTERNAL,

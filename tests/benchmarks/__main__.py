@@ -21,8 +21,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftctl.commands.cluster.figures import Figures
-from raftctl.commands.cluster.load import Load, Nodes, run_load
+from raftctl.store.bench_figures import Figures
+from raftctl.store.bench_load import Load, Nodes, run_load
 from tests.benchmarks import connections, costs, overload
 from tests.benchmarks.etcd import EtcdLoad, running_etcd
 

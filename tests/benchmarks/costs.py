@@ -17,7 +17,7 @@ from pathlib import Path
 from signal import SIGCONT, SIGSTOP
 from typing import Final, NamedTuple, TypeVar
 
-from raftctl.commands.cluster.load import Load, Maker, Nodes, each_key, put_each, run_load
+from raftctl.store.bench_load import Load, Maker, Nodes, each_key, put_each, run_load
 from raftnode.client import Client
 from raftnode.client.connections.guard import ClusterGuard
 from tests.support.idle_time import cpu_clock

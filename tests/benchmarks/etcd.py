@@ -14,7 +14,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final, NamedTuple, cast
 
-from raftctl.commands.cluster.load import Load, Maker, Nodes, key
+from raftctl.store.bench_load import Load, Maker, Nodes, key
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.errors import ConnectionFailed

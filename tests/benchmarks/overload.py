@@ -5,7 +5,7 @@ from contextlib import ExitStack, closing
 from signal import SIGCONT, SIGSTOP
 from typing import Final, NamedTuple
 
-from raftctl.commands.cluster.load import run_load
+from raftctl.store.bench_load import run_load
 from raftnode.client.connections.connection import Connection
 from raftnode.client.deadline import Deadline
 from raftnode.wire.client import ErrorCode

@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftctl.commands.cluster.figures import Figures
-from raftctl.commands.cluster.load import Load, Nodes
+from raftctl.store.bench_figures import Figures
+from raftctl.store.bench_load import Load, Nodes
 from tests.benchmarks import __main__ as table
 from tests.benchmarks import costs
 from tests.benchmarks.costs import once

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from raftctl.deploy.machines import Machines
+from raftctl.deploy.ssh import unattended_ssh
 from raftctl.deploy.state import Placement
-from raftctl.remote.ssh import unattended_ssh
 from tests.support.paths import ROOT
 
 CLUSTERS = ROOT / "examples" / "clusters"

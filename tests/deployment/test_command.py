@@ -16,12 +16,12 @@ from raftctl.deploy.records import update_records
 from raftctl.deploy.session import DeploySession
 from raftctl.deploy.settings import changed_keys, wanted_settings
 from raftctl.deploy.site import run_quietly
+from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import Placement, only_run
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path, load_contexts
 from raftctl.main import run
 from raftctl.pki import open_pki
 from raftctl.pki.rules import DAY_S, is_due, lifetime_days
-from raftctl.remote.ssh import MachineError
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterFile

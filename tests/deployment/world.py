@@ -8,6 +8,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from raftctl.cluster.view import Member, View
 from raftctl.deploy.facts import DataOwner, Facts, IssuedFiles, MachineReport, Platform, Wishes, place_of
 from raftctl.deploy.founding import committed, voters_digest
 from raftctl.deploy.plan import existing_cluster, make_plan
@@ -15,7 +16,6 @@ from raftctl.deploy.schedule import Schedule
 from raftctl.deploy.state import Founding, Placement, State
 from raftctl.deploy.steps import DeployStep, Do, Plan
 from raftctl.deploy.upkeep import settled
-from raftctl.view.cluster_view import Member, View
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
 from raftnode.config.data_files import DEPLOYED_FROM
 

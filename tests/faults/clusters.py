@@ -5,8 +5,8 @@ import signal
 from collections.abc import Iterator
 from pathlib import Path
 
-from raftctl.cluster import Cluster
-from raftctl.offline.verification import verify_members
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.verification import verify_members
 from raftnode.client.deadline import Deadline
 from raftnode.testing.nodes import NodeProcesses
 from tests.support import processes, proxy, target

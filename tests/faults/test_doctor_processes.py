@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from raftctl.incidents.elections import MARGIN_S
+from raftctl.events.elections import MARGIN_S
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.values import rfc3339

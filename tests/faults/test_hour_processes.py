@@ -19,8 +19,8 @@ from typing import Final, NamedTuple
 
 import pytest
 
-from raftctl.commands.cluster.figures import Figures
-from raftctl.commands.cluster.load import IDLE_S, Driver, Lane, Load
+from raftctl.store.bench_figures import Figures
+from raftctl.store.bench_load import IDLE_S, Driver, Lane, Load
 from raftnode.client import Client
 from tests.benchmarks import costs
 from tests.faults.clusters import assert_members_equal

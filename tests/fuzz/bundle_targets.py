@@ -10,7 +10,7 @@ from pathlib import Path
 
 from raftctl.bundle.format import MANIFEST
 from raftctl.bundle.recording import Recording
-from raftctl.cluster import Cluster
+from raftctl.cluster.connection import Cluster
 from raftnode.cli_common.errors import CommandError
 from raftnode.client.deadline import Deadline
 from raftnode.wire.client import EventRecord, GetDetails, SnapshotInfo

@@ -17,20 +17,20 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
-from raftctl.commands.cluster.figures import ratios, read_earlier
-from raftctl.commands.kv.export_file import ExportReader, ExportWriter, Item
-from raftctl.commands.kv.import_formats import READERS, recognize
-from raftctl.commands.kv.input_file import InputFile, open_input
+from raftctl.cluster.view import status_report, view_of
 from raftctl.commands.kv.txn_lines import words_of
 from raftctl.commands.kv.txn_words import transaction
-from raftctl.commands.kv.values import take_value
-from raftctl.commands.kv.watch_state import StateFile
+from raftctl.exports.export_file import ExportReader, ExportWriter, Item
+from raftctl.exports.import_formats import READERS, recognize
+from raftctl.exports.input_file import InputFile, open_input
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.contexts import endpoint_origins
 from raftctl.local.processes import Child, locked_by
 from raftctl.main import dispatch
 from raftctl.output.output import Output
-from raftctl.view.cluster_view import status_report, view_of
+from raftctl.store.bench_figures import ratios, read_earlier
+from raftctl.store.values import take_value
+from raftctl.store.watch_state import StateFile
 from raftnode.cli_common.errors import CommandError
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.commands import config_check

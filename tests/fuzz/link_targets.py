@@ -7,7 +7,7 @@ from types import TracebackType
 
 import msgspec
 
-from raftctl.commands.cluster.load import Load, Nodes, run_load
+from raftctl.store.bench_load import Load, Nodes, run_load
 from raftnode.cli_common.errors import CommandError
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.commands.kv.export_file import ExportWriter, Item
+from raftctl.exports.export_file import ExportWriter, Item
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.storage.snapshots import SnapshotStore

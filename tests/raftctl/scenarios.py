@@ -2,9 +2,9 @@
 
 import json
 
-from raftctl.incidents.grouping import find_incidents
-from raftctl.incidents.ordering import in_order
-from raftctl.incidents.outages import Outage
+from raftctl.events.grouping import find_incidents
+from raftctl.events.ordering import in_order
+from raftctl.events.outages import Outage
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 from tests.support.replicas import Cluster

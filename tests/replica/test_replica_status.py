@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftctl.view.problems import HEARD_MS
+from raftctl.cluster.problems import HEARD_MS
 from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.types import NodeRole
 from raftnode.replica.replica import READY_BYTES_MAX

@@ -43,12 +43,18 @@ TARGETS = {
         mutants=150,
     ),
     "gateway": Target(modules=["raftnode/gateway/*"], tests=["tests/gateway/test_*"], mutants=150),
-    "deploy": Target(modules=["raftctl/deploy/*"], tests=["tests/deployment/test_*"], mutants=100),
+    "deploy": Target(
+        modules=["raftctl/deploy/*"], tests=["tests/deployment/test_*", "tests/raftctl/deploy/test_*"], mutants=100
+    ),
     "replay": Target(
-        modules=["raftnode/storage/replay.py", "raftctl/commands/past/*"],
+        modules=[
+            "raftnode/storage/replay.py",
+            "raftctl/exports/deletions.py",
+            *(f"raftctl/log/{name}.py" for name in ("batches", "moment", "reach", "replay")),
+        ],
         tests=[
             "tests/storage/test_replay.py",
-            *(f"tests/raftctl/test_{name}.py" for name in ("past", "log_stamps", "kv_restore", "kv_undo", "recover")),
+            *(f"tests/raftctl/*/test_{name}.py" for name in ("past", "log_stamps", "kv_restore", "kv_undo", "recover")),
         ],
         mutants=150,
     ),

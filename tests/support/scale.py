@@ -102,10 +102,10 @@ FAULTS_EVERY = scaled(13, 1)
 """At which bits of a file or lines of a module a fault is tried: each of them, or every thirteenth one."""
 
 HISTORIES = counted(2, 240)
-"""Random histories with overlapping faults, whose outages are checked (tests/raftctl/test_outages.py)."""
+"""Random histories with overlapping faults, whose outages are checked (tests/raftctl/events/test_outages.py)."""
 
 ODD_TIMELINES = counted(60, 3000)
-"""Timelines with ten wrong values each that have to be told without an error (tests/raftctl/test_incidents.py)."""
+"""Timelines with ten wrong values each that must be told without an error (tests/raftctl/events/test_incidents.py)."""
 
 HOSTILE_SEEDS = counted(1, 30)
 """Random requests and messages for whole clusters (tests/replica/test_replica_hostile.py)."""

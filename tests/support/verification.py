@@ -6,8 +6,8 @@ from unittest.mock import patch
 
 from msgspec.structs import replace
 
-from raftctl.cluster import Cluster as CommandCluster
-from raftctl.offline.verification import EQUAL, Verification, verify_members
+from raftctl.cluster.connection import Cluster as CommandCluster
+from raftctl.cluster.verification import EQUAL, Verification, verify_members
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork
@@ -87,7 +87,7 @@ def verify_simulated(cluster: Cluster, timeout: float = TIMEOUT_S) -> Verificati
     leader = cluster.leader()
     network, time = SimulatedNetwork(cluster), SimulatedTime(cluster)
     endpoints = [cluster.replica(leader).address_book.address_of(leader)]
-    with patch("raftnode.client.deadline.time", time), patch("raftctl.view.comparison.time", time):
+    with patch("raftnode.client.deadline.time", time), patch("raftctl.cluster.comparison.time", time):
         return verify_members(CommandCluster(endpoints, Deadline(timeout), recording=network), timeout, no_progress)
 
 

@@ -9,10 +9,14 @@ from typing import Annotated, Any
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE, YES, require_yes
-from raftctl.cluster import Cluster
-from raftctl.commands.member.apply import effect_text, say_how_to_revoke, say_if_access_differs
-from raftctl.commands.member.catch_up import certificate_hint, change_when_caught_up
-from raftctl.commands.member.operations import (
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import POLL_S, view_with_leader
+from raftctl.cluster.quota import falling_quota
+from raftctl.cluster.view import DOWN, Member, View, find_one_member
+from raftctl.local.cluster_files import data_dir_of, load_compared_file, local_credentials
+from raftctl.members.catch_up import certificate_hint, change_when_caught_up
+from raftctl.members.change import effect_text, say_how_to_revoke, say_if_access_differs
+from raftctl.members.operations import (
     change_of,
     hand_over,
     listen_lines,
@@ -23,13 +27,9 @@ from raftctl.commands.member.operations import (
     wait_for_move,
     wait_for_new_leader,
 )
-from raftctl.local.cluster_files import data_dir_of, load_compared_file, local_credentials
+from raftctl.members.plan import Action, Step, by_member_name, plan_steps, wrong_names_and_ids
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
-from raftctl.view.cluster_view import DOWN, Member, View, find_one_member
-from raftctl.view.fetch import POLL_S, view_with_leader
-from raftctl.view.plan import Action, Step, by_member_name, plan_steps, wrong_names_and_ids
-from raftctl.view.quota import falling_quota
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import printable, quote

@@ -10,8 +10,11 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.cluster.figures import SCHEMA, Earlier, Figures, histogram_lines, ratios, read_earlier
-from raftctl.commands.cluster.load import (
+from raftctl.cluster.fetch import view_with_leader
+from raftctl.output.report import Column, Report
+from raftctl.output.text import escape_text, positive_duration
+from raftctl.store.bench_figures import SCHEMA, Earlier, Figures, histogram_lines, ratios, read_earlier
+from raftctl.store.bench_load import (
     PREFIX,
     Load,
     Nodes,
@@ -21,10 +24,7 @@ from raftctl.commands.cluster.load import (
     put_each,
     run_load,
 )
-from raftctl.commands.kv.store import CONSISTENCY, read
-from raftctl.output.report import Column, Report
-from raftctl.output.text import escape_text, positive_duration
-from raftctl.view.fetch import view_with_leader
+from raftctl.store.requests import CONSISTENCY, read
 from raftnode.cli_common.errors import CommandError, NotAllowedError
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.connections.guard import ClusterGuard

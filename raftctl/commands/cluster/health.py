@@ -5,12 +5,12 @@ from typing import Annotated
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CHECK
+from raftctl.cluster.fetch import fetch_view
+from raftctl.cluster.quota import quota_problems
+from raftctl.cluster.view import HEALTHY
 from raftctl.diagnosis.diagnose import HEALTH, run_check
 from raftctl.diagnosis.gather import look
 from raftctl.output.report import Report
-from raftctl.view.cluster_view import HEALTHY
-from raftctl.view.fetch import fetch_view
-from raftctl.view.quota import quota_problems
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConditionFalse, NoLeaderError
 

@@ -17,8 +17,7 @@ from typing import Annotated, Final
 from raftctl.cli.command import CREDENTIALS, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE, ONLY_NODES
-from raftctl.cluster import Cluster
-from raftctl.commands.cluster.init_tls import gateway_credentials
+from raftctl.cluster.connection import Cluster
 from raftctl.local.cluster_files import (
     answering_for,
     chosen_credentials,
@@ -46,6 +45,7 @@ from raftctl.local.processes import (
 )
 from raftctl.output.output import note
 from raftctl.output.report import Column, Report, list_report
+from raftctl.pki.local_cluster import gateway_credentials
 from raftnode.cli_common.advice import Arguments, advise, raftctl
 from raftnode.cli_common.errors import (
     CommandError,

@@ -13,12 +13,12 @@ from typing import Any, Final
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
-from raftctl.offline.verification import DIFFERS, EQUAL, UNCHECKED, Verification, verify_members
+from raftctl.cluster.comparison import Difference
+from raftctl.cluster.problems import replaced_problems
+from raftctl.cluster.verification import DIFFERS, EQUAL, UNCHECKED, Verification, verify_members
+from raftctl.cluster.view import Member, View
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
-from raftctl.view.cluster_view import Member, View
-from raftctl.view.comparison import Difference
-from raftctl.view.problems import replaced_problems
 from raftnode.cli_common.advice import advise, join, raftctl
 from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachable
 

@@ -10,11 +10,11 @@ from typing import Annotated, Final
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import DATA_DIR, FOLLOW
-from raftctl.cluster import Cluster
+from raftctl.cli.time_range import SINCE, UNTIL, chosen_range
+from raftctl.cluster.connection import Cluster
 from raftctl.commands.events.format import COLUMNS, NODE, TYPE, check_type, event_record, event_row, gap_record
-from raftctl.commands.events.stream import EventStream, LostEvents, StreamedEvent, or_offline, read_range
-from raftctl.commands.events.table import EventTable
-from raftctl.commands.events.time_range import SINCE, UNTIL, chosen_range
+from raftctl.events.stream import EventStream, LostEvents, StreamedEvent, or_offline, read_range
+from raftctl.events.table import EventTable
 from raftctl.output.output import note, note_wrapped
 from raftctl.output.report import Report, StreamedList
 from raftnode.cli_common.advice import advise, raftctl

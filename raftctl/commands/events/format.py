@@ -4,8 +4,8 @@ from fnmatch import fnmatchcase
 from typing import Any, Final
 
 from raftctl.cli.command import Opt
-from raftctl.commands.events.sentences import fields_text
-from raftctl.commands.events.stream import LostEvents, StreamedEvent
+from raftctl.events.sentences import fields_text
+from raftctl.events.stream import LostEvents, StreamedEvent
 from raftctl.output.output import note
 from raftctl.output.report import Column
 from raftctl.output.text import escape_text

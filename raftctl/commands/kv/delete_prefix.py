@@ -4,14 +4,14 @@ from collections.abc import Callable
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
-from raftctl.cluster import Cluster
-from raftctl.commands.kv.paging import count_keys, read_past
-from raftctl.commands.kv.revisions import FROM_BACKUP
-from raftctl.commands.kv.store import read, resolve_prefix, stopped_halfway
-from raftctl.commands.kv.values import decode_key, kv_result
+from raftctl.cluster.connection import Cluster
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key
-from raftctl.view.keys import may_read_log
+from raftctl.store.paging import count_keys, read_past
+from raftctl.store.requests import read, resolve_prefix, stopped_halfway
+from raftctl.store.revisions import FROM_BACKUP
+from raftctl.store.search import may_read_log
+from raftctl.store.values import decode_key, kv_result
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.interrupts import tell_if_interrupted

@@ -4,15 +4,15 @@ from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.events.time_range import chosen_moment
-from raftctl.commands.kv.export_past import PastExport
-from raftctl.commands.kv.export_sources import Exporter, snapshot_file
-from raftctl.commands.kv.revisions import REVISION
-from raftctl.commands.kv.store import resolve_prefix
-from raftctl.commands.kv.values import decode_key
-from raftctl.commands.past.moment import AT, require_one
+from raftctl.cli.time_range import chosen_moment
+from raftctl.exports.export_past import PastExport
+from raftctl.exports.export_sources import Exporter, snapshot_file
+from raftctl.log.moment import AT, require_one
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
+from raftctl.store.requests import resolve_prefix
+from raftctl.store.revisions import REVISION
+from raftctl.store.values import decode_key
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.wire.counted import counted

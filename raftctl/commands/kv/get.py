@@ -7,10 +7,10 @@ from msgspec.structs import replace
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster
-from raftctl.commands.kv.store import CONSISTENCY, check_complete, no_such_key, read, resolve_key
-from raftctl.commands.kv.values import HEX, decode_key, get_command, pair_record
+from raftctl.cluster.connection import Cluster
 from raftctl.output.text import escape_bytes, escape_key, human_duration
+from raftctl.store.requests import CONSISTENCY, check_complete, no_such_key, read, resolve_key
+from raftctl.store.values import HEX, decode_key, get_command, pair_record
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.wire import kv
@@ -49,7 +49,7 @@ def get(
     if revision is None:
         item, time = _present(ctx, key, consistency, hex_=hex_, with_time=shows_time)
     else:
-        from raftctl.commands.kv.revisions import earlier_write
+        from raftctl.store.revisions import earlier_write
 
         item = earlier_write(ctx, key, revision, consistency, hex_=hex_)
         time = _time_of(ctx, item) if shows_time else None
@@ -108,7 +108,7 @@ def _read_ttl(cluster: Cluster, key: bytes, *, with_value: bool) -> KeyTtl | Non
         return None
     if time.item is None or not time.ttl_ms or time.lease is not None:
         return time
-    from raftctl.commands.kv.paging import read_with_ttls
+    from raftctl.store.paging import read_with_ttls
 
     # A leader of 0.4.0 names a lease only in a list.
     listed = read_with_ttls(cluster, kv.List(key, b"", 1, True, time.revision), kv.ListResult)

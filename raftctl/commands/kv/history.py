@@ -5,14 +5,14 @@ from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.kv.revisions import forgotten, in_the_log, key_history
-from raftctl.commands.kv.store import no_such_key
-from raftctl.commands.kv.values import HEX, ValueCells, change_record, key_record
-from raftctl.commands.log.source import MemberLog
+from raftctl.log.source import MemberLog
 from raftctl.offline.log_entries import command_of, stamp, stamp_record
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key, escape_text
-from raftctl.view.keys import may_read_log
+from raftctl.store.requests import no_such_key
+from raftctl.store.revisions import forgotten, in_the_log, key_history
+from raftctl.store.search import may_read_log
+from raftctl.store.values import HEX, ValueCells, change_record, key_record
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError
 from raftnode.wire import kv

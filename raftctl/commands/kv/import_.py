@@ -7,18 +7,18 @@ from typing import Annotated, Any
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.kv.export_file import ExportReader, NotAsWritten
-from raftctl.commands.kv.import_formats import READERS, EtcdReader, FormatReader, recognize
-from raftctl.commands.kv.import_selection import Selection
-from raftctl.commands.kv.import_writes import Importer
-from raftctl.commands.kv.input_file import InputFile, open_input
-from raftctl.commands.kv.json_stream import WrongFormat
-from raftctl.commands.kv.pipeline import Pipeline
-from raftctl.commands.kv.store import DRY_RUN
-from raftctl.commands.kv.values import decode_text
+from raftctl.exports.export_file import ExportReader, NotAsWritten
+from raftctl.exports.import_formats import READERS, EtcdReader, FormatReader, recognize
+from raftctl.exports.import_selection import Selection
+from raftctl.exports.import_writes import Importer
+from raftctl.exports.input_file import InputFile, open_input
+from raftctl.exports.json_stream import WrongFormat
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key
 from raftctl.recovery.dated_id import SHORT
+from raftctl.store.pipeline import Pipeline
+from raftctl.store.requests import DRY_RUN
+from raftctl.store.values import decode_text
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import ConflictError, UsageError
 from raftnode.wire.counted import counted

@@ -7,13 +7,13 @@ from msgspec.structs import replace
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster
-from raftctl.commands.kv.paging import count_keys, read_parts, read_with_ttls
-from raftctl.commands.kv.revisions import REVISION, require_leader
-from raftctl.commands.kv.store import CONSISTENCY, resolve_prefix, same_looking_key, similar_key
-from raftctl.commands.kv.values import HEX, ValueCells, decode_key, pair_record
+from raftctl.cluster.connection import Cluster
 from raftctl.output.report import Column, Report, StreamedList
 from raftctl.output.text import bytes_field, escape_key, human_duration
+from raftctl.store.paging import count_keys, read_parts, read_with_ttls
+from raftctl.store.requests import CONSISTENCY, resolve_prefix, same_looking_key, similar_key
+from raftctl.store.revisions import REVISION, require_leader
+from raftctl.store.values import HEX, ValueCells, decode_key, pair_record
 from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 

@@ -6,25 +6,25 @@ from typing import Annotated, Any, NamedTuple
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, confirm, require_yes
-from raftctl.cluster import Cluster
-from raftctl.commands.events.time_range import chosen_moment
-from raftctl.commands.kv.export_file import ExportReader
-from raftctl.commands.kv.export_past import PastExport
-from raftctl.commands.kv.export_sources import Exporter, snapshot_file
-from raftctl.commands.kv.import_selection import Selection
-from raftctl.commands.kv.import_writes import Importer
-from raftctl.commands.kv.input_file import Copy, open_input
-from raftctl.commands.kv.pipeline import Pipeline
-from raftctl.commands.kv.store import DRY_RUN
-from raftctl.commands.kv.values import decode_key
-from raftctl.commands.past.deletions import Deletion, DeletionFinder
-from raftctl.commands.past.moment import AT, require_one
-from raftctl.commands.past.reach import Past, from_any_member
+from raftctl.cli.time_range import chosen_moment
+from raftctl.cluster.connection import Cluster
+from raftctl.exports.deletions import Deletion, DeletionFinder
+from raftctl.exports.export_file import ExportReader
+from raftctl.exports.export_past import PastExport
+from raftctl.exports.export_sources import Exporter, snapshot_file
+from raftctl.exports.import_selection import Selection
+from raftctl.exports.import_writes import Importer
+from raftctl.exports.input_file import Copy, open_input
+from raftctl.log.moment import AT, require_one
+from raftctl.log.reach import Past, from_any_member
 from raftctl.offline.log_entries import stamp_record
 from raftctl.output.output import wipe_progress
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key, escape_text, key_shown_as
-from raftctl.view.keys import may_read_log, readable_prefixes
+from raftctl.store.pipeline import Pipeline
+from raftctl.store.requests import DRY_RUN
+from raftctl.store.search import may_read_log, readable_prefixes
+from raftctl.store.values import decode_key
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NotAllowedError, NotFound
 from raftnode.client.deadline import Deadline

@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Sized
 from typing import Final
 
 from raftctl.commands.kv.txn_lines import InputError, Word
-from raftctl.commands.kv.values import decode_key, decode_text
 from raftctl.output.text import duration
+from raftctl.store.values import decode_key, decode_text
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import did_you_mean, nearest

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster
-from raftctl.commands.kv.paging import read_leases
-from raftctl.commands.kv.store import read, resolve_prefix
-from raftctl.commands.kv.values import HEX, decode_key, decode_text
+from raftctl.cluster.connection import Cluster
 from raftctl.output.report import Column, Json, Report
 from raftctl.output.text import bytes_field, escape_key, format_bytes
+from raftctl.store.paging import read_leases
+from raftctl.store.requests import read, resolve_prefix
+from raftctl.store.values import HEX, decode_key, decode_text
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.deadline import Deadline

@@ -8,16 +8,16 @@ from typing import Annotated, TypeVar
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster, command_error
-from raftctl.commands.kv.store import read, resolve_prefix
-from raftctl.commands.kv.values import HEX, ValueCells, change_record, decode_key, kv_result
+from raftctl.cli.reconnect import Reconnector
+from raftctl.cluster.connection import Cluster, command_error
+from raftctl.cluster.fetch import ROUND_S, fetch_view
 from raftctl.commands.kv.watch_program import Program
-from raftctl.commands.kv.watch_state import StateFile
-from raftctl.commands.programs import tell_systemd
-from raftctl.commands.reconnect import Reconnector
+from raftctl.local.programs import tell_systemd
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
-from raftctl.view.fetch import ROUND_S, fetch_view
+from raftctl.store.requests import read, resolve_prefix
+from raftctl.store.values import HEX, ValueCells, change_record, decode_key, kv_result
+from raftctl.store.watch_state import StateFile
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.deadline import Deadline

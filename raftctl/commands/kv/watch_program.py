@@ -9,9 +9,9 @@ from tempfile import TemporaryFile
 from typing import BinaryIO, Final
 
 from raftctl.cli.context import CommandContext
-from raftctl.commands.lock.environment import KEY, TOKEN, environment_for, member_variables
-from raftctl.commands.programs import explained
 from raftctl.local.process_tree import CLOCK_POLL_S, ProcessTree, check_program
+from raftctl.local.programs import explained
+from raftctl.locks.environment import KEY, TOKEN, environment_for, member_variables
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftnode.cli_common.errors import EXIT_CANNOT_RUN, ExitWith

@@ -5,10 +5,10 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES
-from raftctl.commands.kv.store import DRY_RUN, key_to_write, no_such_key, resolve_key, write
-from raftctl.commands.kv.values import decode_key, decode_text, key_record, take_value
 from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_key
+from raftctl.store.requests import DRY_RUN, key_to_write, no_such_key, resolve_key, write
+from raftctl.store.values import decode_key, decode_text, key_record, take_value
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.config.values import WHOLE_MAX
@@ -174,7 +174,7 @@ def incr(
 def _write(ctx: CommandContext, change: "KeyWrite", expected: type[R], *, locked: bool, dry_run: bool) -> R:
     if not locked:
         return write(ctx, change.key, change, expected, dry_run=dry_run)
-    from raftctl.commands.lock.environment import write_locked
+    from raftctl.locks.environment import write_locked
 
     return write_locked(ctx, change, expected, dry_run=dry_run)
 

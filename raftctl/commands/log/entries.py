@@ -15,6 +15,7 @@ from typing import Annotated, Any, Final
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import DATA_DIR, FILE_MODE, FOLLOW, REPLACE_FILE
+from raftctl.cli.reconnect import LONG_POLL_S, Reconnector
 from raftctl.commands.log.filter import (
     BY,
     KEY,
@@ -31,7 +32,9 @@ from raftctl.commands.log.filter import (
     no_value,
 )
 from raftctl.commands.log.rows import entry_columns, entry_record, entry_row
-from raftctl.commands.log.source import (
+from raftctl.commands.log.table import entry_table
+from raftctl.local.atomic_write import STANDARD_OUTPUT, Write, check_target, destination
+from raftctl.log.source import (
     NODE,
     LogSource,
     MemberLog,
@@ -41,9 +44,6 @@ from raftctl.commands.log.source import (
     log_source,
     member_source,
 )
-from raftctl.commands.log.table import entry_table
-from raftctl.commands.reconnect import LONG_POLL_S, Reconnector
-from raftctl.local.atomic_write import STANDARD_OUTPUT, Write, check_target, destination
 from raftctl.offline.log_entries import data_of, stamp, stamp_record
 from raftctl.output.formats import json_text, with_schema
 from raftctl.output.report import Report, StreamedList

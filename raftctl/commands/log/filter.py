@@ -6,13 +6,13 @@ from typing import Any, Final, NamedTuple
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
-from raftctl.commands.events.time_range import Range, chosen_range
-from raftctl.commands.kv.values import decode_key, decode_text, key_record
-from raftctl.commands.log.key_ranges import KeyRange, LeaseEnds, ended_leases
-from raftctl.commands.log.source import LogSource, pages_backward
-from raftctl.commands.log.times import indexes_between
+from raftctl.cli.time_range import Range, chosen_range
+from raftctl.log.key_ranges import KeyRange, LeaseEnds, ended_leases
+from raftctl.log.source import LogSource, pages_backward
+from raftctl.log.times import indexes_between
 from raftctl.offline.log_entries import KINDS, command_of, session_of, stamp
 from raftctl.output.text import bytes_field, key_shown_as
+from raftctl.store.values import decode_key, decode_text, key_record
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.config.values import WHOLE_MAX, parse_whole, rfc3339
 from raftnode.wire import kv

@@ -8,15 +8,15 @@ from msgspec import structs, to_builtins
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import DATA_DIR
-from raftctl.commands.log.source import NODE, DirectorySource, LogSource, from_first, log_source
+from raftctl.cluster.fetch import fetch_view
+from raftctl.cluster.view import Member
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.local.processes import locked_by
+from raftctl.log.source import NODE, DirectorySource, LogSource, from_first, log_source
 from raftctl.offline.data_dir import members_record, of_later_version, open_log, storage_errors
 from raftctl.offline.log_entries import Rate, Statistics, Tally, rates
 from raftctl.output.report import Column, Report, list_report
 from raftctl.output.text import escape_text, format_bytes, shown_time
-from raftctl.view.cluster_view import Member
-from raftctl.view.fetch import fetch_view
 from raftnode.cli_common.errors import ConditionFalse
 from raftnode.cli_common.text import printable
 from raftnode.storage.filesystem import UncachedFilesystem

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from raftctl.commands.log.source import LogSource
+from raftctl.log.source import LogSource
 from raftctl.offline.log_entries import data_field, data_length, stamp, stamp_record, summary_of, timestamp
 from raftctl.output.report import Column
 from raftnode.cli_common.text import printable

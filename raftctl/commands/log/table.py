@@ -7,9 +7,9 @@ from functools import partial
 from typing import Final
 
 from raftctl.cli.context import CommandContext
-from raftctl.commands.log.outcomes import APPLIED, UNKNOWN, RecentChanges, is_conditional, outcome
 from raftctl.commands.log.rows import entry_columns, entry_row
-from raftctl.commands.log.source import LogSource
+from raftctl.log.outcomes import APPLIED, UNKNOWN, RecentChanges, is_conditional, outcome
+from raftctl.log.source import LogSource
 from raftctl.offline.log_entries import OPERATIONS, command_of, left_out, operation
 from raftctl.output.output import Output, note_wrapped
 from raftctl.output.terminal import Row

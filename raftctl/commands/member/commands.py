@@ -5,8 +5,10 @@ from typing import Annotated, Final
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
-from raftctl.cluster import Cluster
-from raftctl.commands.member.apply import (
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import ROUND_S, as_leader_sees, ask_details, fetch_view, view_with_leader
+from raftctl.cluster.view import FULL, Member, View, build_view, find_member, find_one_member
+from raftctl.members.change import (
     ACCEPT,
     DRY_RUN,
     FORCE,
@@ -16,7 +18,7 @@ from raftctl.commands.member.apply import (
     say_how_to_revoke,
     wait_everywhere,
 )
-from raftctl.commands.member.operations import (
+from raftctl.members.operations import (
     KIND_AFTER,
     MEMBER,
     change_of,
@@ -27,8 +29,6 @@ from raftctl.commands.member.operations import (
 )
 from raftctl.output.report import Column, Report, list_report, table_rows
 from raftctl.output.text import with_article
-from raftctl.view.cluster_view import FULL, Member, View, build_view, find_member, find_one_member
-from raftctl.view.fetch import ROUND_S, as_leader_sees, ask_details, fetch_view, view_with_leader
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotCaughtUpError, RefusedError
 from raftnode.cli_common.text import printable

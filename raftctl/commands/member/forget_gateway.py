@@ -4,13 +4,13 @@ from typing import Annotated
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.kv.store import DRY_RUN, read
-from raftctl.commands.kv.values import kv_result
+from raftctl.cluster.fetch import view_with_leader
+from raftctl.cluster.gateway_health import ask_gateways
+from raftctl.cluster.view import find_one_member
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text
-from raftctl.view.cluster_view import find_one_member
-from raftctl.view.fetch import view_with_leader
-from raftctl.view.gateway_health import ask_gateways
+from raftctl.store.requests import DRY_RUN, read
+from raftctl.store.values import kv_result
 from raftnode.cli_common.errors import RefusedError
 from raftnode.wire import kv
 from raftnode.wire.gateway import member_key

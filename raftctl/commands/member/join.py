@@ -6,14 +6,10 @@ from typing import Annotated
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
-from raftctl.commands.member.apply import (
-    DRY_RUN,
-    FOLLOW,
-    MemberChange,
-    say_how_to_revoke,
-    say_if_access_differs,
-)
-from raftctl.commands.member.catch_up import (
+from raftctl.cluster.fetch import as_leader_sees, view_with_leader
+from raftctl.cluster.view import Member, View, find_member, find_one_member
+from raftctl.local.contexts import check_member_address
+from raftctl.members.catch_up import (
     access_explained,
     add_newcomer,
     added_member,
@@ -23,10 +19,14 @@ from raftctl.commands.member.catch_up import (
     progress_text,
     start_hint,
 )
-from raftctl.local.contexts import check_member_address
+from raftctl.members.change import (
+    DRY_RUN,
+    FOLLOW,
+    MemberChange,
+    say_how_to_revoke,
+    say_if_access_differs,
+)
 from raftctl.output.text import with_article
-from raftctl.view.cluster_view import Member, View, find_member, find_one_member
-from raftctl.view.fetch import as_leader_sees, view_with_leader
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import ConflictError, RefusedError, UsageError
 from raftnode.wire.client import MemberAction, MemberOperation

@@ -6,8 +6,11 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.member.apply import DRY_RUN, WAIT
-from raftctl.commands.member.operations import (
+from raftctl.cluster.fetch import as_leader_sees
+from raftctl.cluster.view import find_one_member
+from raftctl.local.contexts import check_member_address
+from raftctl.members.change import DRY_RUN, WAIT
+from raftctl.members.operations import (
     MEMBER,
     answers_at,
     listen_lines,
@@ -16,12 +19,9 @@ from raftctl.commands.member.operations import (
     moving,
     wait_for_move,
 )
-from raftctl.local.contexts import check_member_address
 from raftctl.offline.data_dir import members_record, storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text
-from raftctl.view.cluster_view import find_one_member
-from raftctl.view.fetch import as_leader_sees
 from raftnode.cli_common.errors import NotFound, RefusedError
 from raftnode.storage.address_overrides import AddressOverride, current_address, read_overrides, save_overrides
 from raftnode.storage.data_dir import DataDir

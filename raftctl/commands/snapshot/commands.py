@@ -5,8 +5,15 @@ from typing import Annotated, Any, Final
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import DATA_DIR
-from raftctl.cluster import Cluster
-from raftctl.commands.snapshot.barrier import (
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import ROUND_S, fetch_view
+from raftctl.cluster.view import Member, View
+from raftctl.offline.data_dir import members_record
+from raftctl.offline.snapshot_contents import Contents, Weight
+from raftctl.output.progress import reported
+from raftctl.output.report import Column, Report, table_rows
+from raftctl.output.text import bytes_field, escape_key, escape_text, format_bytes, shown_time
+from raftctl.snapshots.barrier import (
     Barrier,
     barrier_of,
     longest_log,
@@ -16,8 +23,8 @@ from raftctl.commands.snapshot.barrier import (
     view_after_election,
     why_not_led,
 )
-from raftctl.commands.snapshot.files import FILE, head_record, read_snapshot
-from raftctl.commands.snapshot.nodes import (
+from raftctl.snapshots.files import FILE, head_record, read_snapshot
+from raftctl.snapshots.nodes import (
     COLUMNS,
     CannotGive,
     MemberLost,
@@ -30,13 +37,6 @@ from raftctl.commands.snapshot.nodes import (
     snapshot_record,
     view_with_time_left,
 )
-from raftctl.offline.data_dir import members_record
-from raftctl.offline.snapshot_contents import Contents, Weight
-from raftctl.output.progress import reported
-from raftctl.output.report import Column, Report, table_rows
-from raftctl.output.text import bytes_field, escape_key, escape_text, format_bytes, shown_time
-from raftctl.view.cluster_view import Member, View
-from raftctl.view.fetch import ROUND_S, fetch_view
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, UnknownOutcomeError, Unreachable, UsageError
 from raftnode.cli_common.interrupts import tell_if_interrupted

@@ -23,9 +23,10 @@ from uuid import uuid4
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster import Cluster
-from raftctl.commands.cluster.init_tls import issue_all, new_pki
-from raftctl.commands.snapshot.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
+from raftctl.cluster.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import view_with_leader
+from raftctl.cluster.view import View
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
@@ -34,9 +35,8 @@ from raftctl.offline.snapshot_contents import keys_needed, read_expiring
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key, escape_text, shown_time
-from raftctl.view.cluster_view import View
-from raftctl.view.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
-from raftctl.view.fetch import view_with_leader
+from raftctl.pki.local_cluster import issue_all, new_pki
+from raftctl.snapshots.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import (
     EXIT_REFUSED,

@@ -7,13 +7,13 @@ from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.snapshot.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
 from raftctl.local.cluster_files import find_lost_data, is_surely_here, load_cluster_file
 from raftctl.offline.data_dir import storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id, index_of, scale_of
 from raftctl.recovery.rescue import SKIP_TOKENS
+from raftctl.snapshots.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import InternalError, RefusedError, UsageError
 from raftnode.cli_common.text import quote

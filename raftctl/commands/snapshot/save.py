@@ -14,10 +14,16 @@ from typing import Annotated, Final, NamedTuple, TypeVar
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_MODE, REPLACE_FILE
-from raftctl.cluster import Cluster
-from raftctl.commands.kv.revisions import REVISION
-from raftctl.commands.past.moment import AT, require_one
-from raftctl.commands.snapshot.barrier import (
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import ROUND_S, fetch_view
+from raftctl.cluster.view import Member, View, find_one_member
+from raftctl.local.atomic_write import STANDARD_OUTPUT, check_target, destination, is_special, refuse_terminal
+from raftctl.log.moment import AT, require_one
+from raftctl.log.rebuilt_snapshot import ALL, COMMITTED, save_offline, save_past
+from raftctl.output.progress import reported
+from raftctl.output.report import Report
+from raftctl.output.text import escape_text, format_bytes
+from raftctl.snapshots.barrier import (
     Barrier,
     barrier_of,
     longest_log,
@@ -26,9 +32,9 @@ from raftctl.commands.snapshot.barrier import (
     view_after_election,
     why_not_led,
 )
-from raftctl.commands.snapshot.download import checked, read_pieces
-from raftctl.commands.snapshot.files import Backups, Rotation
-from raftctl.commands.snapshot.nodes import (
+from raftctl.snapshots.download import checked, read_pieces
+from raftctl.snapshots.files import Backups, Rotation
+from raftctl.snapshots.nodes import (
     CannotGive,
     MemberLost,
     ask_member,
@@ -36,13 +42,7 @@ from raftctl.commands.snapshot.nodes import (
     given_by_any,
     view_with_time_left,
 )
-from raftctl.commands.snapshot.rebuilt import ALL, COMMITTED, save_offline, save_past
-from raftctl.local.atomic_write import STANDARD_OUTPUT, check_target, destination, is_special, refuse_terminal
-from raftctl.output.progress import reported
-from raftctl.output.report import Report
-from raftctl.output.text import escape_text, format_bytes
-from raftctl.view.cluster_view import Member, View, find_one_member
-from raftctl.view.fetch import ROUND_S, fetch_view
+from raftctl.store.revisions import REVISION
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import (
     CommandError,

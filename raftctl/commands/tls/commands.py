@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Annotated, Final
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE
-from raftctl.commands.tls.install import INSTALL, USER, install, install_options, installing
 from raftctl.commands.tls.issued import (
     DIRECTORY,
     DRY_RUN,
@@ -27,7 +26,8 @@ from raftctl.commands.tls.issued import (
     say_if_literal,
     say_whose,
 )
-from raftctl.commands.tls.places import NodeMachine, NodeMachines, find_places, own_caller, own_cluster_file
+from raftctl.deploy.tls_install import INSTALL, USER, install, install_options, installing
+from raftctl.deploy.tls_places import NodeMachine, NodeMachines, find_places, own_caller, own_cluster_file
 from raftctl.local.atomic_write import STANDARD_OUTPUT, destination
 from raftctl.output.report import Report
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, check_no_lockout, lifetime_days

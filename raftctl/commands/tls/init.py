@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING, Annotated
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE
-from raftctl.commands.tls.install import INSTALL, USER, install, install_options, installing
 from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN, find_pki
-from raftctl.commands.tls.places import find_cluster_file, find_places, own_cluster_file
+from raftctl.deploy.tls_install import INSTALL, USER, install, install_options, installing
+from raftctl.deploy.tls_places import find_cluster_file, find_places, own_cluster_file
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import RefusedError, UsageError

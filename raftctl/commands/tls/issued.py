@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.install import install
-from raftctl.commands.tls.places import find_places, own_cluster_file
+from raftctl.deploy.tls_install import install
+from raftctl.deploy.tls_places import find_places, own_cluster_file
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
 from raftctl.pki import open_pki, open_pki_beside

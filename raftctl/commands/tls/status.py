@@ -7,19 +7,19 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.issued import certificate_record, grants
-from raftctl.output.report import Column, Report
-from raftctl.pki import open_pki
-from raftctl.pki.rules import DAY_S
-from raftctl.view.certificates import (
+from raftctl.cluster.certificates import (
     access_problem,
     certificate_problems,
     client_problems,
     present_access,
     reload_problems,
 )
-from raftctl.view.cluster_view import View
-from raftctl.view.fetch import fetch_view
+from raftctl.cluster.fetch import fetch_view
+from raftctl.cluster.view import View
+from raftctl.commands.tls.issued import certificate_record, grants
+from raftctl.output.report import Column, Report
+from raftctl.pki import open_pki
+from raftctl.pki.rules import DAY_S
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import TlsStatus
 from raftnode.wire.counted import counted

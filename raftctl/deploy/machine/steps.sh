@@ -38,7 +38,7 @@ check_stopped() {
     fail "process $(cat "$data/LOCK") uses $data, and is not the service raftnode" "stop it"
 }
 
-# put-tls.sh is the script of `tls --install`, from remote/tls_files.py.
+# put-tls.sh is the script of `tls --install`, from tls_files.py.
 put_tls() { (cd tls && tar -cf - -- *) | (cd "$1" && sh -e "$here/put-tls.sh"); } # the parent of the directory tls
 put_settings() { # the file
   install -m 600 "$1" "$data/node.toml.part"

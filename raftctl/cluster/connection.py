@@ -1,0 +1,217 @@
+"""The cluster as commands use it: blocking, under one deadline, with errors for the user."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+from raftctl.output.output import note
+from raftnode.cli_common.errors import CommandError
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import BlockingNetwork, pause, run
+from raftnode.client.dispatch.dispatcher import Dispatcher, WriteOutcome
+from raftnode.client.dispatch.fanout import Answers, Round
+from raftnode.client.errors import ClientError, NoNodeAnswers
+from raftnode.wire.client import GetStatus, NodeStatus, Request, StatusResult
+
+if TYPE_CHECKING:
+    from raftnode.client.connections.tls import TlsConfig
+
+FOLLOWER_ANSWER_S: Final = 0.2
+"""The least time for a follower to say whether it still hears from a leader that does not answer us."""
+
+T = TypeVar("T")
+
+
+class RecordedNetwork(BlockingNetwork):
+    """A network that replays earlier answers, such as those in a bundle."""
+
+    as_of: float
+    """The time of the answers, in seconds since the epoch."""
+
+
+class Cluster:
+    """A cluster, known by some of its addresses. Every call may take until `deadline`, and raises CommandError.
+
+    `cluster_id` is the id that the user gave; without it, the first node that answers decides. With `trust`, the
+    connections use TLS. A `recording` answers instead of the nodes. `warn` is called if endpoints of another cluster
+    are left out.
+    """
+
+    def __init__(
+        self,
+        endpoints: Sequence[str],
+        deadline: Deadline,
+        cluster_id: str = "",
+        trust: TlsConfig | None = None,
+        recording: RecordedNetwork | None = None,
+        warn: Callable[[str], object] = note,
+    ) -> None:
+        self.deadline = deadline
+        self.uses_tls = trust is not None
+        self._trust = trust
+        self._endpoints = endpoints
+        self._recording = recording
+        self._network = recording or BlockingNetwork(ClusterGuard(cluster_id, trust=trust))
+        self._network.guard.on_left_out = warn
+        self._dispatcher = Dispatcher(endpoints, self._network)
+        self.asked: Answers[StatusResult] | None = None
+        """The result of the last `statuses()`."""
+
+    @property
+    def now(self) -> float:
+        """The time to which ages in the answers refer, in seconds since the epoch."""
+        return time.time() if self._recording is None else self._recording.as_of
+
+    @property
+    def cluster_id(self) -> str:
+        """The id of the cluster that answers; "" before the first answer."""
+        return self._network.guard.cluster_id
+
+    @property
+    def authorities(self) -> str | None:
+        """The file with the CAs that the caller trusts; None without TLS."""
+        return None if self._trust is None else f"{self._trust.credentials.directory}/ca.crt"
+
+    @property
+    def is_recorded(self) -> bool:
+        """Whether the answers come from a recording, for which the nodes were asked one after the other."""
+        return self._recording is not None
+
+    def __enter__(self) -> Cluster:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the kept connections."""
+        self._network.close()
+
+    def end_with(self, pipe: int | None) -> None:
+        """End every wait with BrokenPipeError when the reader of `pipe` closes it. For commands that only print."""
+        self._network.pipe = pipe
+
+    def pause(self, seconds: float) -> None:
+        """Let time pass. Raises BrokenPipeError as `end_with` says."""
+        pause(seconds, self._network.pipe)
+
+    def ask(
+        self,
+        addresses: Iterable[str],
+        request: Request[T] | Callable[[str], Request[T]],
+        deadline: Deadline,
+        *,
+        enough: Callable[[Answers[T]], bool] | None = None,
+        any_cluster: bool = False,
+    ) -> Answers[T]:
+        """Send a request to these nodes at the same time. A missing answer is not an error."""
+        return _run(self._network.ask_all(Round(addresses, deadline, enough=enough), request, any_cluster=any_cluster))
+
+    def statuses(
+        self, within_s: float | None = None, *, at_least: float = 0.0, probe: bool = True
+    ) -> tuple[list[NodeStatus], Answers[StatusResult]]:
+        """Return the status of every node that answers, once each.
+
+        With `probe`, the leader's also proves which members are up, for which it waits for silent ones.
+
+        Raises Unreachable if no node answers.
+
+        The answers may take until the deadline, or with `within_s` that many seconds, but at most half of the remaining
+        time, so that the next request has the other half. They always get `at_least` that many seconds.
+        """
+        began = time.monotonic()
+        deadline = self.deadline if within_s is None else self.deadline.for_one_try(within_s)
+        if at_least > deadline.remaining():
+            deadline = Deadline(at_least)
+        self.asked = found = _run(self._dispatcher.survey(deadline, probe=probe))
+        statuses = {a.status.node_id: a.status for a in found.answers.values()}
+        if not statuses:
+            silence = NoNodeAnswers(found.failures)
+            raise command_error(silence) from silence
+        if probe and not self.is_recorded and not any(status.role == "leader" for status in statuses.values()):
+            self._look_for_leader(found, began, deadline)
+        return [statuses[i] for i in sorted(statuses)], found
+
+    def _look_for_leader(self, found: Answers[StatusResult], began: float, deadline: Deadline) -> None:
+        """Note in `found` that a silent leader still runs, if a follower has heard from it since `began`.
+
+        Followers still follow a leader that has just died, so a follower is asked until that time has passed. If no
+        time is left after waiting for the leader, the follower is still asked once.
+        """
+        from raftctl.cluster.problems import CONTACT_MS, followed_leader
+
+        leader = followed_leader([answer.status for answer in found.answers.values()])
+        followers = [address for address, answer in found.answers.items() if answer.status.leader_id == leader]
+        wait_limit = Deadline(max(FOLLOWER_ANSWER_S, min(deadline.remaining(), 2 * CONTACT_MS / 1000)))
+        while leader is not None:
+            asked = time.monotonic()
+            answer = self.ask(followers[:1], GetStatus(0), wait_limit).answers.get(followers[0])
+            contact = None if answer is None or answer.status.leader_id != leader else answer.status.leader_contact_ms
+            if contact is None or contact > CONTACT_MS:
+                return
+            if asked - contact / 1000 > began:
+                found.heard.add(leader)
+                return
+            if not wait_limit.pause():
+                return
+
+    def leader_status(self, within_s: float) -> NodeStatus:
+        """Return the leader's status. It may take `within_s` seconds, or until the deadline, to find a leader."""
+        return _run(self._dispatcher.leader_status(self.deadline.capped(within_s)))
+
+    def call_leader(self, request: Request[T], within_s: float | None = None) -> T:
+        """Send a request to the leader, even if the leader changes, and return the answer.
+
+        This may take until the deadline, or `within_s` seconds.
+        """
+        deadline = self.deadline if within_s is None else self.deadline.capped(within_s)
+        return _run(self._dispatcher.call_leader(request, deadline))
+
+    def start_at(self, address: str) -> None:
+        """Try this address first for requests that any node can answer."""
+        self._dispatcher.start_at(address)
+
+    @property
+    def node(self) -> str:
+        """The address of the node that answered the last `call_any()`, or the one of `start_at()`."""
+        return self._dispatcher.node
+
+    def call_any(self, request: Request[T], address: str = "") -> T:
+        """Send a request that any node can answer to a node that is up, or to the one at `address`."""
+        if address:
+            return _run(self._dispatcher.call_node(address, request, self.deadline), address)
+        return _run(self._dispatcher.call_any(request, self.deadline))
+
+    def call(self, request: Request[T]) -> T:
+        """Send a request to the leader, or to any node if every node can answer it."""
+        return _run(self._dispatcher.call(request, self.deadline))
+
+    def dispatcher(self, *, explains: bool = True) -> Dispatcher:
+        """Return what sends the requests, for `run()`. If it `explains` errors, they come half a second later."""
+        return self._dispatcher if explains else Dispatcher(self._endpoints, self._network, explain_s=0.0)
+
+    def run(self, call: Coroutine[Any, Any, T]) -> T:
+        """Return the result of a call of the client library that uses `dispatcher()`. Raises CommandError."""
+        return _run(call)
+
+    def write(self, command: bytes) -> WriteOutcome:
+        """Have the state machine apply `command` exactly once."""
+        return _run(self._dispatcher.write(command, self.deadline))
+
+
+def _run(coroutine: Coroutine[Any, Any, T], address: str = "") -> T:
+    """Return the result of a call; `address` is the node, if only one was asked. Raises CommandError."""
+    try:
+        return run(coroutine)
+    except ClientError as error:
+        raise command_error(error, address) from error
+
+
+def command_error(error: ClientError, address: str = "") -> CommandError:
+    """Return the error for the user; `address` is the node, if only one was asked."""
+    from raftctl.cluster.errors import explain
+
+    return explain(error, address)

@@ -1,0 +1,120 @@
+"""Asks the etcd gateways that the nodes list, and finds their problems. For `status` and `doctor`.
+
+None of these makes a cluster degraded, because scripts wait for a healthy cluster before they start its gateways.
+"""
+
+import http.client
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from typing import Any, Final, NamedTuple
+from urllib.parse import urlsplit
+
+from raftctl.cluster.gateways import ASK_S, read_metrics
+from raftctl.cluster.problems import Problem
+from raftctl.cluster.view import DOWN, HEALTHY, View
+from raftctl.output.text import escape_text
+from raftnode.cli_common.advice import raftctl
+from raftnode.config.values import rfc3339
+from raftnode.wire.address import is_loopback
+from raftnode.wire.gateway import CLIENT_END_METRIC, HEALTHY_METRIC, LEVEL_METRIC
+from raftnode.wire.kv import RANGE_LEVEL
+
+UNHEALTHY: Final = "unhealthy"
+UNREACHABLE: Final = "unreachable"
+UNKNOWN: Final = "unknown"
+REMOVED: Final = "gateway.removed"
+
+
+class Gateway(NamedTuple):
+    """One gateway at one moment."""
+
+    member_id: int
+    member: str
+    """The name of its node; empty: that node was removed."""
+    url: str
+    state: str
+    reason: str = ""
+    ending: tuple[tuple[str, str, str], ...] = ()
+    """Its clients whose access ends soon: "certificate" or "token", the name, and the end (RFC 3339)."""
+
+    @property
+    def answers(self) -> bool:
+        return self.state in (HEALTHY, UNHEALTHY)
+
+    def record(self) -> dict[str, Any]:
+        """Return the gateway as JSON."""
+        ending = [{"kind": kind, "name": name, "until": until} for kind, name, until in self.ending]
+        return self._asdict() | {"member": self.member or None, "reason": self.reason or None, "ending": ending}
+
+
+def ask_gateways(view: View, authorities: str | None, within_s: float = ASK_S) -> list[Gateway]:
+    """Return the gateways of the members, and those of removed nodes that still answer. All are asked at once.
+
+    `authorities` is the file with the cluster's CAs; None: the caller has none.
+    """
+    members, urls = {m.id: m for m in view.members}, view.gateway_urls
+    current = {url for node, url in urls.items() if node in members}
+    former = {url: node for node, url in sorted(urls.items()) if url not in current}
+    found = {
+        node: Gateway(node, members[node].name if node in members else "", url, UNREACHABLE, "no answer in time")
+        for node, url in sorted(urls.items())
+        if node in members or former.get(url) == node
+    }
+    is_local = all(_is_loopback(f"//{m.address}") for m in view.members)
+
+    def ask(node: int) -> None:
+        if not is_local and _is_loopback(urls[node]):
+            found[node] = found[node]._replace(state=UNKNOWN, reason="it serves only its own machine")
+        else:
+            found[node] = _ask(found[node], authorities, view.leader.level if view.leader else 1)
+
+    # Daemon threads, because neither a name lookup nor a trickling answer may delay the command's end.
+    threads = [threading.Thread(target=ask, args=(node,), daemon=True) for node in found]
+    until = time.monotonic() + within_s
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join(max(0.0, until - time.monotonic()))
+    return [gateway for gateway in found.values() if gateway.member or gateway.answers]
+
+
+def _is_loopback(url: str) -> bool:
+    try:
+        return is_loopback(urlsplit(url).hostname or "")
+    except ValueError:
+        return False
+
+
+def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
+    if authorities is None and gateway.url.startswith("https://"):
+        return gateway._replace(state=UNKNOWN, reason="it uses TLS, and this command has no credentials")
+    try:
+        samples = read_metrics(gateway.url, authorities)
+        ends = (sample for sample in samples if sample.name == CLIENT_END_METRIC)
+        ending = tuple((end.labels["kind"], end.labels["client"], rfc3339(end.value)) for end in ends)
+    except ConnectionRefusedError:
+        return gateway._replace(state=DOWN, reason="nothing listens there")
+    except (OSError, ValueError, LookupError, OverflowError, http.client.HTTPException) as error:
+        return gateway._replace(reason=str(error)[:200])
+    healthy = next((sample.value for sample in samples if sample.name == HEALTHY_METRIC), None)
+    if healthy is None:
+        return gateway._replace(state=DOWN, reason="another program answers there")
+    state, reason = (HEALTHY, "") if healthy else (UNHEALTHY, "it reaches no leader, or is still copying the store")
+    if next((sample.value for sample in samples if sample.name == LEVEL_METRIC), RANGE_LEVEL) < level:
+        state, reason = UNHEALTHY, f"its version is too old for feature level {level}: upgrade and restart it"
+    return gateway._replace(state=state, reason=reason, ending=ending)
+
+
+def gateway_problems(gateways: Sequence[Gateway]) -> Iterator[Problem]:
+    """Give the gateways that do not serve, and those that still run for a removed node."""
+    for each in gateways:
+        if not each.member:
+            fact = f"the node with id {each.member_id} was removed, but its gateway still runs at {each.url}"
+            yield Problem(REMOVED, "", escape_text(fact), "stop it, and revoke its certificate if it has one")
+        elif each.state not in (HEALTHY, UNKNOWN):
+            fact = escape_text(f"the gateway of {each.member} at {each.url} is {each.state}: {each.reason}")
+            problem = Problem(f"gateway.{each.state}", each.member, fact)
+            forget = raftctl("member forget-gateway", each.member)
+            advice = "start it; or if it was retired" if each.state == DOWN else "if it was retired"
+            yield problem if each.answers else problem._replace(advice=advice, command=forget)

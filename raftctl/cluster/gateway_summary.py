@@ -1,0 +1,31 @@
+"""The gateways in the reports of `status` and `top`."""
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.view import HEALTHY, View
+from raftctl.output.report import Report
+from raftnode.wire.counted import counted
+
+if TYPE_CHECKING:
+    from raftctl.cluster.gateway_health import Gateway
+
+GATEWAYS_S: Final = 1.0
+"""How long to wait for the gateways."""
+
+
+def gateways_of(cluster: Cluster, view: View) -> list["Gateway"]:
+    """Ask the cluster's gateways, if it has any."""
+    if not view.gateway_urls or cluster.is_recorded:
+        return []
+    from raftctl.cluster.gateway_health import ask_gateways
+
+    return ask_gateways(view, cluster.authorities, GATEWAYS_S)
+
+
+def with_gateways(report: Report, gateways: Sequence["Gateway"]) -> Report:
+    """Return a report with the gateways in its title and its JSON."""
+    if states := [each.state for each in gateways if each.member and each.state != "unknown"]:
+        report = report._replace(title=f"{report.title}, {states.count(HEALTHY)}/{counted(len(states), 'gateway')} up")
+    return report._replace(data={**report.data, "gateways": [each.record() for each in gateways]})

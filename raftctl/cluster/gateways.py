@@ -1,0 +1,91 @@
+"""What the store and the gateways themselves say about the gateways."""
+
+from contextlib import closing
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+from urllib.parse import urlsplit
+
+from raftctl.cluster.connection import Cluster
+from raftnode.cli_common.errors import CommandError
+from raftnode.client.keys.reading import expect
+from raftnode.wire import kv
+from raftnode.wire.client import Consistency, GetCaller, NodeStatus, Read, TlsStatus
+from raftnode.wire.gateway import GATEWAYS_MAX, MEMBER, TLS_METRIC, registered_gateways
+from raftnode.wire.identity import Identity, Right, parse_identity
+from raftnode.wire.leases import LEASE_LEVEL
+
+if TYPE_CHECKING:
+    from prometheus_client.samples import Sample
+
+ASK_S: Final = 2.0
+METRICS_BYTES_MAX: Final = 1 << 20
+
+
+def gateway_urls(cluster: Cluster, address: str, status: NodeStatus) -> dict[int, str] | None:
+    """Return each gateway's URL by the id of its node; None if the node at `address` does not say."""
+    if status.gateways or status.level >= LEASE_LEVEL:
+        return status.gateways
+    # The status of a node before 0.4.0 has no gateways.
+    try:
+        if not _may_read(cluster, address):
+            return None
+        answer = cluster.call_any(Read(0, kv.encode(kv.List(MEMBER, limit=GATEWAYS_MAX)), Consistency.LOCAL), address)
+    except CommandError:
+        return None
+    return registered_gateways((item.key, item.value) for item in expect(answer.result, kv.ListResult).items)
+
+
+def _may_read(cluster: Cluster, address: str) -> bool:
+    """Return whether the caller may read all keys. A refused read would add an event to the node's history."""
+    if not cluster.uses_tls or not (uri := cluster.call_any(GetCaller(0), address).uri):
+        return True
+    identity = parse_identity(uri)
+    return Right.READ in identity.rights and not identity.prefixes
+
+
+def ask_tls(url: str, identity: Identity, authorities: Path) -> TlsStatus | None:
+    """Return which TLS files the gateway at `url` uses; None if it does not answer, or is not `identity`.
+
+    Raises ConnectionRefusedError if it is not running.
+    """
+    import http.client
+
+    if url.startswith("http://"):
+        return TlsStatus("off")
+    try:
+        labels = next((s.labels for s in read_metrics(url, str(authorities), identity) if s.name == TLS_METRIC), None)
+    except ConnectionRefusedError:
+        raise
+    except (OSError, ValueError, http.client.HTTPException):
+        return None
+    if labels is None:
+        return None
+    return TlsStatus("required", access=labels["access"], serial=labels["serial"], trusted=labels["trusted"].split())
+
+
+def read_metrics(url: str, authorities: str | None, identity: Identity | None = None) -> list["Sample"]:
+    """Return the metrics at a gateway's URL; none if it is not `identity`. No credentials are sent.
+
+    Raises OSError, ValueError or HTTPException.
+    """
+    import http.client
+    import ssl
+
+    from prometheus_client.parser import text_string_to_metric_families
+
+    if url.startswith("http://"):
+        connection = http.client.HTTPConnection(urlsplit(url).netloc, timeout=ASK_S)
+    else:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.load_verify_locations(authorities)
+        connection = http.client.HTTPSConnection(urlsplit(url).netloc, timeout=ASK_S, context=context)
+    with closing(connection):
+        connection.connect()
+        shown = connection.sock.getpeercert() if isinstance(connection.sock, ssl.SSLSocket) else None
+        if identity and ("URI", identity.uri) not in (shown or {}).get("subjectAltName", ()):
+            return []
+        connection.request("GET", "/metrics")
+        with connection.getresponse() as response:
+            text = response.read(METRICS_BYTES_MAX).decode() if response.status == http.client.OK else ""
+    return [sample for family in text_string_to_metric_families(text) for sample in family.samples]

@@ -1,1 +1,0 @@
-"""raftctl lock: runs a program while it holds a lock. Begin with commands.py."""

@@ -1,0 +1,1 @@
+"""raftctl status and top, which share a live screen. Begin with status.py."""

@@ -1,0 +1,144 @@
+"""raftctl status: the main view.
+
+Once the leader and a majority have answered, the command waits only briefly for silent nodes.
+"""
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Annotated
+
+from raftctl.cli.command import Opt, command
+from raftctl.cli.context import CommandContext
+from raftctl.cli.reconnect import repeat
+from raftctl.cluster.certificates import access_problem, client_problems, inherited_problem, present_access
+from raftctl.cluster.gateway_summary import gateways_of, with_gateways
+from raftctl.cluster.problems import Problem
+from raftctl.cluster.quota import quota_problems
+from raftctl.cluster.view import DOWN, View, status_report, view_of
+from raftctl.output.output import note
+from raftctl.output.report import Report
+from raftctl.output.text import positive_duration
+from raftnode.cli_common.advice import advise
+
+if TYPE_CHECKING:
+    from raftctl.cluster.gateway_health import Gateway
+
+
+@command("status", connects=True, from_bundle=True, timeout=2.0)
+def status(
+    ctx: CommandContext,
+    *,
+    watch: Annotated[
+        float | None,
+        Opt(
+            "--watch",
+            "Refresh every 2s, or as often as given.",
+            "DURATION",
+            bare="2s",
+            convert=positive_duration,
+        ),
+    ] = None,
+) -> None:
+    """Show the cluster's health, its leader, and each member's lag.
+
+    A member is up only if it answered the leader after this command began, and can store an entry now. For a silent
+    node, COMMIT is the last entry that the leader knows to be in its log. SEEN is the time since its last contact with
+    the leader. An unknown number is `-`.
+
+    The command succeeds if any node answers; for a verdict, use `cluster health` or `wait`.
+
+    --watch shows the screen of `raftctl top`, or JSON lines in a pipe.
+
+    A member counts as up in these states:
+
+    - healthy: It is up to date.
+    - lagging: It is more than 1000 entries behind.
+    - electing: It is looking for a leader.
+    - unreachable: It answers the other members, but not this command.
+
+    For a member that is `healthy` in JSON, the table may show drained, no-leader, snapshot-failed or damaged. Do not
+    restart a damaged member until it has healed its files.
+
+    A member does not count as up in these states:
+
+    - down: It does not answer at its address. It may have exited, be hung or partitioned, or listen elsewhere.
+    - starting: It answers, but has not answered the leader since it started a moment ago.
+    - isolated: It answers, but not the leader.
+    - full: Its disk is full, so it stores no entries.
+    - catching-up: It lacks entries that are older than an election timeout, so it could not store a new one in time.
+    - stuck: It answers the leader, but has acknowledged no entry for three election timeouts.
+    - lost-log: Its log ends before an entry that it had acknowledged. Remove it, and let it join again.
+    - rejected: The other members refuse it, because it was wiped or replaced. Remove it, and let it join again.
+    - foreign: Another cluster answers at its address.
+
+    Problems go to standard error. The cluster is also degraded if a node has damaged files, cannot take snapshots, has
+    rejected new settings or TLS files, or has a certificate that expires within 14 days (30 for its CA). There is only
+    a warning for an expiring client certificate, for data that takes 80% of the quota, and for an etcd gateway that
+    does not serve.
+
+    In JSON, `quota` has `data_bytes`, `quota_bytes`, `exceeded`, and the `member` with the smallest quota. Each of
+    `gateways` has a `state`: healthy, unhealthy, down, unreachable or unknown (not asked). A member has `drained`, and
+    if it answers, `snapshot_failure`, `damaged_files` (the reason for each path), `reload_failures` (why it still uses
+    old settings or files), and `tls`, which has the fields of TlsStatus except `renew_at`, with null for an empty
+    string. See STATUS REQUESTS in raftnode-protocol(7).
+
+    Example: raftctl status --watch=5s
+    """
+    if watch is None:
+        show(ctx, fetch(ctx), ctx.output.emit)
+    elif (screen := ctx.output.screen()) is not None:
+        from raftctl.commands.monitor.live_screen import draw_live
+
+        draw_live(ctx, screen, watch)
+    else:
+        repeat(ctx, watch, lambda: show(ctx, fetch(ctx), ctx.output.emit_again))
+
+
+def fetch(ctx: CommandContext) -> tuple[View, list["Gateway"], Report]:
+    """Ask every node and gateway, and return the view, the gateways and the report. Raises Unreachable."""
+    with ctx.cluster() as cluster:
+        statuses, asked = cluster.statuses()
+    view = view_of(statuses, asked, cluster.now)
+    members = {m.id for m in view.members}
+    for status in statuses:
+        if view.leader is not None and status.node_id not in members:
+            ctx.note(
+                advise(f"warning: {status.node_name} was removed from the cluster, but is still running; see", "doctor")
+            )
+    gateways = gateways_of(cluster, view)
+    return view, gateways, with_gateways(status_report(view, asked.reasons), gateways)
+
+
+def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emit: Callable[[Report], None]) -> None:
+    """Print the report; after a table, standard error says why the cluster is not healthy."""
+    view, gateways, report = fetched
+    emit(report)
+    if ctx.output.format in ("table", "wide"):
+        statuses = [member.status for member in view.members if member.status is not None]
+        differing = access_problem(statuses, present_access(ctx.authority))
+        if view.reasons or differing:
+            _explain(ctx, view, differing)
+        for problem in quota_problems(view):
+            ctx.note("warning: " + problem.text)
+        if warning := inherited_problem(statuses):
+            note(f"warning: {warning}")
+        for problem in client_problems(statuses, ctx.now, (end for each in gateways for end in each.ending)):
+            if problem.subject != ctx.owner:
+                ctx.note("warning: " + problem.text)
+        if gateways:
+            from raftctl.cluster.gateway_health import gateway_problems
+
+            for problem in gateway_problems(gateways):
+                ctx.note("warning: " + problem.text)
+
+
+def _explain(ctx: CommandContext, view: View, warning: Problem | None) -> None:
+    """Print why the cluster is not healthy, with the remedies in the form for this cluster."""
+    from raftctl.diagnosis.remedies import Deployed, find_remedies
+
+    remedies = find_remedies(is_embedded=view.is_embedded, deployment=ctx.deployment)
+    for reason in view._replace(problems=tuple(map(remedies.adapt, view.problems))).reasons:
+        note(f"reason: {reason}")
+    if isinstance(remedies, Deployed) and any(member.state == DOWN for member in view.members):
+        ctx.note(advise("see why", "doctor") + remedies.deploy().advice("; or start any stopped nodes"))
+    if warning:
+        ctx.note("warning: " + remedies.adapt(warning).text)

@@ -1,0 +1,233 @@
+"""--install: copies TLS files to the nodes and gateways over ssh, and waits until they use them."""
+
+import os
+import subprocess
+from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from contextvars import ContextVar
+from dataclasses import dataclass
+from functools import wraps
+from pathlib import Path
+from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec
+
+from raftctl.cli.command import Opt
+from raftctl.cli.context import CommandContext
+from raftctl.cluster.fetch import UNKNOWN_TLS_DIR
+from raftctl.deploy.machines import Machines
+from raftctl.deploy.ssh import MachineError, Ssh
+from raftctl.deploy.state import CLUSTER_FILE, state_path
+from raftctl.deploy.tls_files import check_stamp
+from raftctl.deploy.tls_places import NodeMachine, NodeMachines, find_places, own_cluster_file, status_credentials
+from raftctl.deploy.tls_session import tls_session
+from raftctl.pki.rules import check_no_lockout
+from raftctl.recovery.rescue import HOST
+from raftnode.cli_common.advice import advise, join, raftctl
+from raftnode.cli_common.errors import UnknownOutcomeError
+from raftnode.client.deadline import Deadline
+from raftnode.config.cluster_file import ClusterFile
+from raftnode.config.paths import exists
+from raftnode.config.values import rfc3339
+from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.identity import NODE
+
+if TYPE_CHECKING:
+    from raftctl.pki.directory import Pki
+
+P = ParamSpec("P")
+
+INSTALL: Final = Opt("--install", "Install on the nodes over ssh, and check.")
+USER: Final = Opt("--user", "The ssh login on the nodes' machines.", "LOGIN", default_text="as in ~/.ssh/config")
+
+COPY_S: Final = 60.0
+POLL_S: Final = 0.5
+RELOAD_S: Final = 12.0
+"""A node reloads changed files within this time."""
+WAIT_S: Final = 30.0
+
+
+@dataclass(frozen=True)
+class _Reload:
+    """The nodes and gateways at the end of the wait."""
+
+    places: NodeMachines
+    in_use: list[str]
+    plain: list[str]
+    """The names of those that run without TLS."""
+    pending: dict[str, str]
+    """By name: why the new files may not be in use."""
+
+
+_publish: Final[ContextVar[Callable[[], str] | None]] = ContextVar("publish", default=None)
+
+
+def installing(
+    command: Callable[Concatenate[CommandContext, P], None],
+) -> Callable[Concatenate[CommandContext, P], None]:
+    """Decorate a command with --install. In the directory of a deployment, it then runs in a `tls_session()`."""
+
+    @wraps(command)
+    def run(ctx: CommandContext, /, *arguments: P.args, **options: P.kwargs) -> None:
+        with ExitStack() as session:
+            if ctx.option("install_") and not ctx.option("dry_run") and (path := _deployed_file(ctx)):
+                publish = session.enter_context(tls_session(path, Machines(ctx.option("user") or "", COPY_S), ctx.note))
+                session.callback(_publish.reset, _publish.set(publish))
+            command(ctx, *arguments, **options)
+
+    return run
+
+
+def _deployed_file(ctx: CommandContext) -> Path | None:
+    """Return the cluster file beside the CA, if `raftctl deploy` has used that directory."""
+    given = Path(ctx.option("cluster_file"))
+    pki = Path(ctx.option("pki") or given.parent / "pki")
+    for path in (given, Path(os.path.abspath(pki)).parent / CLUSTER_FILE):
+        if exists(path) and exists(state_path(path)) and path.with_name("pki").resolve() == pki.resolve():
+            return path
+    return None
+
+
+def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[str] = (), files: str = "*") -> None:
+    """Install `files`, a name or a pattern, on these nodes and gateways or else on all, and wait until they are in use.
+
+    A node that fails does not stop the others. Raises UnknownOutcomeError, which names each such node.
+    """
+    file = own_cluster_file(ctx, pki, cluster_file)
+    # Other credentials may be copies that do not trust the new CA, or that have expired.
+    nodes = (name for name, found in pki.current.items() if found.identity.kind == NODE and pki.is_valid(found))
+    if credentials := status_credentials(pki) or next((str(pki.directory / name) for name in nodes), ""):
+        ctx.use_credentials(credentials)
+    places = find_places(ctx, pki, file)
+    if places.are_plain:
+        ctx.use_credentials("")
+        places = find_places(ctx, pki, file)
+    targets = [places.place(name) for name in names or places.servers]
+    _check_members(ctx, pki, places, targets, files)
+    stamp = publish() if (publish := _publish.get()) else ""
+    with ThreadPoolExecutor() as pool:
+        reasons = list(pool.map(lambda place: _copy(pki, place, files, places.user, stamp), targets))
+    failed = {place.name: reason for place, reason in zip(targets, reasons, strict=True) if reason}
+    if copied := [place.name for place in targets if place.name not in failed]:
+        ctx.note(f"installed on {', '.join(copied)}; waiting for the reload")
+    reload = _wait_for_reload(ctx, pki, file, names, files, skipped=failed)
+    failed |= reload.pending
+    places, plain = reload.places, reload.plain
+    if plain and files == pki.access_file.name:
+        failed |= dict.fromkeys(plain, "it runs without TLS, and admits everyone")
+    elif plain:
+        ctx.note(f"warning: TLS is off on {', '.join(plain)}; see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)")
+    if reload.in_use:
+        ctx.note(f"in use on {', '.join(sorted(reload.in_use))}")
+    if failed or not targets:
+        raise UnknownOutcomeError(
+            f"the new files may not be in use on {', '.join(failed) or 'the nodes'}",
+            "; ".join(filter(None, (*(f"{name}: {reason}" for name, reason in failed.items()), places.silent))),
+            _next_step(places, failed, install_options(ctx, pki)),
+            code="E_NOT_COPIED",
+        )
+
+
+def install_options(ctx: CommandContext, pki: "Pki") -> tuple[object, ...]:
+    """Return the options with which an advised command installs files as this one does."""
+    user = ctx.option("user")
+    path = _deployed_file(ctx)
+    file = ("-f", path) if path and path.name != CLUSTER_FILE else ()
+    return "--install", *(("--user", user) if user else ()), *file, *pki.option
+
+
+def _check_members(
+    ctx: CommandContext, pki: "Pki", places: NodeMachines, targets: Collection[NodeMachine], files: str
+) -> None:
+    """Raise RefusedError if a node would get an access.toml that revokes a member, even by an earlier command."""
+    if files == pki.authorities_file.name or all(place.node or place.has(pki.access.digest) for place in targets):
+        return
+    issued = {name: found.serial for name, found in pki.current.items() if name in places.found}
+    in_use = issued | {name: place.tls.serial for name, place in places.found.items() if place.tls and place.tls.serial}
+    sent = {place.name: issued[place.name] for place in targets if files == "*" and place.name in issued}
+    # The advice also names the nodes of this command, because all revoked members need their files together.
+    others = [name for name, serial in sent.items() if serial != in_use[name]]
+    check_no_lockout(in_use | sent, pki.access.revoked_serials, (*others, *install_options(ctx, pki)))
+
+
+def _next_step(places: NodeMachines, failed: Collection[str], options: Sequence[object]) -> str:
+    """Return the advice for the nodes and gateways that may not use the new files."""
+    gateways = {name: name.removesuffix(GATEWAY_SUFFIX) for name in failed if name in places.gateways}
+    removed = [name for name, node in gateways.items() if not places.silent and node not in places.found]
+    nodes = [name for name in failed if name not in gateways]
+    kept = [node for name, node in gateways.items() if name not in removed]
+    again = [raftctl("tls node", *(nodes or ["NODE"]), *options)] if nodes or not gateways else []
+    again += [raftctl("tls gateway", *kept, *options)] if kept else []
+    steps = [advise(f"if {gateways[name]} was removed", "tls revoke", name, *options) for name in removed]
+    return join("; ", [*steps, "fix that, then install them: " + join("; ", again)] if again else steps)
+
+
+def _copy(pki: "Pki", place: NodeMachine, files: str, user: str, stamp: str) -> str:
+    """Copy the files to a node. Return why that failed; "" if it did not."""
+    if place.node is not None and place.host == HOST:
+        return f"{place.node.name} is not a known member"
+    if place.host == HOST or place.target == UNKNOWN_TLS_DIR:
+        return "its machine or its TLS directory is unknown"
+    if files == "*" and place.name not in pki.current:
+        return f"it has no certificate in {pki.directory}"
+    if place.is_here:
+        copy = place.copy(str(pki.directory / place.name if files == "*" else pki.directory), files)
+        return _copy_here(f"{check_stamp((place.node or place).data_dir, stamp)}; {copy}")
+    sent = pki.files_of(place.name) if files == "*" else {files: pki.directory / files}
+    try:
+        Ssh(user, COPY_S).run(place.host, place.receiver(pki.cluster, stamp), sent)
+    except MachineError as error:
+        return str(error)
+    return ""
+
+
+def _copy_here(line: str) -> str:
+    command = ["bash", "-c", line]
+    try:
+        done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, timeout=COPY_S, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return str(error) if isinstance(error, OSError) else f"the copy did not finish within {COPY_S:g} s"
+    said = " ".join(done.stderr.decode(errors="replace").split())
+    return (said or f"the copy exited with {done.returncode}") if done.returncode else ""
+
+
+def _wait_for_reload(
+    ctx: CommandContext,
+    pki: "Pki",
+    file: ClusterFile | None,
+    names: Sequence[str],
+    files: str,
+    skipped: Collection[str],
+) -> _Reload:
+    """Ask these nodes and gateways, or else all, until they use the installed files or the timeout ends."""
+    deadline, reload = Deadline(ctx.common["timeout"] or WAIT_S), Deadline(RELOAD_S)
+    in_use: list[str] = []
+    while True:
+        places = find_places(ctx, pki, file)
+        awaited = [places.place(name) for name in names or places.servers if name not in (*skipped, *in_use)]
+        # A stopped gateway reads its files when it starts.
+        awaited = [place for place in awaited if not place.is_stopped]
+        plain = [place.name for place in awaited if place.mode == "off"]
+        pending = {p.name: why for p in awaited if p.name not in plain and (why := _not_in_use(pki, p, files, reload))}
+        # A node that has confirmed the files need not answer again.
+        in_use += [place.name for place in awaited if place.name not in (*pending, *plain)]
+        if not pending or not deadline.pause(POLL_S):
+            return _Reload(places, in_use, plain, pending)
+
+
+def _not_in_use(pki: "Pki", place: NodeMachine, files: str, reload: Deadline) -> str:
+    """Return why a node is not known to use the installed files; "" if it uses them."""
+    tls = place.tls
+    if tls is None:
+        return "it does not answer" + (", or its URL cannot be read from the store" if place.node else "")
+    failure = "; ".join(place.reload_failures)
+    if files in ("*", pki.access_file.name) and pki.access.digest not in ("", tls.access):
+        return failure or "it still uses another access.toml"
+    if files == pki.access_file.name:
+        return ""
+    own = pki.current.get(place.name) if files == "*" else None
+    if tls.serial:
+        is_new = set(tls.trusted) == {ca.serial for ca in pki.authorities} and (not own or own.serial == tls.serial)
+    else:
+        # A node of 0.2.0 reports only the expiry.
+        is_new = not (reload.remaining() or failure) and (not own or rfc3339(own.not_after) == tls.until)
+    return "" if is_new else failure or "it still uses other certificates"

@@ -1,0 +1,219 @@
+"""The remedies that `status` and `doctor` advise: a method for each remedy, and a class for each way to run a node.
+
+    remedy            Manual                     Local         Embedded       Deployed
+    start, restart    systemctl, raftnode run    cluster up    its program    deploy [--restart]
+    replace           member replace             <             <              deploy --remove
+    rebuild           member remove, join        <             <              deploy --remove
+    recover           recover                    <             the manual     deploy --recover
+    renew             tls renew                  <             <              deploy
+    change_settings   edit the node's file       <             <              edit the directory's file, deploy
+
+`<` stands for the form of `Manual`.
+"""
+
+import os
+from collections.abc import Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from raftctl.cluster.problems import Problem
+from raftctl.local import node as installed
+from raftctl.local.deployment import local_cluster_of
+from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, raftctl
+from raftnode.cli_common.text import path_word, quote_path
+from raftnode.config import data_files
+from raftnode.config.cluster_file import ClusterFile, move_away
+from raftnode.config.deployed import deployed_from
+
+LOST_DIRECTORY: Final = "A LOST DIRECTORY in raftnode-embedded(7)"
+
+
+class Step(NamedTuple):
+    """What an operator should do next."""
+
+    command: str
+    on: str = ""
+    """The member on whose machine to run it; empty: here."""
+    instructions: tuple[str, ...] = ()
+    """What the command cannot do, such as starting the program that embeds a node."""
+
+    def advice(self, reason: str) -> str:
+        """Return a step that is one command or one instruction as a line, after its reason."""
+        where = " on its machine" if self.on else ""
+        return advise_shell(reason + where, self.command or self.instructions[0])
+
+
+class Target(NamedTuple):
+    """The node that a remedy is for."""
+
+    name: str
+    data_dir: str
+    on: str = ""
+    """Its name, unless it is on this machine."""
+
+    @property
+    def is_service(self) -> bool:
+        """Whether it has the data directory of the systemd service."""
+        return self.data_dir in (installed.DATA_DIR, f"{installed.OPT_DATA_DIRS}/{self.name}")
+
+
+@dataclass(frozen=True)
+class Manual:
+    """Daemons that were set up by hand or by a script. A `pid` is given for a node that shares its machine."""
+
+    def start(self, node: Target) -> Step:
+        run = f"raftnode run --data-dir {quote_path(node.data_dir)}"
+        return Step("systemctl start raftnode" if node.is_service else run, node.on)
+
+    def start_gateway(self, node: Target) -> Step:
+        return Step("systemctl start raftnode-gateway", node.on)
+
+    def restart(self, node: Target, pid: int = 0) -> Step:
+        if node.is_service or not pid:
+            return Step("systemctl restart raftnode", node.on)
+        return Step(f"{_stop_and_wait(pid)} && {self.start(node).command}", node.on)
+
+    def stop_removed(self, node: Target, pid: int = 0, rejoining: Iterable[str] = ()) -> Step:
+        """Stop a node that is no longer a member. `rejoining` says how to let it join again by hand."""
+        return Step(f"kill {pid}" if pid else "systemctl stop raftnode", node.on, tuple(rejoining))
+
+    def replace(self, name: str, new: str = "") -> Advice:
+        """Return the advice for a member whose machine is lost. Only a voter needs a `new` member."""
+        if not new:
+            return "remove the member: " + raftctl("member remove", name)
+        how = "replace the member, with the new machine's address in place of HOST:PORT: "
+        return how + raftctl("member replace", name, new, "--address", "HOST:PORT")
+
+    def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
+        """Let a member that has lost data `join` again. `reach` has the options that ask the other members."""
+        instructions = (
+            advise_shell("then stop it and move its data away, on its machine", move_away(Path(node.data_dir))),
+            advise_shell("then let it join again, on its machine", join),
+        )
+        return Step(raftctl("member remove", node.name, *reach), "", instructions)
+
+    def recover(self, directories: Iterable[str], on: str = "") -> Step:
+        """Form a new cluster from the best directory. None are given unless all are on one machine."""
+        words = list(map(path_word, directories))
+        return Step(raftctl("recover", *words), on) if words else Step("man raft-operations")
+
+    def renew(self, command: str, *instructions: str) -> Step:
+        """Give nodes new TLS files. The arguments do that by hand."""
+        return Step(command, "", instructions)
+
+    def change_settings(self, node: Target, file: str = "", *, needs_restart: bool = False) -> Step:
+        edit = _edit(file or os.path.join(node.data_dir, data_files.SETTINGS))
+        return Step(edit, node.on, ("restart it after the change",) if needs_restart else ())
+
+    def finish_upgrade(self) -> Step:
+        return Step(raftctl("status -o wide"))
+
+    def adapt(self, problem: Problem) -> Problem:
+        """Return a problem with the advice for such nodes. Problems come with the advice of this class."""
+        return problem
+
+
+@dataclass(frozen=True)
+class Local(Manual):
+    """The nodes of `cluster up`."""
+
+    file: ClusterFile
+
+    def start(self, node: Target) -> Step:
+        known = self.file.node(node.name)
+        is_listed = known and known.data_dir and os.path.abspath(known.data_path) == os.path.abspath(node.data_dir)
+        # `cluster up` skips a node without data, but `raftnode run` says what to do about that.
+        has_data = os.path.exists(os.path.join(node.data_dir, data_files.IDENTITY))
+        if node.on or node.is_service or not (is_listed and has_data):
+            return super().start(node)
+        return Step(raftctl("cluster up -f", self.file.path, "--node", node.name, "--no-wait"))
+
+
+@dataclass(frozen=True)
+class Embedded(Manual):
+    """Nodes in the user's program."""
+
+    def start(self, node: Target) -> Step:
+        return Step("", node.on, (f"run the program that embeds the node, on {quote_path(node.data_dir)}",))
+
+    def restart(self, node: Target, pid: int = 0) -> Step:
+        by_hand = Advice(ShellCommand(_stop_and_wait(pid)), "; then ", *self.start(node).instructions)
+        return Step("", node.on, (by_hand if pid else "restart the program that embeds the node",))
+
+    def stop_removed(self, node: Target, pid: int = 0, rejoining: Iterable[str] = ()) -> Step:
+        if pid:
+            return super().stop_removed(node, pid, rejoining)
+        return Step("", node.on, (*rejoining, "stop the program that embeds the node"))
+
+    def recover(self, directories: Iterable[str], on: str = "") -> Step:
+        return Step("man raftnode-embedded", on, (f"keep the directories, and see {LOST_DIRECTORY}",))
+
+
+@dataclass(frozen=True)
+class Deployed(Manual):
+    """The nodes of `raftctl deploy`, which overwrites what is changed on their machines."""
+
+    file: str
+
+    def deploy(self, *options: str) -> Step:
+        elsewhere = () if os.path.exists(self.file) else (f"deploy on the machine that has {self.file}",)
+        return Step(raftctl("deploy", path_word(self.file), *options), "", elsewhere)
+
+    def start(self, node: Target) -> Step:
+        return self.deploy()
+
+    def start_gateway(self, node: Target) -> Step:
+        return self.deploy()
+
+    def restart(self, node: Target, pid: int = 0) -> Step:
+        return self.deploy("--restart")
+
+    def stop_removed(self, node: Target, pid: int = 0, rejoining: Iterable[str] = ()) -> Step:
+        step = self.deploy("--remove", node.name)
+        return step._replace(instructions=("if it is still in the cluster file, it joins again", *step.instructions))
+
+    def replace(self, name: str, new: str = "") -> Advice:
+        edit = "put a new node in its place in" if new else "delete it from"
+        return Advice(f"{edit} the cluster file, then: ", self.deploy("--remove", name).command)
+
+    def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
+        return self.deploy("--remove", node.name)
+
+    def recover(self, directories: Iterable[str], on: str = "") -> Step:
+        return self.deploy("--recover")
+
+    def renew(self, command: str, *instructions: str) -> Step:
+        return self.deploy()
+
+    def change_settings(self, node: Target, file: str = "", *, needs_restart: bool = False) -> Step:
+        directory, step = os.path.dirname(self.file), self.deploy()
+        own, common = (os.path.join(directory, name) for name in (f"node.{node.name}.toml", data_files.SETTINGS))
+        return step._replace(command=f"{_edit(own if os.path.exists(own) else common)} && " + step.command)
+
+    def finish_upgrade(self) -> Step:
+        return self.deploy("--upgrade")
+
+    def adapt(self, problem: Problem) -> Problem:
+        if problem.code.startswith(("certificate.", "access.")):
+            return problem._replace(advice="send new files", command=self.renew(problem.command).command)
+        if problem.code.endswith(".rejected") and problem.command:
+            return problem._replace(advice="rebuild it", command=self.deploy("--remove", problem.subject).command)
+        return problem
+
+
+def find_remedies(*data_dirs: str, is_embedded: bool, deployment: str = "") -> Manual:
+    """Return the remedies for a cluster that has these directories on this machine, or this deployed file."""
+    if is_embedded:
+        return Embedded()
+    if file := deployment or deployed_from(*data_dirs):
+        return Deployed(file)
+    return Local(local) if (local := local_cluster_of(data_dirs)) else Manual()
+
+
+def _edit(path: str) -> str:
+    return f'"${{EDITOR:-vi}}" {quote_path(path)}'
+
+
+def _stop_and_wait(pid: int) -> str:
+    return f"kill {pid} && tail --pid={pid} -f /dev/null"

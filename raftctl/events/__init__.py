@@ -1,0 +1,19 @@
+"""Reads the events that nodes recorded, shows them, and arranges them into incidents. Begin with stream.py.
+
+table.py shows the events, with the words of sentences.py. The incidents of `events explain` and `doctor` are found in
+these steps:
+
+    ordering.py, clocks.py    merge the events of several nodes into one order
+    members.py                finds the members whose events are missing
+    activity.py               finds when each node led, followed or was absent
+    leaderships.py            finds when each leader could commit
+    outages.py                finds the gaps in between
+    states.py                 turns recorded states into incidents
+    other_events.py           does the same for damaged files, warnings and errors
+    elections.py              describes each change of the leader
+    grouping.py               joins the incidents that belong together
+    timeline.py               draws --timeline
+
+Every figure comes from the time or a field of an event. No code here parses a sentence. If a fact is missing, let the
+node record it in a new field, and do not add a rule that guesses it.
+"""

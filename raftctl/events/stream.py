@@ -1,0 +1,341 @@
+"""The events of all members in one order, with one cursor: "1:4411,2:17" has the last event of each node.
+
+Nodes are identified by id, not by address: a new node may use the address of a removed member, and its events start
+again. If a member joins or answers again, the stream continues after its last event, or from its first one.
+"""
+
+import os
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from typing import Final
+
+from raftctl.cli.context import CommandContext
+from raftctl.cli.time_range import Range, format_cursor, parse_cursor
+from raftctl.cluster.connection import Cluster, command_error
+from raftctl.cluster.fetch import ROUND_S, clocks_ahead, fetch_view
+from raftctl.cluster.view import Member, View, find_one_member
+from raftctl.events.clocks import clock_offsets
+from raftctl.events.fields import node_id_of, seconds_of, sequence_of
+from raftctl.events.ordering import in_order
+from raftctl.offline.data_dir import storage_errors
+from raftctl.output.output import note_wrapped
+from raftctl.output.text import human_duration, shown_time
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import Unreachable, UsageError
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import Answers
+from raftnode.client.errors import ConnectionFailed, failed_error
+from raftnode.config import data_files
+from raftnode.config.values import rfc3339
+from raftnode.storage.data_dir import read_identity
+from raftnode.storage.event_files import EventFiles
+from raftnode.storage.filesystem import RealFilesystem
+from raftnode.wire.client import EventRecord, EventsResult, GetEvents
+from raftnode.wire.counted import counted
+
+
+@dataclass(frozen=True)
+class LostEvents:
+    """Events that a node no longer has: `lost` of them (-1: unknown), from before the time `before` if it is known."""
+
+    node: str
+    lost: int
+    before: str = ""
+
+    @property
+    def text(self) -> str:
+        count = "some events" if self.lost < 0 else counted(self.lost, "event")
+        return f"{self.node} no longer has {count}" + (f" from before {shown_time(self.before)}" if self.before else "")
+
+
+@dataclass(frozen=True)
+class StreamedEvent:
+    """An event, and the cursor of the whole stream after it."""
+
+    event: EventRecord
+    cursor: str
+
+
+@dataclass(frozen=True)
+class Found:
+    """The events in one order, the gaps, and the clocks' errors, as `clock_offsets()` returns them."""
+
+    events: list[StreamedEvent]
+    gaps: list[LostEvents]
+    clock_offsets: Mapping[int, float] = field(default_factory=dict)
+
+
+def read_range(
+    ctx: CommandContext,
+    range: Range,
+    types: str = "",
+    *,
+    node: str | None,
+    data_dir: str | None,
+) -> Found:
+    """Return the events whose type matches `types`. Raises CommandError."""
+    offsets: Mapping[int, float] = {}
+    if data_dir is None:
+        with ctx.cluster() as cluster:
+            stream = EventStream(cluster, types, node, range)
+            with or_offline(ctx.command_line(node=None, data_dir="DIR", timeout=None)):
+                stream.find_members()
+            found = stream.read_all()
+        offsets = stream.clock_offsets
+    elif node is None:
+        found = read_events(data_dir, types, range)
+    else:
+        raise UsageError(
+            "--data-dir and --node cannot be used together",
+            "a data directory has the events of one node",
+            "use only one of them",
+        )
+    shown = [item for item in found if isinstance(item, StreamedEvent)]
+    return Found(shown, [item for item in found if isinstance(item, LostEvents)], offsets)
+
+
+@contextmanager
+def or_offline(command: str) -> Iterator[None]:
+    """Add to the error for nodes that do not answer that this `command` reads the events of a stopped node."""
+    try:
+        yield
+    except Unreachable as error:
+        also = "read the events of a stopped node on its machine: " + command
+        error.next_step = error.next_step + "; or " + also if error.next_step else also
+        raise
+
+
+def read_events(data_dir: str, types: str, range: Range) -> list[LostEvents | StreamedEvent]:
+    """Return the events in `range`, oldest first. Raises CommandError if there is no data directory."""
+    directory = os.path.join(data_dir, data_files.EVENTS)
+    if os.path.isdir(directory):
+        # `EventFiles` would take a denied permission for an empty directory.
+        with storage_errors():
+            RealFilesystem().list_directory(directory)
+    else:
+        with storage_errors():
+            read_identity(data_dir)
+        note_wrapped(f"{data_dir} has no events: its node has never run, or its version does not record events")
+    files = EventFiles(directory, RealFilesystem())
+    if files.problem:
+        note_wrapped(f"some events cannot be read: {files.problem}")
+    begin = "" if range.since is None else rfc3339(range.since)
+    end = "~" if range.until is None else rfc3339(range.until)
+    found: list[LostEvents | StreamedEvent] = []
+    for kept in files.after(0):
+        event = kept.event
+        node = int(event.cursor.partition(":")[0])
+        if (
+            begin <= event.ts <= end
+            and kept.sequence > range.cursor.get(node, 0)
+            and (not types or fnmatchcase(event.type, types))
+        ):
+            record = EventRecord(event.cursor, event.ts, event.node, event.type, event.term, event.data)
+            found.append(StreamedEvent(record, event.cursor))
+    return found
+
+
+PAGE: Final = 1000
+PACE_S: Final = 0.25
+"""How long the members that have answered wait for the others before they are asked for their next events."""
+GRACE_S: Final = 2.0
+"""How long a node may take to answer, in addition to the time that it was asked to wait for new events."""
+
+
+class EventStream:
+    """Reads the events in `range` of the member `node`, or of all. `say` is called with messages for the user."""
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        types: str,
+        node: str | None,
+        range: Range,
+        say: Callable[[str], None] = note_wrapped,
+    ) -> None:
+        self._cluster = cluster
+        self._types = types
+        self._node = node
+        self._range = range
+        self._say = say
+        self._until = "" if range.until is None else rfc3339(range.until)
+        self.new_nodes_since = "" if range.since is None else rfc3339(range.since)
+        """For nodes that the cursor does not name: the time from which their events are shown."""
+        self._must_have = self.new_nodes_since
+        """If events after this time are missing, a gap is reported."""
+        self._since: dict[int, str] = dict.fromkeys(range.cursor, "")
+        self._read = dict(range.cursor)
+        """The last event that was read, by node id."""
+        self._passed = dict(range.cursor)
+        """The last event that was returned or filtered out, by node id."""
+        self._sources: dict[str, Member] = {}
+        """The members that answer, by address."""
+        self._silent: set[int] = set()
+        self._asked = set(range.cursor) if node is None else set()
+        """The nodes of the cursor, until the members are known."""
+        self._gaps: list[LostEvents] = []
+        self._events: dict[int, list[EventRecord]] = {}
+        self.clock_offsets: dict[int, float] = {}
+        """How far each wrong clock is ahead, by node id."""
+
+    def find_members(self, view: View | None = None) -> None:
+        """Find the members that answer now, or take them from `view`.
+
+        Raises Unreachable if no wanted member answers, or NotFound.
+        """
+        view = view or fetch_view(self._cluster, ROUND_S)
+        members = view.members if self._node is None else [find_one_member(view, self._node)]
+        self._sources = {m.address: m for m in members if m.status is not None}
+        if not self._sources:
+            raise Unreachable(
+                f"{members[0].name} does not answer",
+                members[0].reason or "its events are read from the node itself",
+                advise("check which nodes are up", "status"),
+            )
+        for member in members:
+            if member.status is None and member.id not in self._silent:
+                self._say(f"{member.absence}: its events are missing until it answers")
+        self._silent = {member.id for member in members if member.status is None}
+        if view.leader is not None and self._asked:
+            self._check_cursor({member.id for member in view.members})
+
+    def _check_cursor(self, members: set[int]) -> None:
+        """Drop the nodes of the cursor that are no longer members. Raises UsageError if none is left."""
+        gone, self._asked = self._asked - members, set()
+        if gone >= self._range.cursor.keys():
+            raise UsageError(
+                "the cursor in --since belongs to another cluster, or to removed members",
+                f"it names node {', '.join(map(str, sorted(gone)))}",
+                "use a time instead, such as 09:05",
+            )
+        for node in gone:
+            self._say(f"node {node} is no longer a member: its events after the cursor are missing")
+            del self._read[node], self._passed[node]
+
+    def read_all(self) -> list[LostEvents | StreamedEvent]:
+        """Return all events that the members have now, even if some have stopped answering.
+
+        Slow members are read last, so that the time is enough for the others. Raises Unreachable if no member has given
+        all of its events.
+        """
+        waiting, slow = self._sources, dict[str, Member]()
+        is_any_read = False
+        while waiting or slow:
+            if not waiting:
+                waiting, slow = slow, {}
+            found, late = self._ask_page(waiting)
+            for failed in found.failed.values():
+                raise command_error(failed_error(failed))
+            more = {address: waiting[address] for address in found.answers if self._take(waiting[address], found)}
+            is_any_read = is_any_read or len(more) < len(found.answers)
+            for address in found.failures.keys() - late:
+                self._lose(address, found.failures[address], is_last=not is_any_read)
+            slow |= {address: waiting[address] for address in late}
+            waiting = more
+        if len(self._sources) > 1:
+            # Ask for this last, because a node of 0.1.0 hangs up.
+            self._compare_clocks()
+        return self._merged()
+
+    def _ask_page(self, sources: dict[str, Member]) -> tuple[Answers[EventsResult], set[str]]:
+        """Ask for the next events. Return the answers, and the members that are slower than the others."""
+        late: set[str] = set()
+        pace = Deadline(PACE_S)
+
+        def enough(found: Answers[EventsResult]) -> bool:
+            if found.answers and pace.passed:
+                late.update(address for address in sources if not found.is_settled(address))
+            return bool(late)
+
+        return self._ask(sources, 0.0, enough), late
+
+    def _lose(self, address: str, failure: ConnectionFailed, *, is_last: bool) -> None:
+        """Continue without a member that does not answer in time. Raises Unreachable as `read_all()` does.
+
+        `is_last`: no member has given all of its events.
+        """
+        source = self._sources[address]
+        is_late = self._cluster.deadline.passed
+        if len(self._sources) == 1 or (is_late and is_last):
+            next_step = advise("check which nodes are up", "status") + "; or increase --timeout"
+            raise Unreachable(f"{source.name} does not answer", str(failure), next_step)
+        del self._sources[address]
+        self._silent.add(source.id)
+        if is_late:
+            self._say(f"{source.name} is slow: some of its events are missing; increase --timeout")
+        else:
+            self._say(f"{source.name} does not answer at {address}: some of its events are missing until it answers")
+
+    def wait(self, seconds: float) -> tuple[list[LostEvents | StreamedEvent], bool]:
+        """Return the new events within `seconds`, and whether every member has answered.
+
+        Raises NotAllowedError. Another refusal may mean that another node has taken a member's place: see
+        `find_members()`.
+        """
+        found = self._ask(self._sources, seconds, lambda a: any(e.events or e.lost for e in a.answers.values()))
+        if found.not_allowed is not None:
+            raise command_error(failed_error(found.not_allowed))
+        for address in found.answers:
+            self._take(self._sources[address], found)
+        return self._merged(), bool(self._sources) and not found.failed and not found.failures
+
+    def _ask(
+        self, sources: dict[str, Member], seconds: float, enough: Callable[[Answers[EventsResult]], bool]
+    ) -> Answers[EventsResult]:
+        """Ask for the next events, for which the nodes may wait `seconds`, until there are `enough` answers."""
+
+        def request(address: str) -> GetEvents:
+            node = sources[address].id
+            cursor = f"{node}:{self._read[node]}" if node in self._read else ""
+            # With several nodes, read all types: the order depends on the other events too.
+            types = "" if self._node is None else self._types
+            return GetEvents(0, cursor, types, PAGE, round(seconds * 1000))
+
+        deadline = Deadline(seconds + GRACE_S) if seconds else self._cluster.deadline.for_one_try(GRACE_S)
+        return self._cluster.ask(sources, request, deadline, enough=enough)
+
+    def _take(self, source: Member, found: Answers[EventsResult]) -> bool:
+        """Store a node's events. Return whether it may have more."""
+        answer, node = found.answers[source.address], source.id
+        if not answer.cursor.startswith(f"{node}:"):
+            # Another node has taken its place since: see `find_members()`.
+            return False
+        position = parse_cursor(answer.cursor)[node]
+        if node not in self._read:
+            self._since[node] = self.new_nodes_since
+            self._passed[node] = sequence_of(answer.events[0]) - 1 if answer.events else position
+            if self._must_have and answer.complete_since > self._must_have:
+                self._gaps.append(LostEvents(source.name, -1, answer.complete_since))
+        elif answer.lost:
+            self._gaps.append(LostEvents(source.name, answer.lost))
+        self._events.setdefault(node, []).extend(answer.events)
+        moved, self._read[node] = self._read.get(node) != position, position
+        return moved
+
+    def _merged(self) -> list[LostEvents | StreamedEvent]:
+        """Return the stored events in one order. --since and --until refer to the time on most nodes' clocks."""
+        merged: list[LostEvents | StreamedEvent] = [*self._gaps]
+        for event in in_order(self._events.values(), self.clock_offsets):
+            node = node_id_of(event)
+            self._passed[node] = sequence_of(event)
+            ahead = self.clock_offsets.get(node)
+            ts = rfc3339(seconds_of(event) - ahead) if ahead else event.ts
+            is_wanted = not self._types or fnmatchcase(event.type, self._types)
+            if is_wanted and ts >= self._since[node] and (not self._until or ts <= self._until):
+                merged.append(StreamedEvent(event, format_cursor(self._passed)))
+        self._passed.update(self._read)
+        self._gaps, self._events = [], {}
+        return merged
+
+    def _compare_clocks(self) -> None:
+        """Measure the errors of the nodes' clocks, and report the wrong ones."""
+        addresses = {source.id: address for address, source in self._sources.items()}
+        self.clock_offsets = clock_offsets(clocks_ahead(self._cluster, addresses))
+        for source in self._sources.values():
+            if ahead := self.clock_offsets.get(source.id):
+                apart = f"{human_duration(round(abs(ahead), 1))} {'ahead of' if ahead > 0 else 'behind'}"
+                self._say(
+                    f"the clock of {source.name} is {apart} the others: the order of its events is corrected for that"
+                )

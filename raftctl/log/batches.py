@@ -1,0 +1,49 @@
+"""Finds out whether a revision lies inside a deletion.
+
+A large deletion takes many entries, its *batches*: the client repeats one command until no key is left.
+"""
+
+from typing import Final
+
+from raftctl.log.key_ranges import KeyRange, deleted_ranges
+from raftctl.log.source import LogSource, pages_backward
+from raftctl.offline.log_entries import command_of
+from raftctl.output.output import note
+from raftctl.store.paging import Lister
+from raftnode.wire import kv
+from raftnode.wire.gateway import GATEWAYS_MAX, OWN
+from raftnode.wire.txn import DeleteRange
+
+GAP_MAX: Final = 2000
+"""How many entries may lie between two batches, if the log is read backward."""
+
+
+def unfinished_deletion(source: LogSource, list_keys: Lister, prefix: bytes, revision: int) -> int:
+    """Return the first batch of a deletion that had only removed a part of its range at a revision; 0: there is none.
+
+    `list_keys` has the state of that revision. A batch was not the last one if its range still has an older key.
+    """
+    first, wanted = 0, KeyRange.of_prefix(prefix)
+    oldest: dict[KeyRange, int] = {}
+    for view in (view for page in pages_backward(source, source.first_index, revision) for view in reversed([*page])):
+        if (index := view.entry.index) < (first or revision) - GAP_MAX:
+            break
+        command = command_of(view)
+        is_batch = type(command) is kv.DeletePrefix or (type(command) is DeleteRange and command.end is not None)
+        if command is not None and is_batch and wanted.overlaps(keys := deleted_ranges(command)[0]):
+            if keys not in oldest:
+                left = list_keys(kv.List(prefix, keys.start, 2 * GATEWAYS_MAX, keys_only=True)).result.items
+                created = (each.create_revision for each in left if keys.has(each.key) and not each.key.startswith(OWN))
+                oldest[keys] = min(created, default=revision)
+            if oldest[keys] < index:
+                first = index
+    return first
+
+
+def warn_if_inside_deletion(source: LogSource, list_keys: Lister, prefix: bytes, revision: int) -> None:
+    """Warn if a revision lies between two batches of a deletion. The arguments are those of `unfinished_deletion()`."""
+    if first := unfinished_deletion(source, list_keys, prefix, revision):
+        note(
+            f"warning: revision {revision} lies inside a deletion, which had already removed some of its keys",
+            f"for the state before it, use --revision {first - 1}",
+        )

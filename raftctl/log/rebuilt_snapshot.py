@@ -1,0 +1,174 @@
+"""Saves a snapshot that raftctl builds itself: from a data directory, or of an earlier moment."""
+
+import os
+import time
+from typing import Any, Final
+
+from raftctl.cli.context import CommandContext
+from raftctl.cli.time_range import chosen_moment
+from raftctl.local.atomic_write import STANDARD_OUTPUT, Writer, destination
+from raftctl.log.batches import warn_if_inside_deletion
+from raftctl.log.moment import Moment, moment_of, revision_at
+from raftctl.log.reach import Past, from_any_member, past_in
+from raftctl.log.replay import lister, replay_to
+from raftctl.offline.data_dir import Rebuilt, rebuild
+from raftctl.output.report import Report
+from raftctl.output.text import escape_text, format_bytes
+from raftnode.cli_common.errors import UsageError
+from raftnode.config.values import rfc3339
+from raftnode.storage.snapshot_file import BlockWriter
+
+COMMITTED: Final = "committed"
+ALL: Final = "all"
+
+
+def save_offline(
+    ctx: CommandContext,
+    file: str,
+    data_dir: str,
+    entries: str,
+    *,
+    accept_damage: bool,
+    replace: bool,
+    mode: str | None,
+    dry_run: bool,
+) -> None:
+    """Write the state of the data directory into `file`, completely or not at all. Raises CommandError."""
+    _check_outside(file, data_dir)
+    report = ctx.progress()
+    state = rebuild(
+        data_dir,
+        uncommitted=entries == ALL,
+        damaged=accept_damage,
+        progress=lambda index, to: None if index % 1000 else report(f"applied entry {index} of {to}", index / to),
+    )
+    facts = {
+        "data_dir": data_dir,
+        "index": state.index,
+        "term": state.term,
+        "entries": entries,
+        "committed_index": state.committed_index,
+        "last_log_index": state.last_index,
+        "entries_missing": state.last_index - state.index,
+        "damage": list(state.damage),
+    }
+    origin = f"from {escape_text(state.node)} in {escape_text(data_dir)}"
+    _save(ctx, state, file, origin, facts, replace=replace, mode=mode, dry_run=dry_run)
+    for text in _remarks(state):
+        ctx.note(text)
+
+
+def save_past(
+    ctx: CommandContext,
+    file: str,
+    at: str | None,
+    revision: int | None,
+    *,
+    member: str | None,
+    data_dir: str | None,
+    replace: bool,
+    mode: str | None,
+    dry_run: bool,
+) -> None:
+    """Write the state of a time or a revision into `file`, completely or not at all. Raises CommandError."""
+    time_ = 0.0 if at is None else chosen_moment(ctx, at)
+
+    def build(past: Past) -> tuple[Rebuilt, Moment]:
+        replay = replay_to(ctx, past, revision or revision_at(ctx, past, time_))
+        source, end = past.source, replay.position
+        warn_if_inside_deletion(source, lister(replay.store), b"", end.index)
+        state = Rebuilt(
+            node=source.node,
+            cluster_id=source.cluster_id or "",
+            index=end.index,
+            term=end.term,
+            members=end.members,
+            machine=replay.machine,
+            committed_index=source.committed_to,
+            last_index=source.last_index,
+            damage=(),
+        )
+        return state, moment_of(source, end.index)
+
+    if data_dir is None:
+        with ctx.cluster() as cluster:
+            state, moment = from_any_member(ctx, cluster, build, member)
+    else:
+        _check_outside(file, data_dir)
+        with past_in(data_dir) as found:
+            state, moment = build(found)
+    origin = f"{moment}, from {escape_text(state.node)}"
+    facts = {"index": state.index, "term": state.term, "entries_missing": state.last_index - state.index}
+    _save(ctx, state, file, origin, facts | moment._asdict(), replace=replace, mode=mode, dry_run=dry_run)
+
+
+def _check_outside(file: str, data_dir: str) -> None:
+    inside = os.path.realpath(data_dir)
+    if file != STANDARD_OUTPUT and os.path.commonpath([inside, os.path.realpath(file)]) == inside:
+        raise UsageError(
+            f"{file} would be in {data_dir}",
+            "this command never writes to a data directory",
+            "choose a path outside it",
+        )
+
+
+def _save(
+    ctx: CommandContext,
+    state: Rebuilt,
+    file: str,
+    origin: str,
+    facts: dict[str, Any],
+    *,
+    replace: bool,
+    mode: str | None,
+    dry_run: bool,
+) -> None:
+    """Write a state, and print the report. `origin` ends its line, and `facts` are further fields."""
+    facts = {"file": file, "node": state.node, **facts}
+    what = f"{escape_text(file)}: index {state.index}, term {state.term}"
+    saved = ""
+    if not dry_run:
+        # A restore shows this as the age of the data.
+        created_at = facts.get("ts") or rfc3339(time.time())
+        with destination(ctx.output, file, replace=replace, mode=mode) as write:
+            size = _write(state, created_at, write)
+        facts |= {"size_bytes": size, "sha256": write.sha256, "created_at": created_at}
+        saved = f"saved {what}, {format_bytes(size)}, {origin}\nsha256 {write.sha256}"
+    record, line = ctx.changed(True, saved, f"would save {what}, {origin}")
+    emit = ctx.output.emit_beside if file == STANDARD_OUTPUT and not dry_run else ctx.output.emit
+    emit(Report("snapshot.save", {**record, **facts}, line, names=[file]))
+
+
+def _remarks(state: Rebuilt) -> list[str]:
+    """Return warnings about the entries at the end of the log, and about damage."""
+    remarks = [f"damaged, and what follows the damage is not in the copy: {escape_text(text)}" for text in state.damage]
+    missing = state.last_index - state.index
+    if missing:
+        remarks.append(
+            f"the copy ends at entry {state.index}, and the log at entry {state.last_index}: {missing} "
+            f"{'entry is' if missing == 1 else 'entries are'} not in the copy, and not known to be committed"
+        )
+        remarks.append("--entries all includes them: they may contain both acknowledged and unacknowledged writes")
+    elif state.index > state.committed_index:
+        remarks.append(
+            f"the entries after {state.committed_index} are in the copy, but not known to be committed: they may "
+            "contain unacknowledged writes"
+        )
+    return remarks
+
+
+def _write(state: Rebuilt, created_at: str, write: Writer) -> int:
+    """Write the state as a snapshot, and return its size."""
+    size = 0
+
+    def add(data: bytes) -> None:
+        nonlocal size
+        write(data)
+        size += len(data)
+
+    blocks = BlockWriter()
+    add(blocks.begin(state.index, state.term, state.members, state.cluster_id))
+    for chunk in filter(None, state.machine.snapshot()):
+        add(blocks.block(chunk))
+    add(blocks.end(created_at))
+    return size

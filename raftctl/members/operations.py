@@ -1,0 +1,302 @@
+"""Operations on one member: change its kind or address, transfer leadership, remove it, or check a stop."""
+
+from collections.abc import Sequence
+from typing import Any, Final, NamedTuple
+
+from raftctl.cli.command import Arg
+from raftctl.cli.context import CommandContext
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import LEADER_S, POLL_S, as_leader_sees
+from raftctl.cluster.view import DOWN, Member, View, build_view
+from raftctl.members.catch_up import check_foreign_node
+from raftctl.members.change import ALL_CHECKS, Checks, MemberChange, wait_everywhere
+from raftctl.output.text import with_article
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
+from raftnode.cli_common.interrupts import tell_if_interrupted
+from raftnode.wire.address import same_address
+from raftnode.wire.client import (
+    LAGGING_ENTRIES,
+    GetStatus,
+    MemberAction,
+    MemberOperation,
+    MemberState,
+    NodeStatus,
+    TransferLeadership,
+)
+from raftnode.wire.counted import counted
+
+MEMBER: Final = Arg("MEMBER", "The member's name, id or address.")
+
+KIND_AFTER: Final = {MemberAction.PROMOTE: "voter", MemberAction.DEMOTE: "learner"}
+
+_CHANGE_NAMES: Final = {
+    MemberAction.PROMOTE: "the promotion",
+    MemberAction.DEMOTE: "the demotion",
+    MemberAction.REMOVE: "the removal",
+    MemberAction.DRAIN: "the drain",
+    MemberAction.UNDRAIN: "the undrain",
+    MemberAction.UPDATE: "the address change",
+}
+
+
+def change_of(
+    ctx: CommandContext,
+    cluster: Cluster,
+    member: Member,
+    action: MemberAction,
+    checks: Checks = ALL_CHECKS,
+    address: str = "",
+) -> MemberChange:
+    """Return the change that applies `action` to an existing member. `address` is the new address for UPDATE."""
+
+    def holds(view: View) -> bool:
+        now = next((m for m in view.members if m.id == member.id), None)
+        if now is None:
+            return action is MemberAction.REMOVE and not view.joint
+        if action is MemberAction.UPDATE:
+            return now.address == address
+        if action in (MemberAction.DRAIN, MemberAction.UNDRAIN):
+            return now.drained == (action is MemberAction.DRAIN)
+        return now.kind == KIND_AFTER.get(action) and not view.joint
+
+    what = f"{_CHANGE_NAMES[action]} of {member.name}"
+    operation = MemberOperation(action, node_id=member.id, address=address)
+    return MemberChange(ctx, cluster, f"member.{action.value}", member.name, what, [operation], holds, checks)
+
+
+def removal_question(view: View, member: Member) -> str:
+    """Return the question to ask before a removal."""
+    return f"remove {member.name} (id {member.id}, {member.role}) from cluster {view.name}"
+
+
+CHECK_LEADER: Final = advise("check which node is the leader", "status")
+
+
+def hand_over(cluster: Cluster, before: NodeStatus, target: int, *, dry_run: bool = False) -> tuple[int, int, bool]:
+    """Have the leader `before` hand leadership to the voter `target`; 0: to the most up-to-date one.
+
+    Return the new leader's id, the term, and whether the leader changed.
+    """
+    left = "nothing was changed" if dry_run else "the transfer may have completed, or may still complete"
+    with tell_if_interrupted(lambda: (f"interrupted: {left}", f"{before.node_name} led before", CHECK_LEADER)):
+        try:
+            answer = cluster.call_leader(TransferLeadership(0, target, dry_run), LEADER_S)
+        except UnknownOutcomeError as error:
+            return *_successor(cluster, before, error), True
+        return answer.leader_id, answer.term, answer.changed
+
+
+def wait_for_new_leader(ctx: CommandContext, cluster: Cluster, leader_id: int, term: int, name: str) -> NodeStatus:
+    """Wait until every member that answers follows the new leader, `name`, or a later one. Return that leader."""
+    what = f"the transfer of leadership to {name}"
+    seen = wait_everywhere(ctx, cluster, lambda s: s.term > term or s.leader_id == leader_id, what).leader
+    assert seen is not None, "it waits for a leader"
+    return seen
+
+
+def _successor(cluster: Cluster, before: NodeStatus, lost: UnknownOutcomeError) -> tuple[int, int]:
+    """Return the next leader and its term, because the old leader's answer is often lost when it steps down.
+
+    Raises UnknownOutcomeError if none is elected within LEADER_S or by the deadline.
+    """
+    wait_limit = cluster.deadline.capped(LEADER_S)
+    known = f"{before.node_name} led in term {before.term}"
+    while wait_limit.pause(POLL_S):
+        try:
+            leader = as_leader_sees(cluster).leader
+        except NoLeaderError:
+            known = "there is no leader"
+            continue
+        except CommandError as error:
+            known = error.what
+            continue
+        if leader is not None and leader.term > before.term:
+            return leader.node_id, leader.term
+    raise UnknownOutcomeError(
+        "the transfer may have completed, or may still complete", f"last known: {known}; {lost.why}", CHECK_LEADER
+    ) from lost
+
+
+ANSWER_S: Final = 1.0
+"""How long a member has to answer at its address."""
+
+
+def moving(
+    ctx: CommandContext, cluster: Cluster, view: View, member: Member, address: str, *, check: bool = True
+) -> MemberChange:
+    """Return the change that gives a member another address.
+
+    Raises RefusedError if another member has the address or, with `check`, if another node answers there.
+    """
+    for other in view.members:
+        if other.id != member.id and same_address(other.address, address):
+            raise RefusedError(
+                f"the address {address} is taken",
+                f"{other.name} (id {other.id}) has it",
+                f"choose another address, or move {other.name} first",
+            )
+    if check and member.address != address:
+        check_foreign_node(view, address, ctx.trust, member.id)
+    return change_of(ctx, cluster, member, MemberAction.UPDATE, address=address)
+
+
+def make_move(change: MemberChange, view: View, member: Member) -> bool:
+    """Make the change that `moving()` returned. Return whether it changed anything."""
+    try:
+        return change.make(view)[1]
+    except RefusedError as error:
+        if error.code != "E_QUORUM":
+            raise
+        # With only two voters, the change cannot be committed while one is stopped.
+        stop = f"stop {member.name} first; or " if view.voters > 2 else ""
+        way_out = advise(f"{stop}make it the leader", "member transfer", member.name)
+        raise RefusedError(error.what, error.why, way_out, code=error.code) from error
+
+
+def wait_for_move(change: MemberChange, member: Member, address: str) -> bool:
+    """Wait until the others know the new address. Return whether the member answers there."""
+
+    def knows(status: NodeStatus) -> bool:
+        # The member itself gets the change when the others reach it at its new address.
+        return status.node_id == member.id or change.holds(build_view([status]))
+
+    wait_everywhere(change.ctx, change.cluster, knows, change.what)
+    return answers_at(change.cluster, member, address)
+
+
+def answers_at(cluster: Cluster, member: Member, address: str) -> bool:
+    """Return whether a member answers at its new address. Wait up to ANSWER_S: it may not listen there yet."""
+    wait_limit = cluster.deadline.capped(ANSWER_S)
+    while silent_members(cluster, [member._replace(address=address)]):
+        if not wait_limit.pause(POLL_S):
+            return False
+    return True
+
+
+def silent_members(cluster: Cluster, members: Sequence[Member]) -> list[Member]:
+    """Return the members that do not answer at their addresses. This may include the leader."""
+    answers = cluster.ask([m.address for m in members], GetStatus(0), cluster.deadline.capped(ANSWER_S)).answers
+    return [m for m in members if m.address not in answers or answers[m.address].status.node_id != m.id]
+
+
+def listen_step(member: Member) -> str:
+    """Return the one-line advice on how to make a member listen at its new address."""
+    return (
+        f'check the address; if it is correct, write listen = "{member.address}" under [node] into the node.toml of '
+        f"{member.name}, and start it again"
+    )
+
+
+def listen_lines(member: Member) -> list[str]:
+    """Return the same advice in several lines."""
+    return [
+        f"{member.name} does not answer at {member.address} yet; set that address in its node.toml:",
+        "  [node]",
+        f'  listen = "{member.address}"',
+        "then start it again",
+    ]
+
+
+class Stop(NamedTuple):
+    """The state of the quorum while a member is stopped."""
+
+    member: Member
+    voters: int
+    quorum: int
+    left: int
+    """How many other voters can work without it: they are up, not drained, and have caught up."""
+    reasons: tuple[str, ...]
+    """Why the remaining voters do not count."""
+    joint: bool
+    refused_files: tuple[str, ...] = ()
+    """Why the member refuses its settings or TLS files."""
+
+    @property
+    def votes(self) -> bool:
+        """Whether the member counts for the quorum."""
+        return self.member.kind in ("voter", "outgoing")
+
+    @property
+    def allowed(self) -> bool:
+        """Whether the others can work without it, and it could start again."""
+        return not self.obstacles and (not self.votes or (self.left >= self.quorum and not self.joint))
+
+    @property
+    def obstacles(self) -> list[str]:
+        """The reasons why it could not start again."""
+        name = self.member.name
+        damage = [f"{name} has damaged files, and would not start again"] if self.member.is_damaged else []
+        return [
+            *damage,
+            *(f"{name} rejects its files, and may not start again: {reason}" for reason in self.refused_files),
+        ]
+
+    @property
+    def arithmetic(self) -> str:
+        """The numbers behind the verdict, in words."""
+        if self.obstacles:
+            return "; ".join([*self.obstacles, *self.reasons])
+        if not self.votes:
+            return f"it is {with_article(self.member.kind)}, which does not count toward the quorum"
+        reasons = [
+            f"without it, {self.left} of {counted(self.voters, 'voter')} would be available, quorum {self.quorum}",
+            *self.reasons,
+        ]
+        if self.joint:
+            reasons.append("a membership change is in progress")
+        return "; ".join(reasons)
+
+    @property
+    def next_step(self) -> str:
+        """The advice if the member cannot be stopped."""
+        if self.refused_files:
+            return advise("correct its files, reload the node, and repeat this; for details, see", "doctor")
+        if self.member.is_damaged:
+            return advise("repeat this when it has healed itself; if that does not happen, see", "doctor")
+        if self.voters - 1 < self.quorum:
+            return advise("the cluster is too small to spare a voter; add one", "member add NAME --address HOST:PORT")
+        return advise("repeat this when the other voters are back; check them", "status")
+
+    def record(self) -> dict[str, Any]:
+        """Return this as JSON, without its schema."""
+        return {
+            "kind": self.member.kind,
+            "can_stop": self.allowed,
+            "voters": self.voters,
+            "voters_left": self.left,
+            "quorum": self.quorum,
+            "joint": self.joint,
+            "reasons": [*self.obstacles, *self.reasons],
+        }
+
+
+def evaluate_stop(view: View, member: Member) -> Stop:
+    """Return the state of the quorum while `member` is stopped. `view` must come from a leader.
+
+    Drained voters do not count: they may be stopped at the same time.
+    """
+    others = [m for m in view.members if m.kind == "voter" and m.id != member.id]
+    missing = [reason for m in others if (reason := _missing(view, m))]
+    return Stop(member, view.voters, view.quorum, len(others) - len(missing), tuple(missing), view.joint)
+
+
+def _missing(view: View, other: Member) -> str:
+    """Return why a voter does not count; empty if it does."""
+    if other.state == DOWN or (other.up and not _proved(view, other)):
+        # The view may come from the leader alone, which does not know why.
+        return f"{other.name} does not answer"
+    if not other.up:
+        return f"{other.name} is {other.condition}"
+    if other.drained:
+        return f"{other.name} is drained"
+    has = other.match_index or 0
+    if view.commit_index - has > LAGGING_ENTRIES:
+        return f"{other.name} has {has} of {view.commit_index} entries"
+    return ""
+
+
+def _proved(view: View, other: Member) -> bool:
+    """Whether a member answered us, or the leader on our behalf, after the command began."""
+    listed = () if view.leader is None else view.leader.members
+    return other.status is not None or any(m.id == other.id and m.state == MemberState.UP for m in listed)

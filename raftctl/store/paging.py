@@ -1,0 +1,185 @@
+"""Reads the store part by part: the keys of a prefix, all at one revision, and the leases."""
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from typing import Final, Generic, NamedTuple, TypeVar, cast
+
+from msgspec.structs import replace
+
+from raftctl.cli.context import CommandContext
+from raftctl.cluster.connection import Cluster
+from raftctl.store.requests import check_complete, read
+from raftctl.store.revisions import check_revision, compacted
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import ConditionFalse, UsageError
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import run
+from raftnode.client.errors import Compacted, Refused
+from raftnode.client.keys.paging import Paginator
+from raftnode.wire import kv
+from raftnode.wire.client import ErrorCode, GetLeases, LeasesResult
+from raftnode.wire.counted import counted
+from raftnode.wire.leases import LeaseInfo
+from raftnode.wire.replay import Record
+from raftnode.wire.slots import Origin
+
+L = TypeVar("L", kv.ListResult, kv.ChangesResult)
+R = TypeVar("R")
+
+COUNT_TRIES: Final = 3
+
+
+class _Incomplete(ConditionFalse):
+    """The revision of a list is no longer available."""
+
+
+def count_keys(
+    ctx: CommandContext, cluster: Cluster, query: kv.List, consistency: str, *, limit: int | None
+) -> tuple[int, int]:
+    """Return the number of keys of a query, at most `limit`, and the revision. Raises CommandError."""
+    progress = ctx.progress()
+
+    def count_once() -> tuple[int, int]:
+        count = revision = 0
+        for part in read_parts(ctx, cluster, replace(query, keys_only=True), limit, consistency):
+            count, revision = count + len(part.items), part.revision
+            progress(f"counting: {counted(count, 'key')}")
+        return count, revision
+
+    for _ in range(COUNT_TRIES - 1):
+        with suppress(_Incomplete):
+            return count_once()
+    return count_once()
+
+
+def read_parts(
+    ctx: CommandContext, cluster: Cluster, query: kv.List, limit: int | None, consistency: str
+) -> Iterator[kv.ListResult]:
+    """Give the keys of a query part by part, each under its own deadline. Raises CommandError."""
+    count = unapplied = 0
+
+    async def ask(asked: kv.KvQuery, expected: type[R]) -> R:
+        nonlocal unapplied
+        cluster.deadline = Deadline(ctx.timeout)
+        result, lacks = read(cluster, asked, expected, consistency)
+        unapplied = max(unapplied, lacks)
+        if query.revision and pages.page.revision is None and isinstance(result, kv.ListResult):
+            check_revision(query.revision, result.revision)
+        return result
+
+    pages = Paginator(ask, query, limit)
+    while not pages.page.is_last:
+        try:
+            items = run(pages.next())
+        except Compacted as error:
+            raise _Incomplete(
+                f"the list is incomplete: it ends after {counted(count, 'key')}",
+                f"revision {error.revision} is no longer available, because too much was written or the leader changed",
+                advise("list again; or follow the changes while you read, with", "kv export"),
+                code="E_INCOMPLETE",
+            ) from error
+        count += len(items)
+        yield kv.ListResult(items, not pages.page.is_last, pages.page.revision or 0)
+    check_complete(ctx, unapplied, found=count > 0)
+
+
+class Timed(NamedTuple, Generic[L]):
+    """A `TtlsResult` from a leader of any version."""
+
+    result: L
+    ttls_ms: list[int]
+    leases: list[int]
+    revision: int
+    knows_past: bool
+    """Whether a replaced value comes with the TTL that it had. Otherwise all TTLs are those at `revision`."""
+    origins: list[int]
+
+
+def read_with_ttls(
+    cluster: Cluster, query: kv.List | kv.Changes, expected: type[L], keys: list[bytes] | None = None
+) -> Timed[L]:
+    """Return a result with the TTL and the lease of each key. It may have only `keys`. Raises CommandError."""
+    try:
+        found, _ = read(cluster, kv.WithTtls(query, keys), kv.TtlsResult, "linearizable")
+    except UsageError as error:
+        if not isinstance(error.__cause__, Refused) or error.__cause__.code is not ErrorCode.BAD_REQUEST:
+            raise
+        # The leader runs an earlier version, so no key has a time to live.
+        plain, _ = read(cluster, query, expected, "linearizable")
+        if isinstance(plain, kv.ListResult):
+            found = kv.TtlsResult(plain, [0] * len(plain.items), plain.revision)
+        else:
+            found = kv.TtlsResult(plain, [0] * len(plain.changes), plain.through)
+    return timed(found)
+
+
+def timed(found: kv.TtlsResult) -> Timed[L]:
+    """Return a result with the fields that an earlier version leaves out."""
+    leases = found.leases or [0] * len(found.ttls_ms)
+    origins = found.origins or [Origin.UNKNOWN] * len(found.ttls_ms)
+    return Timed(cast(L, found.result), found.ttls_ms, leases, found.revision, found.leases is not None, origins)
+
+
+def read_past(cluster: Cluster, query: kv.List) -> Timed[kv.ListResult]:
+    """Return keys as they were at the query's revision, with the TTLs of that time. Raises CommandError."""
+    assert query.revision, "0 would mean the present"
+    part = read_with_ttls(cluster, query, kv.ListResult)
+    check_revision(query.revision, part.result.revision)
+    if not part.knows_past and part.revision != query.revision:
+        raise compacted(query.revision)
+    return part
+
+
+Lister = Callable[[kv.List], Timed[kv.ListResult]]
+"""Answers a List from one state of the store."""
+
+
+class TimedKey(NamedTuple):
+    """A key with its TTL, its lease and its `Origin`."""
+
+    record: kv.KeyValue | Record
+    ttl_ms: int
+    lease: int
+    origin: int = Origin.UNKNOWN
+
+    @property
+    def may_be_lock(self) -> bool:
+        """Whether it is a lock or a slot, or has the TTL of one and an unknown origin."""
+        is_doubtful = self.origin == Origin.UNKNOWN and 0 < self.ttl_ms <= kv.SHORT_TTL_MS_MAX
+        return is_doubtful or self.origin in (Origin.LOCK, Origin.SLOT)
+
+
+def timed_keys(part: Timed[kv.ListResult]) -> Iterator[TimedKey]:
+    """Give the keys of a result."""
+    return map(TimedKey, part.result.items, part.ttls_ms, part.leases, part.origins)
+
+
+def all_keys(list_keys: Lister, query: kv.List) -> Iterator[TimedKey]:
+    """Give all keys of a query. Its limit is the size of a part."""
+    while True:
+        part = list_keys(query)
+        yield from timed_keys(part)
+        if not part.result.more:
+            return
+        query = replace(query, start=part.result.items[-1].key + b"\0")
+
+
+def read_leases(ctx: CommandContext, cluster: Cluster) -> Iterator[list[LeaseInfo]]:
+    """Yield all leases part by part, each under its own deadline. Raises CommandError."""
+    start = 0
+    while True:
+        found = ask_leases(ctx, cluster, GetLeases(0, start))
+        yield found.leases
+        if not (start := found.following):
+            return
+
+
+def ask_leases(ctx: CommandContext, cluster: Cluster, request: GetLeases) -> LeasesResult:
+    """Return one part of the leases, under a new deadline. Raises CommandError."""
+    cluster.deadline = Deadline(ctx.timeout)
+    try:
+        return cluster.call(request)
+    except UsageError as error:
+        if error.code == "E_VERSION":
+            error.next_step = "upgrade the nodes, or use the lease commands of etcdctl with a gateway"
+        raise

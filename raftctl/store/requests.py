@@ -1,0 +1,210 @@
+"""How the kv commands read and write the store, and show what a write did.
+
+Scripts run `kv get` and `kv put` in loops, so functions that these do not call load their own modules.
+"""
+
+from __future__ import annotations
+
+import sys
+from contextlib import suppress
+from typing import Final, TypeVar
+
+from raftctl.cli.command import Opt
+from raftctl.cli.context import CommandContext
+from raftctl.cluster.connection import Cluster
+from raftctl.output.text import escape_key, key_shown_as
+from raftctl.store.values import get_command, kv_result
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import (
+    CommandError,
+    ConditionFalse,
+    NotAllowedError,
+    NotFound,
+    UnknownOutcomeError,
+    UsageError,
+)
+from raftnode.cli_common.interrupts import Interrupted
+from raftnode.cli_common.text import did_you_mean
+from raftnode.wire import kv
+from raftnode.wire.client import Consistency, EvaluateWrite, Read
+
+R = TypeVar("R")
+
+SEARCH_S: Final = 0.5
+"""How long to look for a key that is similar to a missing one."""
+
+CONSISTENCY = Opt(
+    "--consistency",
+    "How current the read must be. A linearizable read is never stale; a local read returns any node's own state.",
+    "WORD",
+    ("linearizable", "local"),
+)
+
+DRY_RUN = Opt("--dry-run", "Show what would happen, and write nothing. It uses a linearizable read.")
+
+
+def read(cluster: Cluster, query: kv.KvQuery, expected: type[R], consistency: str) -> tuple[R, int]:
+    """Return the store's answer, and how many log entries it may lack. Raises CommandError."""
+    answer = cluster.call(Read(0, kv.encode(query), Consistency(consistency)))
+    return kv_result(answer.result, expected), answer.unapplied
+
+
+def check_complete(ctx: CommandContext, unapplied: int, *, found: bool) -> None:
+    """Warn that a local read may lack entries. Raises ConditionFalse if it found nothing: the key may exist."""
+    if not unapplied:
+        return
+    why = f"the node has no leader, and has not applied the last {unapplied} of its log entries"
+    if found:
+        ctx.note(f"this may be stale: {why}")
+        return
+    raise ConditionFalse(
+        "nothing was found, but this node's state may not be complete",
+        why,
+        advise("check which nodes are up, and why there is no leader", "status"),
+        code="E_INCOMPLETE",
+    )
+
+
+def resolve_key(
+    cluster: Cluster, key: bytes, consistency: str = "linearizable", *, hex_: bool, revision: int | None = None
+) -> bytes:
+    """Return the key that was typed: the word itself, or the key that `kv list` prints as this word.
+
+    Raises UsageError if there are both.
+    """
+    if hex_ or (shown := key_shown_as(key)) is None:
+        return key
+    found = [name for name in (key, shown) if _exists(cluster, name, consistency, revision=revision)]
+    if len(found) == 2:
+        raise UsageError(
+            "the key is ambiguous",
+            f"'{escape_key(shown)}' is how {shown.hex()} is printed, and also the key {key.hex()} itself",
+            advise("pass the key in hexadecimal, with --hex; see all keys in hexadecimal", "kv list --hex"),
+            code="E_AMBIGUOUS",
+        )
+    return found[0] if found else key
+
+
+def key_to_write(ctx: CommandContext, key: bytes, *, hex_: bool, must_exist: bool = False) -> bytes:
+    """Return the key that a write changes. If it `must_exist`, it may be typed as `kv list` prints it.
+
+    Otherwise the word is the key itself, so that the write never replaces the value of another key. A warning says if
+    the word also is how an existing key is printed.
+    """
+    if hex_ or (shown := key_shown_as(key)) is None:
+        return key
+    with ctx.cluster() as cluster:
+        if not _exists(cluster, shown, "linearizable") or _exists(cluster, key, "linearizable"):
+            return key
+    if must_exist:
+        return shown
+    ctx.note(
+        f"warning: the backslashes are part of the new key; the key that is printed as '{escape_key(shown)}' is "
+        f"another one, which --hex names as {shown.hex()}"
+    )
+    return key
+
+
+def resolve_prefix(
+    cluster: Cluster, prefix: bytes, consistency: str, *, hex_: bool, revision: int | None = None
+) -> bytes:
+    """Return the prefix that was typed: this word, or if no key begins with it, what `kv list` prints as this word."""
+    if hex_ or (shown := key_shown_as(prefix)) is None:
+        return prefix
+    found = (name for name in (prefix, shown) if _exists(cluster, name, consistency, prefix=True, revision=revision))
+    return next(found, prefix)
+
+
+def _exists(
+    cluster: Cluster, key: bytes, consistency: str, *, prefix: bool = False, revision: int | None = None
+) -> bool:
+    try:
+        result, _ = read(cluster, kv.List(key, limit=1, keys_only=True, revision=revision), kv.ListResult, consistency)
+    except NotAllowedError:
+        # The key that was typed is read again, and then this is an error.
+        return False
+    return any(prefix or item.key == key for item in result.items)
+
+
+def no_such_key(ctx: CommandContext, key: bytes, revision: int, advice: str) -> NotFound:
+    """Return the error for a missing key. It names an existing key that looks the same or similar."""
+    what, where = f"there is no key '{escape_key(key)}'", f"at revision {revision}"
+    if (other := same_looking_key(ctx, key)) is not None:
+        where += f"; the key '{escape_key(other)}' differs only in how its accents are composed"
+        return NotFound(what, where, "read that one: " + get_command(other))
+    return NotFound(what, where, did_you_mean(similar_key(ctx, key)) + advice)
+
+
+def same_looking_key(ctx: CommandContext, wanted: bytes, *, prefix: bool = False) -> bytes | None:
+    """Return a key whose accents are composed in another way, or with `prefix` the beginning of one."""
+    if wanted.isascii():
+        return None
+    from raftctl.store.search import composed_otherwise
+
+    with suppress(CommandError), ctx.cluster() as cluster:
+        cluster.deadline = cluster.deadline.capped(SEARCH_S)
+        return composed_otherwise(cluster.call_any, wanted, named=ctx.trust is not None, prefix=prefix)
+    return None
+
+
+def similar_key(ctx: CommandContext, wanted: bytes, *, prefix: bool = False) -> str | None:
+    """Return a key that is similar to a missing one, or with `prefix` the beginning of one; None if there is none.
+
+    Only at a terminal: scripts often ask for keys that may not exist, and should not wait for this.
+    """
+    if not sys.stderr.isatty():
+        return None
+    from raftctl.store.search import nearest_key
+
+    # The first error is more useful than an error of this search.
+    with suppress(CommandError), ctx.cluster() as cluster:
+        cluster.deadline = cluster.deadline.capped(SEARCH_S)
+        found = nearest_key(cluster.call_any, wanted, named=ctx.trust is not None, prefix=prefix)
+        return None if found is None else escape_key(found)
+    return None
+
+
+def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[R], *, dry_run: bool) -> R:
+    """Write, or evaluate the write; return its result. `key` is the one that errors name. Raises CommandError."""
+    with ctx.cluster() as cluster:
+        if dry_run:
+            return kv_result(evaluate(cluster, key, change), expected, key)
+        try:
+            result = cluster.write(kv.encode(change)).result
+        except KeyboardInterrupt:
+            look = "see: " + get_command(key)
+            raise Interrupted("interrupted", "the write may have been applied, or may be applied later", look) from None
+    return kv_result(result, expected, key)
+
+
+def evaluate(cluster: Cluster, key: bytes, change: kv.KvCommand) -> bytes:
+    """Return the encoded result that `change` of a key would have now, and write nothing. Raises CommandError."""
+    command = kv.encode(change)
+    # Only 0.1.0 reports no TLS status. It would hang up if asked to evaluate a write, so this program does that.
+    # It knows only basic commands.
+    is_basic = isinstance(change, kv.BasicCommand)
+    if not is_basic or cluster.leader_status(cluster.deadline.seconds).tls is not None:
+        return cluster.call(EvaluateWrite(0, command)).result
+    found = kv_result(cluster.call(Read(0, kv.encode(kv.Get(key)))).result, kv.GetResult, key)
+    return _apply(command, found)
+
+
+def _apply(command: bytes, found: kv.GetResult) -> bytes:
+    """Apply a command to a store that has only the key that was found, at the same revision."""
+    from raftnode.machine.kv.machine import KvMachine
+    from raftnode.machine.kv.pages import Pages
+    from raftnode.machine.kv.record import pack
+    from raftnode.machine.kv.snapshot import KvSnapshot
+
+    records = Pages([] if found.item is None else [pack(found.item)])
+    machine = KvMachine()
+    machine.restore(KvSnapshot(found.revision, records))
+    return machine.apply(found.revision, command)
+
+
+def stopped_halfway(what: str, cause: CommandError, again: str) -> UnknownOutcomeError:
+    """Return the error for work that failed after some writes. The cause's exit code means: nothing was done."""
+    code = "" if isinstance(cause, UnknownOutcomeError) else cause.code
+    if code == "E_QUOTA":
+        again = cause.next_step + "; then " + again
+    return UnknownOutcomeError(what, f"{cause.what}: {cause.why}", again, code=code)

@@ -1,1 +1,0 @@
-"""The state of a cluster, put together from the answers of its nodes. Begin with fetch.py."""

@@ -1,0 +1,139 @@
+"""raftctl kv restore."""
+
+import io
+import sys
+
+import pytest
+
+from raftnode.wire import client as wire
+from raftnode.wire import kv
+from raftnode.wire.gateway import MARK, member_key
+from raftnode.wire.leases import Grant, Revoke
+from raftnode.wire.txn import Assign, DeleteRange, Txn
+from tests.raftctl.conftest import Cli
+from tests.raftctl.keys import contents
+from tests.raftctl.past import LoggedCluster, at
+
+KEYS = {b"%d" % n: b"old" for n in range(5)}
+BATCH = kv.DeletePrefix(b"a/", 2)
+LOCK = kv.Transact(
+    [kv.CreateRevisionIs(b"a/l", 0), kv.CreateRevisionIs(b"a/l/1", 0)], [kv.PutExpiring(b"a/l", b"", 9000)]
+)
+
+
+@pytest.fixture
+def filled(logged: LoggedCluster, monkeypatch: pytest.MonkeyPatch) -> LoggedCluster:
+    monkeypatch.setattr("raftnode.machine.kv.txn.DELETED_KEYS_MAX", 2)
+    logged.raise_level(4)
+    logged.write(*(kv.Put(b"a/" + key, value) for key, value in KEYS.items()))
+    return logged
+
+
+@pytest.mark.parametrize("batch", [BATCH, kv.DeletePrefix(b"", 2), DeleteRange(b"a", b"c")])
+def test_all_batches_come_back_and_nothing_else(filled: LoggedCluster, cli: Cli, batch: kv.KvCommand) -> None:
+    first = filled.write(kv.Put(b"b", b""), kv.Delete(b"a/0")) + 1
+    filled.write(batch, kv.Put(b"a/4", b"between"), by="n1-gateway", client="billing")
+    filled.take_snapshot()
+    filled.write(batch, batch, batch, kv.Delete(b"b"), kv.Put(b"a/1", b"new"), by="n1-gateway", client="billing")
+    filled.restart()
+    plan = cli("kv restore a/ --dry-run -o json").json
+    assert (plan["written"], plan["unchanged"], contents(filled)) == (3, 1, {b"a/1": b"new"})
+    assert plan["deletion"].items() >= {"ts": at(0), "client": "billing", "first_revision": first}.items()
+    cli("kv restore a/ --yes")
+    assert contents(filled) == {b"a/1": b"new", b"a/2": b"old", b"a/3": b"old", b"a/4": b"between"}
+    assert not cli("kv restore a/ --yes -o json").json["changed"]
+    assert cli("kv restore a/ --yes --overwrite -o json").json["written"] == 1
+
+
+def test_a_range_comes_back_that_is_larger_than_the_batch_of_a_prefix(logged: LoggedCluster, cli: Cli) -> None:
+    logged.raise_level(4)
+    logged.write(*(kv.Put(b"a/%d" % n, b"") for n in range(kv.CHANGED_KEYS_MAX + 1)), DeleteRange(b"a", b"b"))
+    cli("kv restore a/ --yes")
+    assert len(logged.machine) == kv.CHANGED_KEYS_MAX + 1
+
+
+@pytest.mark.parametrize(("seconds", "restored"), [((0, 3000, 6000), 5), ((None, 0, 1), 5), ((0, 4000, 4001), 3)])
+def test_batches_are_one_deletion_unless_an_hour_lies_between_them(
+    filled: LoggedCluster, cli: Cli, seconds: tuple[int | None, ...], restored: int
+) -> None:
+    for filled.second in seconds:
+        filled.write(BATCH)
+    assert cli("kv restore a/ --yes -o json").json["written"] == restored
+
+
+def test_only_a_clients_deletion_of_data_is_the_latest(filled: LoggedCluster, cli: Cli) -> None:
+    assert cli("kv restore a/ --yes").error == "E_NOT_FOUND"
+    filled.write(Txn([], [DeleteRange(b"a/0", b"a/2")]), kv.Delete(b"a/3", 999), LOCK, kv.Delete(b"a/l"))
+    filled.write(Grant(7, 9000), Txn([], [Assign(b"a/leased", b"", 7)]), Revoke(7))
+    filled.write(kv.Expire([(b"a/ttl", filled.write(kv.PutExpiring(b"a/ttl", b"", 9000)))]))
+    cli("kv restore a/ --yes")
+    assert contents(filled, b"a/") == KEYS
+
+
+def test_the_same_command_after_a_finished_deletion_is_another_one(filled: LoggedCluster, cli: Cli) -> None:
+    filled.write(BATCH, BATCH, BATCH, kv.Put(b"a/x", b""), BATCH)
+    (earlier,) = cli("kv restore a/ --yes").advice
+    assert contents(filled) == {b"a/x": b""}
+    cli(f"{earlier} --yes")
+    assert contents(filled, b"a/") == {**KEYS, b"x": b""}
+
+
+@pytest.mark.parametrize("source", ["", f"--at {at(1)}", "--revision 10", "--snapshot {}"])
+def test_locks_and_leased_keys_never_come_back(filled: LoggedCluster, cli: Cli, source: str) -> None:
+    filled.write(LOCK, Grant(7, 10**7), Txn([], [Assign(b"a/leased", b"", 7)]), kv.PutExpiring(b"a/ttl", b"", 9000))
+    source, filled.second = source.format(filled.take_snapshot()), 2
+    filled.write(kv.DeletePrefix(b"a/"))
+    assert cli(f"kv restore a/ {source} --yes -o json").json["skipped"] == 2
+    assert (contents(filled, b"a/"), filled.ttl_ms(b"a/ttl")) == ({**KEYS, b"ttl": b""}, 9000)
+
+
+def test_a_deletion_whose_beginning_is_gone_is_not_called_undone(filled: LoggedCluster, cli: Cli) -> None:
+    filled.write(BATCH)
+    filled.take_snapshot(trailing=2)
+    filled.write(BATCH, BATCH)
+    assert (cli("kv restore a/ --yes").error, len(contents(filled))) == ("E_INCOMPLETE", 3)
+
+
+def test_a_restore_that_stops_names_the_command_for_the_same_deletion(
+    filled: LoggedCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftctl.exports.import_selection.BATCH_KEYS", 2)
+    filled.write(kv.DeletePrefix(b"a/"))
+    filled.quota_bytes = 1
+    assert (cli("kv restore a/ --yes").error, contents(filled)) == ("E_QUOTA", {})
+    filled.quota_bytes, full = 1 << 20, wire.Failed(0, wire.ErrorCode.NO_SPACE, "full")
+    filled.interfere = lambda _, request: full if isinstance(request, wire.Write) and contents(filled) else None
+    again = cli("kv restore a/ --yes").advice[-1]
+    filled.interfere = lambda _, request: None
+    filled.write(kv.Put(b"a/x", b""), kv.Delete(b"a/x"))
+    assert (cli(again).code, contents(filled, b"a/")) == (0, KEYS)
+
+
+@pytest.mark.parametrize("prefix", [b"", b"-a", b"it's $x\n"])
+def test_a_deletion_prints_the_command_that_undoes_it(logged: LoggedCluster, cli: Cli, prefix: bytes) -> None:
+    """Beside a gateway of 0.3.0, which marks its leased keys, all keys are deleted in transactions."""
+    logged.raise_level(3)
+    logged.write(kv.Put(member_key(1, 3), b""), *(kv.Put(prefix + b"%d" % n, b"") for n in range(150)))
+    logged.write(kv.Transact([], [kv.Put(leased := prefix + b"leased", b""), kv.Put(MARK + b"7/" + leased, b"")]))
+    before = contents(logged)
+    done = cli("kv delete --prefix --all --yes --hex", prefix.hex())
+    assert "warning" not in done.err
+    assert cli(done.err.partition("raftctl ")[2], "--yes").code == 0
+    assert contents(logged).keys() == before.keys() - {leased}
+
+
+def test_a_deletion_warns_beforehand_if_no_past_is_retained(filled: LoggedCluster, cli: Cli) -> None:
+    filled.retains_past = False
+    assert "warning" in cli("kv delete --prefix a/ --dry-run").err
+
+
+@pytest.mark.parametrize(("answer", "restored"), [("y", KEYS), ("n", {})])
+def test_a_restore_asks(
+    filled: LoggedCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, answer: str, restored: dict[bytes, bytes]
+) -> None:
+    filled.write(kv.DeletePrefix(b"a/"), by="alice")
+    assert cli("kv restore a/").code == 2
+    monkeypatch.setattr(sys, "stdin", io.StringIO(answer))
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
+    assert f"alice deleted 5 keys at {at(0)}" in cli("kv restore a/").err
+    assert contents(filled, b"a/") == restored

@@ -1,0 +1,350 @@
+"""From a cluster's members to those that cluster.toml names: the steps, and the commands that print and take them."""
+
+import functools
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+import msgspec
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from raftctl.cluster.view import View, build_view
+from raftctl.members.plan import Action, plan_steps
+from raftnode.cli_common.errors import ConflictError
+from raftnode.cli_common.text import printable
+from raftnode.config.cluster_file import KINDS, ClusterNode, render
+from raftnode.wire.client import ChangeMembers, MemberState, MemberStatus
+from raftnode.wire.tolerance import Tolerance
+from tests.raftctl.conftest import Cli
+from tests.support.fake_node import CLUSTER_ID, FakeCluster, make_status
+
+NAMES: Final = ("n1", "n2", "n3", "n4", "n5")
+ADDRESSES: Final = tuple(f"h:{port}" for port in range(1, 7))
+
+IMPOSSIBLE: Final = -99
+"""The tolerance on the way to a file that cannot be reached."""
+
+Seat = tuple[str, str, bool]
+"""A member's kind and address, and whether it is up."""
+Seats = Mapping[str, Seat]
+
+
+def view_of_seats(seats: Seats, leader: str) -> View:
+    """Return what the leader says of these members."""
+    ids = {name: number for number, name in enumerate(seats, 1)}
+    members = [
+        MemberStatus(ids[name], name, address, kind, state=MemberState.UP if up else MemberState.DOWN)
+        for name, (kind, address, up) in seats.items()
+    ]
+    return build_view([make_status(ids[leader], members, node_name=leader, role="leader", leader_id=ids[leader])])
+
+
+def tolerance(seats: Seats) -> int:
+    """Return how many more voters may fail."""
+    voters = [up for kind, _, up in seats.values() if kind == "voter"]
+    return sum(voters) - len(voters) // 2 - 1
+
+
+def make_step(seats: Seats, action: Action, name: str, kind: str, address: str) -> Seats:
+    """Return the members after a change that a cluster allows. Asserts that it does."""
+    others = {other: seat for other, seat in seats.items() if other != name}
+    old, _, up = seats.get(name, ("", "", True))
+    match action:
+        case Action.REMOVE:
+            assert old
+            return others
+        case Action.TRANSFER:
+            assert (old, up) == ("voter", True)
+            return seats
+        case Action.JOIN:
+            assert not old
+            assert kind != "voter"
+        case Action.PROMOTE:
+            assert (old, kind) == ("learner", "voter")
+            up = True
+        case Action.DEMOTE:
+            assert (old, kind) == ("voter", "learner")
+        case Action.UPDATE:
+            assert old == kind
+    assert all(seat[1] != address for seat in others.values()), "two members at one address"
+    return {**seats, name: (kind, address, up)}
+
+
+def any_steps(seats: Seats, wanted: Mapping[str, tuple[str, str]]) -> Iterator[Seats]:
+    """Give the members after each single step towards the file, in whatever order it may be taken."""
+    taken = {address for _, address, _ in seats.values()}
+    for name in sorted({*seats, *wanted}):
+        (old, at, _), (kind, address) = seats.get(name, ("", "", True)), wanted.get(name, ("", ""))
+        if old and (not kind or (old == "observer") != (kind == "observer")):
+            yield make_step(seats, Action.REMOVE, name, "", "")
+            continue
+        if not old and address not in taken:
+            yield make_step(seats, Action.JOIN, name, "observer" if kind == "observer" else "learner", address)
+        elif old and kind != old:
+            yield make_step(seats, Action.PROMOTE if kind == "voter" else Action.DEMOTE, name, kind, at)
+        if old and kind and at != address and address not in taken:
+            yield make_step(seats, Action.UPDATE, name, old, address)
+
+
+def best_tolerance(seats: Seats, wanted: Mapping[str, tuple[str, str]]) -> int:
+    """Return the most failures that can be tolerated all the way, over every order of the steps."""
+
+    @functools.cache
+    def best(state: frozenset[tuple[str, Seat]]) -> int:
+        now = dict(state)
+        own = tolerance(now)
+        if {name: seat[:2] for name, seat in now.items()} == wanted:
+            return own
+        return min(own, max((best(frozenset(after.items())) for after in any_steps(now, wanted)), default=IMPOSSIBLE))
+
+    return best(frozenset(seats.items()))
+
+
+@st.composite
+def clusters(draw: st.DrawFn) -> Seats:
+    """Members of which a quorum is up."""
+    names = draw(st.lists(st.sampled_from(NAMES), min_size=1, unique=True))
+    addresses = draw(st.permutations(ADDRESSES))
+    seats = {n: (draw(st.sampled_from(KINDS)), a, draw(st.booleans())) for n, a in zip(names, addresses, strict=False)}
+    return seats if tolerance(seats) >= 0 else {n: ("voter", a, True) for n, (_, a, _) in seats.items()}
+
+
+@st.composite
+def files(draw: st.DrawFn) -> Mapping[str, tuple[str, str]]:
+    """Kind and address of each node in a file."""
+    names = draw(st.lists(st.sampled_from(NAMES), min_size=1, unique=True))
+    addresses = draw(st.permutations(ADDRESSES))
+    found = {name: (draw(st.sampled_from(KINDS)), at) for name, at in zip(names, addresses, strict=False)}
+    return found | {names[0]: ("voter", addresses[0])}
+
+
+def as_nodes(wanted: Mapping[str, tuple[str, str]]) -> list[ClusterNode]:
+    return [ClusterNode(i, name, address, None, kind) for i, (name, (kind, address)) in enumerate(wanted.items(), 1)]
+
+
+@settings(deadline=None)
+@given(clusters(), files())
+def test_the_steps_lead_to_the_file_and_keep_the_best_tolerance(
+    seats: Seats, wanted: Mapping[str, tuple[str, str]]
+) -> None:
+    """No other order tolerates more failures on the way. The arithmetic is right, and a new plan continues the old."""
+    leader = next(name for name, (kind, _, up) in seats.items() if kind == "voter" and up)
+    best, worst = best_tolerance(seats, wanted), tolerance(seats)
+    try:
+        steps = plan_steps(as_nodes(wanted), view_of_seats(seats, leader))
+    except ConflictError:
+        assert best == IMPOSSIBLE
+        return
+    while steps:
+        step, *rest = steps
+        assert step.before.tolerates == tolerance(seats)
+        seats = make_step(seats, step.action, step.member, step.kind, step.address)
+        assert step.after.tolerates == tolerance(seats)
+        worst = min(worst, tolerance(seats))
+        leader = step.member if step.action is Action.TRANSFER else leader
+        steps = plan_steps(as_nodes(wanted), view_of_seats(seats, leader)) if leader in seats else rest
+        assert steps == rest
+    assert {name: seat[:2] for name, seat in seats.items()} == wanted
+    assert worst == best
+
+
+class Demo:
+    """Scripted nodes 1 to 5: n1 leads n2 and n3, and the others are no members yet."""
+
+    def __init__(self, nodes: FakeCluster, directory: Path) -> None:
+        self.nodes = nodes
+        self.all = {member.name: member for member in nodes.members}
+        self.path = directory / "cluster.toml"
+        nodes.members = nodes.members[:3]
+
+    def write(self, name: str = "demo", cluster_id: str = CLUSTER_ID, **kinds: str) -> str:
+        """Write a cluster file with these nodes, and return the option that names it."""
+        nodes = [ClusterNode(m.id, n, m.address, Path("data", n), kinds[n]) for n, m in self.all.items() if n in kinds]
+        self.path.write_text(render(name, cluster_id, nodes))
+        return f"-f {self.path}"
+
+    def join(self, name: str, kind: str = "learner") -> None:
+        """Do what raftnode join does."""
+        self.nodes.members = [*self.nodes.members, msgspec.structs.replace(self.all[name], kind=kind)]
+
+    @property
+    def changes(self) -> list[str]:
+        """The changes that were asked for, and made."""
+        made = [r for node in self.nodes.nodes.values() for r in node.requests if isinstance(r, ChangeMembers)]
+        return [f"{o.action.value} {o.node_id}" for r in made if not r.dry_run for o in r.operations]
+
+
+@pytest.fixture
+def demo(tmp_path: Path) -> Iterator[Demo]:
+    with FakeCluster(5) as nodes:
+        yield Demo(nodes, tmp_path)
+
+
+def test_a_plan_has_the_arithmetic_and_the_command_of_each_step(demo: Demo, cli: Cli) -> None:
+    """The nodes in the file are asked; the order is the one in which the cluster tolerates the most."""
+    option = demo.write(n2="voter", n3="voter", n4="voter", n5="observer")
+    got = cli(f"cluster plan {option} -o json").json
+    assert [(s["action"], s["member"], s["voters"], s["tolerates"]) for s in got["steps"]] == [
+        ("join", "n4", {"before": 3, "after": 3}, {"before": 1, "after": 1}),
+        ("promote", "n4", {"before": 3, "after": 4}, {"before": 1, "after": 1}),
+        ("join", "n5", {"before": 4, "after": 4}, {"before": 1, "after": 1}),
+        ("transfer", "n2", {"before": 4, "after": 4}, {"before": 1, "after": 1}),
+        ("remove", "n1", {"before": 4, "after": 3}, {"before": 1, "after": 1}),
+    ]
+    members = ",".join(member.address for member in demo.nodes.members)
+    data, address = demo.path.parent / "data", demo.all["n5"].address
+    assert got["steps"][2]["commands"] == [
+        f"raftnode join --cluster {members} --name n5 --address {address} --data-dir {data}/n5 --observer",
+        f"raftnode run --data-dir {data}/n5",
+    ]
+    text = cli(f"cluster plan {option}").out
+    assert text.startswith(f"cluster demo has {Tolerance(3, 3)}; 5 steps ")
+    assert "\n5. remove n1: voters 4 -> 3, quorum 3 -> 2, tolerates 1 -> 1 more failures\n" in text
+    assert demo.changes == []
+
+
+def test_a_node_on_another_machine_does_not_get_a_path_of_this_one(demo: Demo, cli: Cli) -> None:
+    """A relative data_dir is beside the operator's copy of the file."""
+    demo.all["n4"] = msgspec.structs.replace(demo.all["n4"], address="192.0.2.4:7001")
+    option = demo.write(n1="voter", n2="voter", n3="voter", n4="observer") + f" -e {demo.all['n1'].address}"
+    assert cli(f"cluster plan {option} -o json").json["steps"][0]["commands"][1] == "raftnode run --data-dir DIR"
+    assert "its data directory in place of DIR" in cli(f"cluster plan {option}").out
+
+
+def test_the_current_context_may_be_that_of_another_cluster(demo: Demo, cli: Cli) -> None:
+    """The file names its cluster. Options count more than its addresses, and so does a context of the same cluster."""
+    option = demo.write(n1="voter", n2="voter", n3="voter")
+    cli("context set other -e 127.0.0.1:1")
+    cli("context use other")
+    assert cli(f"cluster plan {option}").code == 0
+    assert cli(f"cluster plan {option} --context other").code == 4
+    cli(f"context set other -e 127.0.0.1:1 --cluster-id {CLUSTER_ID}")
+    assert cli(f"cluster plan {option}").code == 4
+
+
+def test_a_file_that_fits_has_no_steps(demo: Demo, cli: Cli) -> None:
+    """Exit code 0, and nothing for a script to read."""
+    option = demo.write(n1="voter", n2="voter", n3="voter")
+    assert cli(f"cluster plan {option}").out == f"cluster demo matches {demo.path}\n"
+    assert cli(f"cluster plan {option} -o name").out == ""
+    got = cli(f"cluster apply {option} -o json").json
+    assert (got["changed"], got["fits"], got["done"]) == (False, True, [])
+    demo.nodes.stop(3)
+    # Perhaps it was interrupted after it gave n3 another address, at which n3 does not listen yet.
+    repeated = cli(f"cluster apply {option}")
+    assert (repeated.code, f"n3 does not answer at {demo.all['n3'].address}; see why" in repeated.err) == (0, True)
+
+
+def test_apply_takes_the_steps_and_goes_on_where_it_stopped(demo: Demo, cli: Cli) -> None:
+    """It stops for a node that must be started, with the commands; the leader hands over before it goes."""
+    option = demo.write(n2="voter", n3="learner", n4="voter", n5="voter")
+    demo.join("n4")
+    stopped = cli(f"cluster apply {option} --yes --cluster-id {CLUSTER_ID}")
+    assert (stopped.code, demo.changes) == (7, ["promote 4"])
+    assert f"then repeat: raftctl --cluster-id {CLUSTER_ID} cluster apply --cluster-file " in stopped.err
+    assert "error: n5 must be started first" in stopped.err
+    assert f"raftnode join --cluster {demo.nodes.members[0].address}," in stopped.err
+    assert "done before: promote n4" in stopped.err
+    demo.join("n5")
+    got = cli(f"cluster apply {option} --yes -o json").json
+    assert got["done"] == ["promote n5", "demote n3", "hand leadership to n2", "remove n1"]
+    assert demo.changes == ["promote 4", "promote 5", "demote 3", "remove 1"]
+    assert got["fits"]
+
+
+def test_apply_does_not_give_up_tolerance_on_the_way(demo: Demo, cli: Cli) -> None:
+    """n3 is down and stays: without n4 the cluster could not lose another voter, neither as now nor as in the end."""
+    demo.join("n4", "voter")
+    demo.join("n5", "voter")
+    demo.nodes.stop(3)
+    option = demo.write(n1="voter", n2="voter", n3="voter")
+    got = cli(f"cluster apply {option} --yes")
+    assert (got.code, demo.changes) == (6, [])
+    assert all(str(tolerance) in got.err for tolerance in (Tolerance(5, 4), Tolerance(4, 3)))
+    assert "bring n3 back" in got.err
+    assert "stops here" in cli(f"cluster plan {option}").out
+
+
+def test_addresses_are_changed_one_at_a_time(demo: Demo, cli: Cli) -> None:
+    """A voter that others cannot reach yet counts for little: the next one stays where it is until then."""
+    for name, address in (("n2", "127.0.0.1:1"), ("n3", "127.0.0.1:2")):
+        demo.all[name] = msgspec.structs.replace(demo.all[name], address=address)
+    option = demo.write(n1="voter", n2="voter", n3="voter")
+    assert cli(f"cluster plan {option} -o name").out == "move n2 to 127.0.0.1:1\nmove n3 to 127.0.0.1:2\n"
+    for _ in range(2):
+        got = cli(f"cluster apply {option}")
+        assert (got.code, demo.changes) == (7, ["update 2"])
+        assert "error: n2 " in got.err
+        assert 'listen = "127.0.0.1:1"' in got.err
+
+
+def test_what_apply_does_not_begin(demo: Demo, cli: Cli) -> None:
+    """A removal without --yes and a terminal, the file of another cluster, and a dry run: the leader evaluates it."""
+    option = demo.write(n1="voter", n2="voter")
+    assert cli(f"cluster apply {option}").code == 2
+    got = cli(f"cluster apply {option} --dry-run -o json").json
+    assert (got["changed"], got["would_change"], len(got["steps"])) == (False, True, 1)
+    assert "evaluation of all steps: voters 3 -> 2" in cli(f"cluster apply {option} --dry-run").out
+    for other in ({"name": "prod"}, {"cluster_id": "beef"}):
+        refused = cli(f"cluster apply {demo.write(n1='voter', **other)} --yes")
+        assert (refused.code, "E_WRONG_CLUSTER" in refused.err) == (2, True)
+    assert demo.changes == []
+
+
+def test_no_name_of_a_member_steers_the_terminal(demo: Demo, cli: Cli) -> None:
+    """In the steps and in their commands."""
+    demo.nodes.members[2] = msgspec.structs.replace(demo.nodes.members[2], name="n3\x1b[2J\nFORGED")
+    got = cli(f"cluster plan {demo.write(n1='voter', n2='voter')}").out
+    assert "1. remove n3\\x1b[2J\\nFORGED: voters 3 -> 2" in got
+    assert printable(got, keep="\n") == got
+
+
+def test_an_id_that_the_leader_chose_is_to_be_corrected_in_the_file(demo: Demo, cli: Cli) -> None:
+    """cluster up would take the node for another one."""
+    demo.all["n3"] = msgspec.structs.replace(demo.all["n3"], id=9)
+    option = demo.write(n1="voter", n2="voter", n3="voter")
+    assert cli(f"cluster plan {option}").out.endswith("\nnote: the id of n3 is 3, not 9: correct the file\n")
+
+
+def test_a_file_without_the_clusters_id_gets_it_before_it_is_corrected(demo: Demo, cli: Cli) -> None:
+    """The id follows from the nodes in such a file: raftnode format made another cluster of the corrected one."""
+    demo.all["n3"] = msgspec.structs.replace(demo.all["n3"], id=9)
+    option = demo.write(n1="voter", n2="voter", n3="voter")
+    text = demo.path.read_text()
+    line = f'id = "{CLUSTER_ID}"\n'
+    assert line in text
+    demo.path.write_text(text.replace(line, ""))
+    first, second = cli(f"cluster plan {option} -o json").json["notes"]
+    assert first.startswith(f'write id = "{CLUSTER_ID}" under [cluster] in the file; ')
+    assert second.startswith("the id of n3 ")
+
+
+def test_names_that_differ_in_case_are_of_one_member(demo: Demo, cli: Cli) -> None:
+    """The plan was to have N3 join and to remove n3, at the same address."""
+    demo.all["N3"] = msgspec.structs.replace(demo.all["n3"], name="N3")
+    option = demo.write(n1="voter", n2="voter", N3="voter")
+    got = cli(f"cluster plan {option}")
+    assert got.out == f"cluster demo matches {demo.path}\nnote: the name of n3 is not N3: correct the file\n"
+
+
+def test_a_cluster_that_the_file_names_wrongly_is_not_called_another(demo: Demo, cli: Cli) -> None:
+    """The answer was "the id is X, and not X"."""
+    option = demo.write(n1="voter", name="Demo")
+    for said in ("so it is the same cluster", "the names differ, and the file has no id"):
+        got = cli(f"cluster plan {option}")
+        assert (got.code, said in got.err) == (2, True), got.err
+        assert f'write name = "demo" under [cluster] in {demo.path}' in got.err
+        demo.path.write_text(demo.path.read_text().replace(f'id = "{CLUSTER_ID}"\n', ""))
+
+
+def test_a_damaged_file_is_told_with_its_line(cli: Cli, tmp_path: Path) -> None:
+    """Exit code 3, as for every other thing that a command examines; a file that is missing was named wrongly."""
+    file = tmp_path / "cluster.toml"
+    for command in ("cluster plan -f", "cluster apply -f", "doctor --cluster-file"):
+        for text, line in (("[cluster]\nname =", 2), ("[cluster]\n\nnmae = 'a'\n", 3)):
+            file.write_text(text, encoding="utf-8")
+            got = cli(command, str(file))
+            assert (got.code, "E_DAMAGED" in got.err, f"line {line}" in got.err) == (3, True, True), got
+        assert cli(command, f"{file}.old").code == 2

@@ -1,0 +1,160 @@
+"""snapshot save and trigger: the snapshot has every write that was acknowledged before the command began."""
+
+import zlib
+from collections import Counter
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from raftctl.cluster.view import build_view
+from raftctl.snapshots import barrier
+from raftctl.snapshots.barrier import Barrier, barrier_of
+from raftnode.wire import client as wire
+from tests.raftctl.conftest import Cli
+from tests.raftctl.data_dirs import log_entries, make_snapshot
+from tests.support.fake_node import FakeCluster, Reply, make_status
+
+OLD, NEW = 30, 60
+"""The indexes of the two snapshots. All entries up to NEW are acknowledged."""
+
+
+class Nodes:
+    """Scripts nodes that answer with the old snapshot while they are behind, or while they are still taking it."""
+
+    def __init__(self, cluster: FakeCluster, path: Path) -> None:
+        self.cluster = cluster
+        self.taking_old: set[int] = set()
+        self.behind_for: Counter[int] = Counter()
+        """How many more statuses of a node show that it has applied only OLD."""
+        self.leader_hears: dict[int, str] = {}
+        """The state of each member in the leader's status."""
+        self._files = {index: Path(make_snapshot(path, log_entries(index)).path).read_bytes() for index in (OLD, NEW)}
+        cluster.term = 2
+        cluster.log = [wire.LogEntryView(entry, "") for entry in log_entries(NEW)]
+        cluster.interfere = self.answer
+
+    def answer(self, node: int, request: Any) -> Reply | None:
+        match request:
+            case wire.GetStatus():
+                return wire.StatusResult(0, self._status(node))
+            case wire.TriggerSnapshot():
+                is_old = node in self.taking_old or self.behind_for[node] > 0
+                self.taking_old.discard(node)
+                return wire.SnapshotTaken(0, True, self._info(OLD if is_old else NEW))
+            case wire.ReadSnapshot():
+                data = self._files[request.index][request.offset :]
+                return wire.SnapshotPiece(0, self._info(request.index), request.offset, data, zlib.crc32(data))
+        return None
+
+    def _status(self, node: int) -> wire.NodeStatus:
+        status = self.cluster.status(node)
+        if node == self.cluster.leader:
+            return replace(status, members=[replace(m, state=self.leader_hears.get(m.id)) for m in status.members])
+        self.behind_for[node] -= 1
+        if self.behind_for[node] > 0:
+            return replace(status, commit_index=OLD, applied_index=OLD, last_log_index=OLD)
+        return status
+
+    def _info(self, index: int) -> wire.SnapshotInfo:
+        return wire.SnapshotInfo(index, 2, len(self._files[index]), "2026-11-23T03:10:12.677Z", f"{index}.snap", [1])
+
+
+@pytest.fixture
+def nodes(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Nodes:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(barrier, "LEADER_S", 0.1)
+    monkeypatch.setattr("raftctl.snapshots.nodes.LEADER_S", 0.1)
+    (tmp_path / "backups").mkdir()
+    return Nodes(cluster, tmp_path / "store")
+
+
+def index_in(record: dict[str, Any]) -> int:
+    """Return the lowest index of a snapshot in the output of either command."""
+    return min(int(snapshot["index"]) for snapshot in record.get("snapshots", [record]))
+
+
+AT_N2 = ["save b.snap --from n2", "save --to backups --keep 1 --from n2", "trigger --node n2", "trigger --all"]
+
+
+@pytest.mark.parametrize("command", ["save b.snap", "trigger", *AT_N2])
+@pytest.mark.parametrize("leader", [1, 0])
+def test_a_snapshot_that_was_under_way_is_not_the_answer(nodes: Nodes, cli: Cli, command: str, leader: int) -> None:
+    """A node of 0.2.0 answers with it."""
+    nodes.cluster.leader = leader
+    nodes.taking_old = {1, 2, 3}
+    got = cli(f"snapshot {command} -o json")
+    assert (got.code, index_in(got.json)) == (0, NEW)
+
+
+@pytest.mark.parametrize("command", AT_N2)
+def test_a_member_that_lags_catches_up_first(nodes: Nodes, cli: Cli, command: str) -> None:
+    nodes.behind_for[2] = 4
+    got = cli(f"snapshot {command} -o json")
+    assert (got.code, index_in(got.json), got.err) == (0, NEW, "")
+
+
+@pytest.mark.parametrize("command", AT_N2)
+def test_a_member_that_is_cut_off_gives_no_backup(nodes: Nodes, cli: Cli, command: str, tmp_path: Path) -> None:
+    """It does not displace a complete backup either."""
+    earlier = cli("snapshot save --to backups -o name").out.strip()
+    nodes.behind_for[2], nodes.leader_hears[2] = 10**6, wire.MemberState.DOWN
+    got = cli(f"snapshot {command}")
+    assert (got.code, got.error) == (4, "E_BEHIND")
+    assert [path.name for path in (tmp_path / "backups").iterdir()] == [Path(earlier).name]
+    assert not (tmp_path / "b.snap").exists()
+
+
+@pytest.mark.parametrize("command", ["save b.snap --from n2", "trigger --node n2"])
+@pytest.mark.parametrize("moment", [wire.GetStatus, wire.TriggerSnapshot], ids=["before", "during"])
+def test_without_a_leader_a_line_says_what_may_be_missing(nodes: Nodes, cli: Cli, command: str, moment: type) -> None:
+    def lose_leader(node: int, request: Any) -> Reply | None:
+        if isinstance(request, moment):
+            nodes.cluster.leader = 0
+        return nodes.answer(node, request)
+
+    nodes.behind_for[2] = 10**6
+    nodes.cluster.interfere = lose_leader
+    got = cli(f"snapshot {command}")
+    assert got.code == 0
+    assert f"up to {NEW - OLD} entries may be missing" in got.err
+
+
+def test_an_existing_snapshot_of_a_lagging_member_is_measured_by_the_longest_log(nodes: Nodes, cli: Cli) -> None:
+    nodes.behind_for[2] = 10**6
+    nodes.cluster.interfere = lambda node, request: nodes.answer(
+        node, replace(request, index=OLD) if isinstance(request, wire.ReadSnapshot) else request
+    )
+    assert cli("snapshot save b.snap --from n2 --existing -o json").json["entries_missing"] == NEW - OLD
+
+
+@pytest.mark.parametrize(
+    ("states", "answering", "joint", "is_proved"),
+    [
+        (("down", "down"), (), False, False),
+        ((None, None), (), False, False),
+        (("up", "down"), (), False, True),
+        (("full", "down"), (), False, True),
+        (("down", "down"), (2,), False, True),
+        (("rejected", "down"), (2,), False, False),
+        (("up", "down"), (2,), True, False),
+        (("up", "up"), (), True, True),
+    ],
+)
+def test_only_a_majority_proves_that_the_leader_was_not_deposed(
+    states: tuple[str | None, ...], answering: tuple[int, ...], joint: bool, is_proved: bool
+) -> None:
+    """`states` are those of n2 and n3 in the leader's status. The nodes in `answering` give their own."""
+    members = [wire.MemberStatus(i, f"n{i}", f"127.0.0.1:{i}", "voter", last_contact_ms=10) for i in (1, 2, 3)]
+    listed = [replace(m, state=state) for m, state in zip(members, ("up", *states), strict=True)]
+    leader = make_status(1, listed, role="leader", term=3, commit_index=8, last_log_index=9, joint=joint)
+    view = build_view([leader, *(make_status(node, members, term=3) for node in answering)])
+    assert barrier_of(view) == (Barrier(3, 8, 9) if is_proved else None)
+
+
+@pytest.mark.parametrize(("index", "term", "covers"), [(8, 3, True), (7, 3, False), (8, 2, False), (12, 2, True)])
+def test_a_new_leaders_commit_index_is_not_enough(index: int, term: int, covers: bool) -> None:
+    """The leader of term 2 may have acknowledged the entries 9 to 12."""
+    snapshot = wire.SnapshotInfo(index, term, 0, "", "", [1])
+    assert Barrier(term=3, commit_index=8, last_index=12).is_covered_by(snapshot) is covers
