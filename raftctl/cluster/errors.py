@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Final
 
-from raftctl.cluster.view import view_of
+from raftctl.cluster.health import view_of
 from raftnode import __version__
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.denials import connection_denied

@@ -6,7 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster, command_error
-from raftctl.cluster.view import Member, View, build_view, view_of
+from raftctl.cluster.health import build_view, view_of
+from raftctl.cluster.view import Member, View
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NoLeaderError, Unreachable
 from raftnode.client.deadline import Deadline

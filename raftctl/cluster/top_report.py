@@ -8,7 +8,8 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import fetch_view, take_details
 from raftctl.cluster.gateway_health import Gateway
 from raftctl.cluster.gateway_summary import gateways_of, with_gateways
-from raftctl.cluster.view import HEALTHY, Member, View, status_report
+from raftctl.cluster.status_report import status_report
+from raftctl.cluster.view import HEALTHY, Member, View
 from raftctl.output.report import Column, Report
 from raftctl.output.text import format_bytes, human_duration
 from raftnode.cli_common.errors import Unreachable

@@ -10,7 +10,9 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import REPLACE_FILE
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.view import View, status_report, view_of
+from raftctl.cluster.health import view_of
+from raftctl.cluster.status_report import status_report
+from raftctl.cluster.view import View
 from raftctl.local.atomic_write import STANDARD_OUTPUT, check_target, destination, refuse_terminal
 from raftctl.output.report import Report
 from raftctl.output.table import plain_lines

@@ -16,7 +16,8 @@ from raftctl.cli.options import CHECK
 from raftctl.cluster.certificates import present_access
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import UNKNOWN_DIR
-from raftctl.cluster.view import HEALTHY, View, headline
+from raftctl.cluster.status_report import headline
+from raftctl.cluster.view import HEALTHY, View
 from raftctl.deploy.state import load_state
 from raftctl.diagnosis.diagnose import ask_cluster, diagnose, run_check
 from raftctl.diagnosis.directories import diagnose_directories

@@ -9,8 +9,9 @@ from typing import Annotated, Final
 from raftctl.cli.command import SHOWN_MAX, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import ROUND_S, fetch_view
+from raftctl.cluster.health import count_up
 from raftctl.cluster.problems import LEADER_UNREACHABLE
-from raftctl.cluster.view import View, count_up, find_member
+from raftctl.cluster.view import View, find_member
 from raftctl.output.report import Report
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise

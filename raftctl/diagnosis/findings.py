@@ -8,7 +8,8 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
-from raftctl.cluster.view import Member, View, headline, verdict
+from raftctl.cluster.status_report import headline, verdict
+from raftctl.cluster.view import Member, View
 from raftctl.diagnosis.node_directory import NodeProcess
 from raftctl.diagnosis.remedies import LOST_DIRECTORY, Embedded, Manual, Step, Target
 from raftctl.local.cluster_files import data_dir_of

@@ -9,7 +9,8 @@ from typing import Final
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
 from raftctl.cluster.gateway_health import ask_gateways
-from raftctl.cluster.view import Member, View, view_of
+from raftctl.cluster.health import view_of
+from raftctl.cluster.view import Member, View
 from raftctl.diagnosis.event_checks import REFUSED_S
 from raftctl.diagnosis.findings import Facts, usual_clock
 from raftctl.diagnosis.node_directory import NodeProcess, find_process

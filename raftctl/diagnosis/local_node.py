@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import Final
 
 from raftctl.cluster.fetch import NodeReport
+from raftctl.cluster.health import build_view
 from raftctl.cluster.problems import COPIED, COPY_ADVICE, HEARD_MS, describe_copies, hosts_of
-from raftctl.cluster.view import build_view
 from raftctl.diagnosis import nodes, settings
 from raftctl.diagnosis.damage import find_damaged_files
 from raftctl.diagnosis.findings import (

@@ -10,6 +10,7 @@ from typing import Final
 
 from raftctl.cluster.certificates import ROTATE
 from raftctl.cluster.fetch import UNKNOWN_DIR
+from raftctl.cluster.health import SAVE_FIRST, foreign_options
 from raftctl.cluster.problems import (
     COPIED,
     DAMAGED,
@@ -20,7 +21,7 @@ from raftctl.cluster.problems import (
     reach_table,
     replaced_data,
 )
-from raftctl.cluster.view import CUT_OFF, DOWN, FOREIGN, FULL, SAVE_FIRST, Member, foreign_options
+from raftctl.cluster.view import CUT_OFF, DOWN, FOREIGN, FULL, Member
 from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.diagnosis.remedies import Deployed, Step
 from raftctl.output.text import human_duration

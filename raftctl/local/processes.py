@@ -16,7 +16,9 @@ from typing import Final
 import raftnode
 from raftctl.cluster.connection import Cluster, command_error
 from raftctl.cluster.fetch import ROUND_S
-from raftctl.cluster.view import REJECTED, count_up, status_report, view_of
+from raftctl.cluster.health import count_up, view_of
+from raftctl.cluster.status_report import status_report
+from raftctl.cluster.view import REJECTED
 from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import Arguments, advise

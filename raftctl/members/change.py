@@ -12,8 +12,9 @@ from raftctl.cli.options import confirm
 from raftctl.cluster.certificates import access_problem, present_access
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
+from raftctl.cluster.health import build_view, view_of
 from raftctl.cluster.quota import falling_quota
-from raftctl.cluster.view import View, build_view, view_of
+from raftctl.cluster.view import View
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import (

@@ -7,7 +7,8 @@ from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import LEADER_S, POLL_S, as_leader_sees
-from raftctl.cluster.view import DOWN, Member, View, build_view
+from raftctl.cluster.health import build_view
+from raftctl.cluster.view import DOWN, Member, View
 from raftctl.members.catch_up import check_foreign_node
 from raftctl.members.change import ALL_CHECKS, Checks, MemberChange, wait_everywhere
 from raftctl.output.text import with_article

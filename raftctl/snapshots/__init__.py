@@ -1,1 +1,4 @@
-"""Gets snapshots from members, and reads, rotates and restores their files. Begin with nodes.py and files.py."""
+"""Gets snapshots from members and from files. Begin with nodes.py for members, and files.py for files.
+
+rotation.py removes old backups, and restoring.py makes a data directory from a backup.
+"""

@@ -1,38 +1,23 @@
-"""Snapshot files: reads, shows and restores them, and names and removes those of `--to DIR`.
-
-The name of a backup is CLUSTER-TIME.snap, with the time in UTC, so that names sort by time:
-demo-20261123T031012.677Z.snap
-"""
+"""Reads and checks a snapshot: a file, standard input, or the newest one of a data directory."""
 
 import hashlib
 import io
-import os
-import re
 import sys
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
-from raftctl.cluster.view import View
-from raftctl.local.atomic_write import cannot_read
 from raftctl.offline.corruption_hints import ByteStats, explained, name_alteration
 from raftctl.offline.data_dir import chunks_of, damaged, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import Contents, UnknownPartFormat, read_contents, read_level, read_machine
 from raftctl.output.progress import ProgressDisplay
-from raftctl.recovery.revision_bump import bumped_chunks
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import CommandError, InternalError, NotFound, UsageError
-from raftnode.cli_common.interrupts import interruptible
-from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.storage.filesystem import RealFilesystem, UncachedFilesystem
 from raftnode.storage.inspect import check_place
 from raftnode.storage.page_cache import drop_cached
-from raftnode.storage.restore import restore_data_dir
 from raftnode.storage.snapshot_file import (
     BLOCK,
     CHUNK_BYTES_MAX,
@@ -45,13 +30,10 @@ from raftnode.storage.snapshot_file import (
     read_head,
 )
 from raftnode.storage.snapshots import SnapshotStore
-from raftnode.wire.address import parse_node_name
 from raftnode.wire.calls import MachineHeader
 from raftnode.wire.entries import FEATURE_LEVEL
 from raftnode.wire.frame import FrameError
-from raftnode.wire.peer import encode_member_context
 
-FILE: Final = Arg("SNAPSHOT", "A snapshot file, from snapshot save or from a data directory; - reads standard input.")
 STANDARD_INPUT: Final = "-"
 READ_BYTES: Final = 1024 * 1024
 
@@ -205,100 +187,6 @@ def sha256_of(file: str) -> str:
         return hashlib.file_digest(source, "sha256").hexdigest()
 
 
-_TIME: Final = r"\d{8}T\d{6}\.\d{3}Z"
-
-
-class Rotation(NamedTuple):
-    """The backups that a new one replaces, the oldest first."""
-
-    old: list[str]
-    exception: str = ""
-    """Which backup stays although it is too old, and why; empty: none."""
-
-
-@dataclass(frozen=True)
-class Backups:
-    """The backups of one cluster in a directory. The newest `keep` stay; None: all stay."""
-
-    directory: str
-    cluster: str
-    cluster_id: str
-    keep: int | None
-
-    @classmethod
-    def of(cls, view: View, directory: str, keep: int | None) -> "Backups":
-        """Return the backups of this cluster. Raises UsageError if its name cannot be part of a file name."""
-        try:
-            return cls(directory, parse_node_name(view.name), view.cluster_id, keep)
-        except ValueError as error:
-            raise UsageError(
-                f"the cluster name {view.name!r} cannot be used in a file name",
-                f"a name {error}",
-                "pass FILE instead of --to",
-            ) from error
-
-    def new_file(self, now: float) -> str:
-        """Return the path of a backup that is made at `now`, in seconds since 1970."""
-        seconds, milliseconds = divmod(int(now * 1000), 1000)
-        made = time.strftime("%Y%m%dT%H%M%S", time.gmtime(seconds))
-        return os.path.join(self.directory, f"{self.cluster}-{made}.{milliseconds:03}Z.snap")
-
-    def rotation(self, newest: str, index: int) -> Rotation:
-        """Return which files to remove once `newest` is there, which ends at entry `index`. Raises UsageError.
-
-        Only regular files with such a name and a snapshot of this cluster count. Damaged files, and those of another
-        cluster with the same name, are neither counted nor removed. The backup with the most entries always stays.
-        """
-        if self.keep is None:
-            return Rotation([])
-        pattern = re.compile(rf"{re.escape(self.cluster)}-{_TIME}\.snap")
-        try:
-            with os.scandir(self.directory) as entries:
-                named = sorted(
-                    e.path for e in entries if pattern.fullmatch(e.name) and e.is_file(follow_symlinks=False)
-                )
-        except OSError as error:
-            raise cannot_read(self.directory, error) from error
-        # Keep the newest backup even if its name is not the last one because the clock was set back.
-        others = [path for path in named if os.path.basename(path) != os.path.basename(newest)]
-        ours = {path: last for path in others if (last := self._last_index(path)) is not None}
-        old = [*ours][: max(len(ours) + 1 - self.keep, 0)]
-        best = max(reversed(ours), key=lambda path: ours[path], default=None)
-        if best is None or best not in old or ours[best] <= index:
-            return Rotation(old)
-        old.remove(best)
-        why = f"it has the most entries (up to {ours[best]}), so newer backups may lack acknowledged writes"
-        return Rotation(old, f"{best}: {why}")
-
-    def _last_index(self, path: str) -> int | None:
-        """Return the last entry of a backup; None: it is damaged, or of another cluster."""
-        with suppress(CommandError), storage_errors():
-            head = read_head(path, RealFilesystem())
-            return head.index if head.cluster_id == self.cluster_id else None
-        return None
-
-    def remove_old(self, newest: str, index: int) -> tuple[Rotation, CommandError | None]:
-        """Remove the old files, now that `newest` is saved. Return what was done, and the error if there was one."""
-        removed: list[str] = []
-        try:
-            planned = self.rotation(newest, index)
-            for path in planned.old:
-                # Another command may have removed it.
-                with suppress(FileNotFoundError):
-                    os.unlink(path)
-                    removed.append(path)
-        except OSError as error:
-            return Rotation(removed), InternalError(
-                f"{newest} is saved, but the older backups could not all be removed",
-                f"{error.filename or newest}: {error.strerror}",
-                "check the permissions of the directory, and remove the oldest ones",
-                code="E_FILE",
-            )
-        except CommandError as error:
-            return Rotation(removed), error
-        return planned._replace(old=removed), None
-
-
 def level_of(stored: StoredSnapshot) -> int:
     """Return the feature level of a snapshot. Raises CommandError if this version does not know it."""
     with storage_errors():
@@ -312,35 +200,3 @@ def machine_of(stored: StoredSnapshot) -> MachineHeader | None:
     """Return the embedded machine of a snapshot; None: it has keys. Raises CommandError."""
     with storage_errors():
         return read_machine(chunks_of(stored))
-
-
-def restore_node(
-    ctx: CommandContext,
-    stored: StoredSnapshot,
-    cluster: ClusterFile,
-    node: ClusterNode,
-    path: str,
-    skip_indexes: int = 0,
-) -> None:
-    """Make the data directory `path` of a node from a snapshot. Raises CommandError, and then leaves nothing."""
-    machine = machine_of(stored)
-    with (
-        interruptible(),
-        storage_errors(),
-        ProgressDisplay("restoring", stored.size_bytes, quiet=ctx.output.structured) as progress,
-    ):
-        restore_data_dir(
-            path,
-            stored,
-            cluster_id=cluster.id,
-            cluster_name=cluster.name,
-            node_id=node.id,
-            node_name=node.name,
-            address=node.address,
-            voters={n.id: encode_member_context(n.name, n.address) for n in cluster.voters},
-            skip_indexes=skip_indexes,
-            level=level_of(stored),
-            machine=None if machine is None else (machine.name, machine.version, (machine.shape,)),
-            bumped=bumped_chunks(stored, stored.index + skip_indexes) if skip_indexes else None,
-            progress=progress.at,
-        )

@@ -17,7 +17,8 @@ from unittest.mock import patch
 import msgspec
 import pytest
 
-from raftctl.cluster.view import status_report, view_of
+from raftctl.cluster.health import view_of
+from raftctl.cluster.status_report import status_report
 from raftctl.commands.kv.txn_lines import words_of
 from raftctl.commands.kv.txn_words import transaction
 from raftctl.exports.export_file import ExportReader, ExportWriter, Item

@@ -7,7 +7,8 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, as_leader_sees, ask_details, fetch_view, view_with_leader
-from raftctl.cluster.view import FULL, Member, View, build_view, find_member, find_one_member
+from raftctl.cluster.health import build_view
+from raftctl.cluster.view import FULL, Member, View, find_member, find_one_member
 from raftctl.members.change import (
     ACCEPT,
     DRY_RUN,

@@ -11,9 +11,11 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.reconnect import repeat
 from raftctl.cluster.certificates import access_problem, client_problems, inherited_problem, present_access
 from raftctl.cluster.gateway_summary import gateways_of, with_gateways
+from raftctl.cluster.health import view_of
 from raftctl.cluster.problems import Problem
 from raftctl.cluster.quota import quota_problems
-from raftctl.cluster.view import DOWN, View, status_report, view_of
+from raftctl.cluster.status_report import status_report
+from raftctl.cluster.view import DOWN, View
 from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import positive_duration

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Any, Final
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import DATA_DIR
 from raftctl.cluster.connection import Cluster
@@ -23,7 +23,7 @@ from raftctl.snapshots.barrier import (
     view_after_election,
     why_not_led,
 )
-from raftctl.snapshots.files import FILE, head_record, read_snapshot
+from raftctl.snapshots.files import head_record, read_snapshot
 from raftctl.snapshots.nodes import (
     COLUMNS,
     CannotGive,
@@ -42,6 +42,8 @@ from raftnode.cli_common.errors import CommandError, UnknownOutcomeError, Unreac
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.wire.client import ListSnapshots, SnapshotTaken, TriggerSnapshot
 from raftnode.wire.counted import counted
+
+FILE: Final = Arg("SNAPSHOT", "A snapshot file, from snapshot save or from a data directory; - reads standard input.")
 
 
 @command("snapshot list", connects=True, from_bundle=True)

@@ -36,7 +36,8 @@ from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key, escape_text, shown_time
 from raftctl.pki.local_cluster import issue_all, new_pki
-from raftctl.snapshots.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
+from raftctl.snapshots.files import head_record, level_of, machine_of, opened, sha256_of
+from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import (
     EXIT_REFUSED,

@@ -13,7 +13,8 @@ from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id, index_of, scale_of
 from raftctl.recovery.rescue import SKIP_TOKENS
-from raftctl.snapshots.files import head_record, level_of, machine_of, opened, restore_node, sha256_of
+from raftctl.snapshots.files import head_record, level_of, machine_of, opened, sha256_of
+from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import InternalError, RefusedError, UsageError
 from raftnode.cli_common.text import quote

@@ -33,7 +33,6 @@ from raftctl.snapshots.barrier import (
     why_not_led,
 )
 from raftctl.snapshots.download import checked, read_pieces
-from raftctl.snapshots.files import Backups, Rotation
 from raftctl.snapshots.nodes import (
     CannotGive,
     MemberLost,
@@ -42,6 +41,7 @@ from raftctl.snapshots.nodes import (
     given_by_any,
     view_with_time_left,
 )
+from raftctl.snapshots.rotation import Backups, Rotation
 from raftctl.store.revisions import REVISION
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import (

@@ -7,8 +7,10 @@ import msgspec
 import pytest
 
 from raftctl.cluster.connection import command_error
+from raftctl.cluster.health import SAVE_FIRST, build_view
 from raftctl.cluster.problems import replaced_data, replaced_problems
-from raftctl.cluster.view import SAVE_FIRST, build_view, find_member, status_report
+from raftctl.cluster.status_report import status_report
+from raftctl.cluster.view import find_member
 from raftctl.commands.wait import build_conditions, parse_comparison
 from raftctl.output.table import plain_lines
 from raftnode.cli_common.errors import Unreachable, UsageError

@@ -5,6 +5,8 @@ import time
 import msgspec
 
 from raftctl.cluster.connection import Cluster
+from raftctl.cluster.health import build_view
+from raftctl.cluster.status_report import STATUS_COLUMNS
 from raftctl.cluster.top_report import (
     AGE,
     FIGURES,
@@ -18,7 +20,6 @@ from raftctl.cluster.top_report import (
     headline,
     top_report,
 )
-from raftctl.cluster.view import STATUS_COLUMNS, build_view
 from raftctl.members.catch_up import progress_text
 from raftctl.output.table import most_important
 from raftnode.client.deadline import Deadline

@@ -22,8 +22,8 @@ import msgspec
 import pytest
 
 from raftctl.cluster.fetch import NodeReport
+from raftctl.cluster.health import build_view
 from raftctl.cluster.problems import replaced_problems
-from raftctl.cluster.view import build_view
 from raftctl.diagnosis import event_checks as record
 from raftctl.diagnosis import node_directory
 from raftctl.diagnosis.diagnose import CHECKS, HEALTH, diagnose

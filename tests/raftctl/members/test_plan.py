@@ -10,7 +10,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from raftctl.cluster.view import View, build_view
+from raftctl.cluster.health import build_view
+from raftctl.cluster.view import View
 from raftctl.members.plan import Action, plan_steps
 from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.text import printable

@@ -18,7 +18,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import NameOID
 
-from raftctl.cluster.view import build_view
+from raftctl.cluster.health import build_view
 from raftctl.commands.tls import status
 from raftctl.local.cluster_files import local_credentials
 from raftctl.output.report import Report

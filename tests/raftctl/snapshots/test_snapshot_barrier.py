@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from raftctl.cluster.view import build_view
+from raftctl.cluster.health import build_view
 from raftctl.snapshots import barrier
 from raftctl.snapshots.barrier import Barrier, barrier_of
 from raftnode.wire import client as wire
