@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from raftctl.diagnosis.findings import Facts, Finding, Severity
-from raftctl.diagnosis.remedies import Deployed, Step
+from raftctl.diagnosis.remedies import Step
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.cli_common.text import name_list
@@ -35,10 +35,11 @@ def find_failed_backups(facts: Facts) -> Iterator[Finding]:
 
 def find_unchecked_backups(facts: Facts) -> Iterator[Finding]:
     """Deployed nodes before 0.5.0, which do not report on their machine's job."""
-    old = [m.name for m in facts.view.members if m.status and (not m.status.quota or m.status.quota.key_count is None)]
-    if old and isinstance(facts.remedies, Deployed):
+    old = [m.name for m in facts.view.members if m.status and not m.status.reports_backups]
+    step = facts.remedies.list_scheduled_backups()
+    if old and step is not None:
         text = f"the scheduled backups of {name_list(old)} were not checked, because that needs an upgrade"
-        yield Finding(Severity.NOTE, "backup.unchecked", "", text).with_step(facts.remedies.deploy("--list-backups"))
+        yield Finding(Severity.NOTE, "backup.unchecked", "", text).with_step(step)
 
 
 def find_old_backups(facts: Facts) -> Iterator[Finding]:

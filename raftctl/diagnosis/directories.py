@@ -22,7 +22,7 @@ from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.diagnosis.local_node import RunningNode, address_taken, diagnose_running
 from raftctl.diagnosis.node_directory import REVOKED, NodeDirectory, NodeProcess
 from raftctl.diagnosis.nodes import is_small_disk
-from raftctl.diagnosis.remedies import Deployed, Embedded, Manual, Step, Target, find_remedies
+from raftctl.diagnosis.remedies import Embedded, Manual, Step, Target, find_remedies
 from raftctl.local.processes import locked_by
 from raftctl.output.text import format_bytes
 from raftctl.recovery.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
@@ -105,11 +105,10 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         yield Finding(Severity.WARNING if runs else Severity.CRITICAL, "directory.owner", name, text, command)
     if directory.missing is not None:
         state = "has no data" if os.path.isdir(content.data_dir) else "does not exist"
-        advice = [*directory.missing]
-        if isinstance(remedies := _remedies(directory), Deployed):
-            advice = [remedies.deploy().advice("if its data is gone for good, this command says how to rebuild it")]
-        elif os.path.isdir(Path(content.data_dir, data_files.TLS)):
-            advice.append(f"a new member gets its data with raftnode join: see ADD A NODE in {MANUAL_PAGE}")
+        by_hand = [*directory.missing]
+        if os.path.isdir(Path(content.data_dir, data_files.TLS)):
+            by_hand.append(f"a new member gets its data with raftnode join: see ADD A NODE in {MANUAL_PAGE}")
+        advice = _remedies(directory).fill_empty_directory(by_hand)
         text = f"{content.data_dir} {state}: its disk may be new or not mounted, or the path is wrong"
         evidence: tuple[str, ...] = (*advice, "list the disks and their mount points")
         yield Finding(Severity.CRITICAL, "directory.unusable", name, text, "lsblk -f", evidence=evidence)
@@ -201,9 +200,10 @@ def _removed(directory: NodeDirectory, process: NodeProcess) -> Finding:
     evidence: list[str] = ["to let it join again as a new member, " + moved + advise_shell("; then", join)]
     if directory.certificate is not None:
         evidence.append(renew_before_joining(name))
-    step = Step("", "", tuple(evidence))
-    if pid or isinstance(remedies, Deployed):
+    if pid:
         step = remedies.stop_removed(_target(directory), pid, evidence)
+    else:
+        step = remedies.rejoin_removed(_target(directory), evidence)
     return Finding(Severity.WARNING, "node.removed", name, directory.removed).with_step(step)
 
 

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from raftctl.cluster.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gateway_problems
 from raftctl.cluster.view import DOWN, HEALTHY
 from raftctl.diagnosis.findings import Facts, Finding, Severity
-from raftctl.diagnosis.remedies import Deployed, Step
+from raftctl.diagnosis.remedies import Step
 
 
 def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
@@ -22,8 +22,8 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
         node = facts.target(name)
         step = facts.remedies.start_gateway(node) if is_down else Step("journalctl -u raftnode-gateway -n 50", node.on)
         evidence = ["if it was retired on purpose: " + problem.command] if problem.command else []
-        if is_down and facts.is_on_one_machine and not isinstance(facts.remedies, Deployed):
-            evidence.append("in a test cluster, start it by cluster up with --gateway")
+        if is_down and facts.is_on_one_machine:
+            evidence += facts.remedies.start_test_gateway()
         # A firewall may keep only this machine from the gateways.
         severity = Severity.WARNING if may_serve or code == f"gateway.{UNREACHABLE}" else Severity.CRITICAL
         yield Finding(severity, code, name, fact, evidence=tuple(evidence)).with_step(step)

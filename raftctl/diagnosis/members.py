@@ -23,7 +23,7 @@ from raftctl.cluster.problems import (
 )
 from raftctl.cluster.view import CUT_OFF, DOWN, FOREIGN, FULL, Member
 from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
-from raftctl.diagnosis.remedies import Deployed, Step
+from raftctl.diagnosis.remedies import Step
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise, advise_shell, raftctl
 from raftnode.cli_common.text import quote
@@ -136,8 +136,7 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
             evidence.insert(0, "; ".join(_known_state(facts, m) or f"{m.name} is {m.condition}" for m in missing))
         if any(p.code == "majority.lost" for p in view.problems):
             evidence.append(f"{SAVE_FIRST}: see {facts.recovery_section('THE MAJORITY IS LOST')}")
-            if isinstance(facts.remedies, Deployed):
-                evidence.append(facts.remedies.recover(()).advice("only then, form a new cluster from the survivors"))
+            evidence += facts.remedies.recover_after_saving()
         if cut_off is not None:
             step = _check_network(facts, cut_off)
         elif missing and problem.code == "quorum.lost":
@@ -200,8 +199,8 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     is_awaited = not member.has_run and name not in facts.processes
     if word == DOWN and (member.has_run or (is_awaited and member.address not in facts.not_listening)):
         text += f": {_why_down(facts, member)}"
-    if word == DOWN and is_awaited and not isinstance(facts.remedies, Deployed):
-        evidence += _not_joined(facts, member)
+    if word == DOWN and is_awaited:
+        evidence += facts.remedies.join(_not_joined(facts, member))
     if word == DOWN and member.has_run and member.drained:
         evidence.append(f"{name} is drained, so it may have been stopped for maintenance")
     evidence += _last_heard(facts, member)
@@ -257,9 +256,11 @@ def _down_elsewhere(facts: Facts, member: Member) -> Iterator[str]:
     if not member.has_run or member.name in facts.processes:
         return
     node = facts.target(member.name)
-    if _deploy_starts(facts, member):
+    is_closed = member.address in facts.not_listening
+    if is_closed and facts.remedies.start_all():
+        # The finding's next step starts it.
         yield advise("to see why it has stopped, run on its machine", "doctor --data-dir", node.data_dir)
-    elif member.address in facts.not_listening:
+    elif is_closed:
         reason = f"nothing listens at {member.address}; if {member.name} is not running, start it"
         yield facts.remedies.start(node).advice(reason)
     yield from _if_it_is_gone(facts, member)
@@ -452,14 +453,11 @@ def _start(facts: Facts, member: Member) -> Step:
         if member.address in facts.unreached:
             return Step(raftctl("doctor --data-dir", directory), on)
         return Step(raftctl("events explain --data-dir", directory), on)
-    if process is not None or _deploy_starts(facts, member):
+    if process is not None:
         return facts.remedies.start(facts.target(member.name))
+    if member.address in facts.not_listening and (start := facts.remedies.start_all()):
+        return start
     return Step(raftctl("doctor --data-dir", directory), on)
-
-
-def _deploy_starts(facts: Facts, member: Member) -> bool:
-    """Return whether to advise a start without seeing the process. `raftctl deploy` examines the machine first."""
-    return isinstance(facts.remedies, Deployed) and member.address in facts.not_listening
 
 
 def _check_connections(facts: Facts, member: Member) -> Step:

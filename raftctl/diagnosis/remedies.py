@@ -8,7 +8,8 @@
     renew             tls renew                  <             <              deploy
     change_settings   edit the node's file       <             <              edit the directory's file, deploy
 
-`<` stands for the form of `Manual`.
+`<` stands for the form of `Manual`. The table has the main remedies. A check calls a method, and never asks for the
+class.
 """
 
 import os
@@ -66,8 +67,24 @@ class Manual:
         run = f"raftnode run --data-dir {quote_path(node.data_dir)}"
         return Step("systemctl start raftnode" if node.is_service else run, node.on)
 
+    def start_all(self) -> Step | None:
+        """Examine all machines, and start their stopped nodes. None: no single command does that."""
+        return None
+
     def start_gateway(self, node: Target) -> Step:
         return Step("systemctl start raftnode-gateway", node.on)
+
+    def start_test_gateway(self) -> list[str]:
+        """Return another way to start a gateway, for a cluster on one machine."""
+        return ["in a test cluster, start it by cluster up with --gateway"]
+
+    def join(self, by_hand: Iterable[str]) -> list[str]:
+        """Return the advice for a member that was added, and has never answered."""
+        return list(by_hand)
+
+    def fill_empty_directory(self, by_hand: Iterable[str]) -> list[str]:
+        """Return the advice for a data directory that is empty or missing."""
+        return list(by_hand)
 
     def restart(self, node: Target, pid: int = 0) -> Step:
         if node.is_service or not pid:
@@ -77,6 +94,18 @@ class Manual:
     def stop_removed(self, node: Target, pid: int = 0, rejoining: Iterable[str] = ()) -> Step:
         """Stop a node that is no longer a member. `rejoining` says how to let it join again by hand."""
         return Step(f"kill {pid}" if pid else "systemctl stop raftnode", node.on, tuple(rejoining))
+
+    def rejoin_removed(self, node: Target, rejoining: Iterable[str]) -> Step:
+        """Let a removed node that has stopped join again. `rejoining` does that by hand."""
+        return Step("", "", tuple(rejoining))
+
+    def stop_replaced(self) -> Step:
+        """Stop the nodes of the cluster that a restore has replaced. Only `deploy` records such nodes."""
+        return Deployed("cluster.toml").deploy()
+
+    def compare_members(self, cluster_file: str) -> Step:
+        """Show the steps that would make the members match a cluster file."""
+        return Step(raftctl("cluster plan -f", cluster_file))
 
     def replace(self, name: str, new: str = "") -> Advice:
         """Return the advice for a member whose machine is lost. Only a voter needs a `new` member."""
@@ -94,9 +123,17 @@ class Manual:
         return Step(raftctl("member remove", node.name, *reach), "", instructions)
 
     def recover(self, directories: Iterable[str], on: str = "") -> Step:
-        """Form a new cluster from the best directory. None are given unless all are on one machine."""
+        """Form a new cluster from the best directory. `directories` is empty if they are on several hosts."""
         words = list(map(path_word, directories))
         return Step(raftctl("recover", *words), on) if words else Step("man raft-operations")
+
+    def recover_after_saving(self) -> list[str]:
+        """Return what follows the advice to save the survivors' data. By hand, that is left to the manual."""
+        return []
+
+    def list_scheduled_backups(self) -> Step | None:
+        """List the backups on the machines. None: raftctl has not scheduled any."""
+        return None
 
     def renew(self, command: str, *instructions: str) -> Step:
         """Give nodes new TLS files. The arguments do that by hand."""
@@ -110,7 +147,7 @@ class Manual:
         return Step(raftctl("status -o wide"))
 
     def adapt(self, problem: Problem) -> Problem:
-        """Return a problem with the advice for such nodes. Problems come with the advice of this class."""
+        """Replace the manual advice of a problem with this setup's."""
         return problem
 
 
@@ -163,8 +200,21 @@ class Deployed(Manual):
     def start(self, node: Target) -> Step:
         return self.deploy()
 
+    def start_all(self) -> Step:
+        return self.deploy()
+
     def start_gateway(self, node: Target) -> Step:
         return self.deploy()
+
+    def start_test_gateway(self) -> list[str]:
+        return []
+
+    def join(self, by_hand: Iterable[str]) -> list[str]:
+        # The next deployment lets it join.
+        return []
+
+    def fill_empty_directory(self, by_hand: Iterable[str]) -> list[str]:
+        return [self.deploy().advice("if its data is gone for good, this command says how to rebuild it")]
 
     def restart(self, node: Target, pid: int = 0) -> Step:
         return self.deploy("--restart")
@@ -172,6 +222,15 @@ class Deployed(Manual):
     def stop_removed(self, node: Target, pid: int = 0, rejoining: Iterable[str] = ()) -> Step:
         step = self.deploy("--remove", node.name)
         return step._replace(instructions=("if it is still in the cluster file, it joins again", *step.instructions))
+
+    def rejoin_removed(self, node: Target, rejoining: Iterable[str]) -> Step:
+        return self.stop_removed(node)
+
+    def stop_replaced(self) -> Step:
+        return self.deploy()
+
+    def compare_members(self, cluster_file: str) -> Step:
+        return Step(raftctl("deploy", cluster_file, "--dry-run"))
 
     def replace(self, name: str, new: str = "") -> Advice:
         edit = "put a new node in its place in" if new else "delete it from"
@@ -182,6 +241,12 @@ class Deployed(Manual):
 
     def recover(self, directories: Iterable[str], on: str = "") -> Step:
         return self.deploy("--recover")
+
+    def recover_after_saving(self) -> list[str]:
+        return [self.recover(()).advice("only then, form a new cluster from the survivors")]
+
+    def list_scheduled_backups(self) -> Step:
+        return self.deploy("--list-backups")
 
     def renew(self, command: str, *instructions: str) -> Step:
         return self.deploy()

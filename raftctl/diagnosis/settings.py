@@ -7,7 +7,7 @@ from typing import Final
 from raftctl.cluster.certificates import access_problem, client_problems, inherited_problem
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.nodes import find_slow_links
-from raftctl.diagnosis.remedies import Deployed, Step
+from raftctl.diagnosis.remedies import Step
 from raftctl.members.plan import plan_steps
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import ConflictError
@@ -197,8 +197,6 @@ def find_wrong_cluster_file(facts: Facts) -> Iterator[Finding]:
         steps = [error.what]
     if steps:
         text = f"{path} does not match the cluster's members; the steps to match the file: {', '.join(steps)}"
-        look = raftctl("cluster plan -f", path)
-        if isinstance(facts.remedies, Deployed):
-            look = raftctl("deploy", path, "--dry-run")
+        look = facts.remedies.compare_members(path).command
         right = "if the current members are correct, update the file instead"
         yield Finding(Severity.WARNING, "cluster-file.differs", "", text, look, evidence=(right,))

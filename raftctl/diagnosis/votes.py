@@ -5,7 +5,7 @@ from pathlib import Path
 
 from raftctl.cluster.problems import COPIED, COPY_ADVICE
 from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, renew_before_joining
-from raftctl.diagnosis.remedies import Deployed, Target
+from raftctl.diagnosis.remedies import Target
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.config.cluster_file import join_command, move_away
 
@@ -109,7 +109,7 @@ def find_replaced_cluster(facts: Facts) -> Iterator[Finding]:
         "",
         f"the cluster that this one replaced runs again on {nodes}: {danger}",
         evidence=("the next command stops these nodes, and keeps their data",),
-    ).with_step((facts.remedies if isinstance(facts.remedies, Deployed) else Deployed("cluster.toml")).deploy())
+    ).with_step(facts.remedies.stop_replaced())
 
 
 def find_removed_nodes(facts: Facts) -> Iterator[Finding]:

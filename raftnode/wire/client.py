@@ -627,7 +627,11 @@ class QuotaStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The memory that this node may use; 0: unknown."""
     key_count: int | None = None
     lease_count: int | None = None
-    """Both are None if the node is older than 0.5.0."""
+
+    @property
+    def has_counts(self) -> bool:
+        """Whether `key_count` and `lease_count` are known. Nodes before 0.5.0 send neither."""
+        return self.key_count is not None
 
     @property
     def is_exceeded(self) -> bool:
@@ -700,6 +704,16 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The time of that state (RFC 3339)."""
     retains_past: bool = False
     """Whether `snapshot.retain` is in effect now."""
+
+    @property
+    def is_first_release(self) -> bool:
+        """Whether the node runs 0.1.0. Every later version reports `tls`, even if TLS is off."""
+        return self.tls is None
+
+    @property
+    def reports_backups(self) -> bool:
+        """Whether the node is a daemon of 0.5.0 or later, whose details describe its machine's scheduled backups."""
+        return self.quota is not None and self.quota.has_counts
 
 
 class LogEntryView(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -135,12 +135,13 @@ def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emi
 
 def _explain(ctx: CommandContext, view: View, warning: Problem | None) -> None:
     """Print why the cluster is not healthy, with the remedies in the form for this cluster."""
-    from raftctl.diagnosis.remedies import Deployed, find_remedies
+    from raftctl.diagnosis.remedies import find_remedies
 
     remedies = find_remedies(is_embedded=view.is_embedded, deployment=ctx.deployment)
     for reason in view._replace(problems=tuple(map(remedies.adapt, view.problems))).reasons:
         note(f"reason: {reason}")
-    if isinstance(remedies, Deployed) and any(member.state == DOWN for member in view.members):
-        ctx.note(advise("see why", "doctor") + remedies.deploy().advice("; or start any stopped nodes"))
+    start = remedies.start_all()
+    if start is not None and any(member.state == DOWN for member in view.members):
+        ctx.note(advise("see why", "doctor") + start.advice("; or start any stopped nodes"))
     if warning:
         ctx.note("warning: " + remedies.adapt(warning).text)
