@@ -17,7 +17,7 @@ from raftctl.deploy.machines import Machines
 from raftctl.deploy.records import is_own_context
 from raftctl.deploy.session import DeploySession, confirm_plan, plan_lines
 from raftctl.deploy.site import Site
-from raftctl.deploy.state import RESCUE, only_run
+from raftctl.deploy.state import only_run
 from raftctl.deploy.steps import Do, Plan
 from raftctl.local.atomic_write import cannot_write
 from raftctl.local.contexts import config_path, load_contexts
@@ -86,11 +86,21 @@ def deploy(
         return
     with ExitStack() as stack:
         backup = None if restore is None else stack.enter_context(retrieval.backup_named(restore, Path(file), machines))
-        source = backup.sha256 if backup else RESCUE if recover else ""
         wishes = Wishes(
-            remove, forget, source, again, upgrade, not no_restart, gateway, restart, retire, bool(adopt), stop
+            remove=remove,
+            forget=forget,
+            restore_sha256=backup.sha256 if backup else "",
+            recover=recover,
+            again=again,
+            upgrade=upgrade,
+            may_restart=not no_restart,
+            gateways=gateway,
+            restart=restart,
+            retire=retire,
+            adopt=bool(adopt),
+            stop=stop,
+            short_revisions=short_revisions,
         )
-        wishes = replace(wishes, short_revisions=short_revisions)
         if not dry_run:
             stack.enter_context(_locked(Path(file), machines, creates=bool(adopt)))
         adopted = _adopt(ctx, Path(file), adopt, machines) if adopt is not None else None

@@ -3,7 +3,7 @@
 import re
 import tempfile
 import time
-from collections.abc import Mapping
+from collections.abc import Iterable
 from ipaddress import IPv6Address
 from pathlib import Path
 
@@ -19,6 +19,7 @@ from raftctl.deploy.state import (
     DIRECTORY,
     Deployment,
     Placement,
+    Stamp,
     State,
     load_state,
     save_state,
@@ -40,41 +41,61 @@ class Adoption:
 
     def __init__(self, path: Path, host: str, machines: Machines) -> None:
         self.notes: list[str] = []
-        self._path, self._machines, self._pki = path, machines, open_pki_beside(str(path))
+        self._path = path
+        self._machines = machines
+        self._pki = open_pki_beside(str(path))
         self._reports: dict[Placement, MachineReport] = {}
-        self._asked: set[str] = set()
-        first = _place_at(host)
-        reports, failures = machines.reports([first])
+        """The answers of the machines that a record names, if they belong to this cluster."""
+        self._asked_hosts: set[str] = set()
+
+        place = _place_at(host)
+        reports, failures = machines.reports([place])
         if failures:
             advice = "name another machine of the cluster, or correct the login"
-            raise Unreachable(f"cannot use {host}", failures[first.host], advice)
-        self._first = report = reports[first.host]
-        self.name = report.cluster_name
+            raise Unreachable(f"cannot use {host}", failures[place.host], advice)
+        self._first = reports[place.host]
+        """The answer of the machine that the operator named."""
+        self.name = self._first.cluster_name
         self._check_name(host)
-        self.deployment = self._newest(report.deployment or self._without_record(first))
+
+        record = self._first.deployment
+        if record is None:
+            record = self._derive_record(place)
+        self.deployment = self._newest(record)
         self._texts = self._wanted_texts()
-        pki, authorities = self._pki, self._authorities.encode()
-        self.is_key_lost = bool(authorities) and pki.signer_of(pki.key_file, authorities) is None
+
+        self.is_key_lost = False
+        """Whether the directory lacks the key of every CA that the cluster trusts."""
+        if authorities := self._authorities():
+            self.is_key_lost = self._pki.signer_of(self._pki.key_file, authorities.encode()) is None
 
     def _check_name(self, host: str) -> None:
-        if not self.name or not (self._first.authorities or self._first.deployment):
+        """Refuse a machine without a cluster, and a directory of another cluster."""
+        has_tls = bool(self._first.authorities) or self._first.deployment is not None
+        if not self.name or not has_tls:
             raise NotFound(f"there is nothing to adopt on {host}", "it has no node with TLS", "name another machine")
-        names = [self._pki.cluster] if self._pki.exists and self._pki.authorities else []
+        own_names = []
+        if self._pki.exists and self._pki.authorities:
+            own_names.append(self._pki.cluster)
         try:
-            names.append(load_cluster_file(str(self._path), data_dirs=False, warn=lambda *_: None).name)
+            own_names.append(load_cluster_file(str(self._path), data_dirs=False, warn=lambda *_: None).name)
         except UsageError:
             self.notes.append(f"{self._path} is missing or invalid, so {host} decides which cluster this is")
-        if other := next((name for name in names if name != self.name), None):
-            why = f"it belongs to cluster {self.name}, and the directory to {other}"
-            advice = "name another machine, or a file in a new directory"
-            raise ConflictError(f"cannot adopt {host}", why, advice, code="E_WRONG_CLUSTER")
+        for name in own_names:
+            if name and name != self.name:
+                why = f"it belongs to cluster {self.name}, and the directory to {name}"
+                advice = "name another machine, or a file in a new directory"
+                raise ConflictError(f"cannot adopt {host}", why, advice, code="E_WRONG_CLUSTER")
 
-    def _without_record(self, first: Placement) -> Deployment:
-        """Return what a machine of 0.4.0 shows. A state of the same cluster knows more, such as replaced nodes."""
-        own = self._own_state()
-        state = own if own.cluster_id == self._first.cluster_id else State(self._first.cluster_id)
-        members = tuple(sorted(Placement(n.name, n.address) for n in members_of(self._machines, first, self._first)))
-        state = replace(state, name=self.name, members=members)
+    def _derive_record(self, place: Placement) -> Deployment:
+        """Return a record for a machine that has none, as after version 0.4.0."""
+        # The directory's state knows more than the machine, such as replaced nodes, if it is of the same cluster.
+        state = self._own_state()
+        if state.cluster_id != self._first.cluster_id:
+            state = State(self._first.cluster_id)
+        nodes = members_of(self._machines, place, self._first)
+        members = sorted(Placement(node.name, node.address) for node in nodes)
+        state = replace(state, name=self.name, members=tuple(members))
         return Deployment(state, {}, self._first.authorities, self._first.access, {})
 
     def _own_state(self) -> State:
@@ -84,68 +105,120 @@ class Adoption:
         except UsageError:
             return State()
 
-    def _newest(self, found: Deployment) -> Deployment:
+    def _ask(self, places: Iterable[Placement]) -> None:
+        """Add the reports of these machines. Each machine is asked once."""
+        new = [place for place in places if place.host not in self._asked_hosts]
+        self._asked_hosts.update(place.host for place in new)
+        reports, failures = self._machines.reports(new)
+        for host, reason in failures.items():
+            self.notes.append(f"warning: cannot ask {host}: {reason}")
+        for place in new:
+            report = reports.get(place.host)
+            if report is not None and report.cluster_name == self.name:
+                self._reports[place] = report
+
+    def _newest(self, record: Deployment) -> Deployment:
         """Follow the members to the newest descendant of a record, because the first machine may have been off."""
-        places = [place for place in (*found.state.members, *found.state.unstopped) if place.host not in self._asked]
-        self._asked.update(place.host for place in places)
-        reports, failures = self._machines.reports(places)
-        self.notes += [f"warning: cannot ask {host}: {reason}" for host, reason in failures.items()]
-        self._reports |= {p: r for p in places if (r := reports.get(p.host)) and r.cluster_name == self.name}
-        stamp = found.state.stamp
-        others = [
-            d for report in self._reports.values() if (d := report.deployment) and not includes(stamp, d.state.stamp)
-        ]
-        if later := [other for other in others if not stamp.id or includes(other.state.stamp, stamp)]:
-            return self._newest(max(later, key=lambda other: other.state.stamp.serial))
-        diverged = {other.state.stamp.id: other.state.stamp for other in others}.values()
-        self.notes += [f"warning: the machines have diverged; only the revocations are kept of {s}" for s in diverged]
-        return replace(found, state=replace(found.state, stamp=overruling(stamp, diverged)))
+        self._ask((*record.state.members, *record.state.unstopped))
+        stamp = record.state.stamp
+        descendants: list[Deployment] = []
+        diverged: dict[str, Stamp] = {}
+        for report in self._reports.values():
+            other = report.deployment
+            if other is None or includes(stamp, other.state.stamp):
+                continue
+            # A derived record has no stamp, so any real record is newer.
+            if not stamp.id or includes(other.state.stamp, stamp):
+                descendants.append(other)
+            else:
+                diverged[other.state.stamp.id] = other.state.stamp
+        if descendants:
+            return self._newest(max(descendants, key=lambda other: other.state.stamp.serial))
+        for lost in diverged.values():
+            self.notes.append(f"warning: the machines have diverged; only the revocations are kept of {lost}")
+        state = replace(record.state, stamp=overruling(stamp, diverged.values()))
+        return replace(record, state=state)
+
+    def _member_reports(self) -> dict[Placement, MachineReport]:
+        members = self.deployment.state.members
+        return {place: report for place, report in self._reports.items() if place in members}
 
     def _in_use(self, texts: list[str], recorded: str) -> str:
         """Return the file that all members have, which may have been copied by hand; otherwise the recorded one."""
-        is_agreed = len(texts) == len(self.deployment.state.members) and len(set(texts)) == 1
-        return texts[0] if is_agreed and texts[0] else recorded
+        all_answered = len(texts) == len(self.deployment.state.members)
+        all_agree = len(set(texts)) == 1
+        if all_answered and all_agree and texts[0]:
+            return texts[0]
+        return recorded
 
-    @property
-    def _members(self) -> dict[Placement, MachineReport]:
-        return {place: report for place, report in self._reports.items() if place in self.deployment.state.members}
-
-    @property
     def _authorities(self) -> str:
-        return self._in_use([report.authorities for report in self._members.values()], self.deployment.authorities)
+        """Return ca.crt."""
+        texts = [report.authorities for report in self._member_reports().values()]
+        return self._in_use(texts, self.deployment.authorities)
 
     def _access(self) -> str:
         """Return access.toml with every revocation that a machine or the directory has."""
-        text = self._in_use([report.access for report in self._members.values()], self.deployment.access)
-        others = [self.deployment.access, _text_of(self._pki.access_file) or ""]
-        others += [report.access for report in (self._first, *self._reports.values())]
-        missing = {entry for other in others for entry in revocations_in(other)} - revocations_in(text)
-        return "\n".join([text, *(render_revoked(key, value) for key, value in sorted(missing))])
+        texts = [report.access for report in self._member_reports().values()]
+        text = self._in_use(texts, self.deployment.access)
+
+        revocations = set(revocations_in(self.deployment.access))
+        revocations |= revocations_in(_text_of(self._pki.access_file) or "")
+        for report in (self._first, *self._reports.values()):
+            revocations |= revocations_in(report.access)
+        for key, value in sorted(revocations - revocations_in(text)):
+            text += "\n" + render_revoked(key, value)
+        return text
 
     def _wanted_texts(self) -> dict[Path, str | None]:
-        """Return the content of each file; None: it should not exist. A machine cannot choose other paths."""
-        path, pki, found = self._path, self._pki, self.deployment
-        files = found.files if CLUSTER_FILE in found.files else reconstructed_files(self._machines, self._members)
-        texts: dict[Path, str | None] = dict.fromkeys(settings_files(path.parent))
-        texts |= {path.with_name(name): text for name, text in files.items() if is_settings_file(name)}
-        texts |= {pki.record_of(key): text for key, text in found.issued.items() if re.fullmatch("[0-9A-F]+", key)}
-        common = {pki.authorities_file: self._authorities or None, pki.access_file: self._access() or None}
-        return {**texts, path: files[CLUSTER_FILE], **common}
+        """Return the content of each file; None: it should not exist."""
+        files = self.deployment.files
+        if CLUSTER_FILE not in files:
+            files = reconstructed_files(self._machines, self._member_reports())
 
-    @property
-    def changes(self) -> list[Path]:
-        """The files that differ from the machines'."""
-        found = [path for path, text in self._texts.items() if _text_of(path) != text]
-        found += [self._pki.key_file] if self.is_key_lost else []
-        return found + ([state_path(self._path)] if self._own_state() != self.deployment.state else [])
+        # The directory's own settings go, unless the machines have them too.
+        texts: dict[Path, str | None] = dict.fromkeys(settings_files(self._path.parent))
+        # Names are checked, so that a machine cannot choose other paths.
+        for name, text in files.items():
+            if is_settings_file(name):
+                texts[self._path.with_name(name)] = text
+        for serial, text in self.deployment.issued.items():
+            if re.fullmatch("[0-9A-F]+", serial):
+                texts[self._pki.record_of(serial)] = text
+        texts[self._path] = files[CLUSTER_FILE]
+        texts[self._pki.authorities_file] = self._authorities() or None
+        texts[self._pki.access_file] = self._access() or None
+        return texts
+
+    def _changes(self) -> list[Path]:
+        """Return the files that differ from the machines'."""
+        changes = [path for path, text in self._texts.items() if _text_of(path) != text]
+        if self.is_key_lost:
+            changes.append(self._pki.key_file)
+        if self._own_state() != self.deployment.state:
+            changes.append(state_path(self._path))
+        return changes
+
+    def _shown_changes(self) -> list[str]:
+        """Return the changes as relative paths. The issued certificates are many, so their directory stands for all."""
+        issued = self._pki.record_of("").parent
+        shown: list[str] = []
+        for path in self._changes():
+            if path.parent == issued:
+                path = issued
+            name = str(path.relative_to(self._path.parent))
+            if name not in shown:
+                shown.append(name)
+        return shown
 
     def plan(self) -> Plan:
         """Return what `write()` would do."""
-        plan, issued = Plan(self.deployment.state, notes=self.notes), self._pki.record_of("").parent
-        shown = [(issued if path.parent == issued else path).relative_to(self._path.parent) for path in self.changes]
-        if shown:
-            plan.add(Do.ADOPT, *map(str, dict.fromkeys(shown)))
-        plan.notes.append(f"cluster {self.name} has {plan.state.stamp if plan.state.stamp.id else 'no serial yet'}")
+        plan = Plan(self.deployment.state, notes=self.notes)
+        if shown := self._shown_changes():
+            plan.add(Do.ADOPT, *shown)
+        if plan.state.stamp.id:
+            plan.notes.append(f"cluster {self.name} has {plan.state.stamp}")
+        else:
+            plan.notes.append(f"cluster {self.name} has no serial yet")
         try:
             AccessList.load(self._pki.access_file)
         except SettingsError as error:
@@ -160,26 +233,31 @@ class Adoption:
 
         The state comes last, so that the directory counts as stale until all else is there.
         """
-        pki, state, changes = self._pki, self.deployment.state, self.changes
+        pki, state = self._pki, self.deployment.state
+        changes = self._changes()
         aside = self._keep_aside([path for path in changes if path.exists()])
         write_gitignore(self._path)
         pki.directory.mkdir(0o700, exist_ok=True)
-        _write({path: self._texts[path] for path in changes if path in self._texts})
+        for path in changes:
+            if path in self._texts:
+                _write(path, self._texts[path])
         with pki.changing():
             if self.is_key_lost:
                 state = replace(state, lost_authorities=tuple(pki.authority_names))
                 pki.replace_lost_key()
             if pki.exists:
-                pki.spread(pki.authorities_file, pki.authorities_file.name)
+                pki.update_copies(pki.authorities_file, pki.authorities_file.name)
         save_state(self._path, state)
         return aside
 
     def _keep_aside(self, paths: list[Path]) -> Path | None:
+        """Copy these files into a new directory, and return it; None if there are no files."""
         if not paths:
             return None
         parent = self._path.parent / DIRECTORY
         parent.mkdir(0o700, exist_ok=True)
-        aside = Path(tempfile.mkdtemp(prefix=time.strftime("before-adopt-%Y%m%dT%H%M%SZ-", time.gmtime()), dir=parent))
+        prefix = time.strftime("before-adopt-%Y%m%dT%H%M%SZ-", time.gmtime())
+        aside = Path(tempfile.mkdtemp(prefix=prefix, dir=parent))
         for path in paths:
             target = aside / path.relative_to(self._path.parent)
             target.parent.mkdir(parents=True, exist_ok=True)
@@ -190,8 +268,10 @@ class Adoption:
 
 def _place_at(host: str) -> Placement:
     """Return a place for a machine whose node and port are not known yet. Raises UsageError."""
+    address = f"{host}:1"
     try:
-        address = f"[{IPv6Address(host.strip('[]'))}]:1" if ":" in host else f"{host}:1"
+        if ":" in host:
+            address = f"[{IPv6Address(host.strip('[]'))}]:1"
         parse_address(address)
     except ValueError as error:
         advice = "give a machine's host without a port, and the login with --user"
@@ -201,14 +281,16 @@ def _place_at(host: str) -> Placement:
 
 def _text_of(path: Path) -> str | None:
     """Return a file as a machine would report it; None if it is missing."""
-    return path.read_bytes().decode(errors="replace") if path.exists() else None
+    if not path.exists():
+        return None
+    return path.read_bytes().decode(errors="replace")
 
 
-def _write(texts: Mapping[Path, str | None]) -> None:
-    for path, text in texts.items():
-        if text is None:
-            path.unlink()
-            continue
-        path.parent.mkdir(0o700, exist_ok=True)
-        with whole_file(str(path), replace=True, keep_access=True) as write:
-            write(text.encode())
+def _write(path: Path, text: str | None) -> None:
+    """Replace a file, or remove it if `text` is None."""
+    if text is None:
+        path.unlink()
+        return
+    path.parent.mkdir(0o700, exist_ok=True)
+    with whole_file(str(path), replace=True, keep_access=True) as write:
+        write(text.encode())

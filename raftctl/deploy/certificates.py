@@ -76,7 +76,7 @@ def fetch(pki: "Pki", machines: Machines, facts: Facts) -> list[str]:
             key = machines.run(place, {}, "key", kind)
             with pki.changing():
                 pki.store(Identity(pki.cluster, kind, name), service.certificate.encode(), key)
-                pki.spread(pki.authorities_file, pki.authorities_file.name)
+                pki.update_copies(pki.authorities_file, pki.authorities_file.name)
         except (MachineError, ValueError) as error:
             warnings.append(f"warning: cannot use the certificate of {name} on {place.host}: {error}")
     return warnings

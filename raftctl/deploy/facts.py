@@ -1,7 +1,7 @@
 """The input of the planner: what the operator asks for, and what the files, machines and nodes show."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import NamedTuple
 
@@ -9,18 +9,20 @@ import msgspec
 
 from raftctl.cluster.view import View
 from raftctl.deploy.schedule import Schedule
-from raftctl.deploy.state import Deployment, Placement, State
+from raftctl.deploy.state import RESCUE, Deployment, Placement, State
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, kw_only=True)
 class Wishes:
     """The options of the command."""
 
     remove: tuple[str, ...] = ()
     forget: tuple[str, ...] = ()
-    source: str = ""
-    """The SHA-256 of the backup to restore, or RESCUE."""
+    restore_sha256: str = ""
+    """The SHA-256 of the backup to restore; "": none."""
+    recover: bool = False
+    """Whether to form a new cluster from the best surviving directory. Never together with a backup."""
     again: bool = False
     upgrade: bool = False
     may_restart: bool = True
@@ -31,6 +33,20 @@ class Wishes:
     stop: tuple[str, ...] = ()
     """The hosts outside the file whose working cluster may be stopped."""
     short_revisions: bool = False
+
+    @property
+    def replaces_cluster(self) -> bool:
+        """Whether a restore or a recovery is wanted."""
+        return self.recover or bool(self.restore_sha256)
+
+    @property
+    def recorded_source(self) -> str:
+        """The origin of the new cluster's data, in the form of `Founding.source`."""
+        return RESCUE if self.recover else self.restore_sha256
+
+    def without_replacement(self) -> "Wishes":
+        """Return the wishes that are left when the restore or the recovery needs no more steps."""
+        return replace(self, restore_sha256="", recover=False)
 
 
 class Platform(NamedTuple):

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, Wishes, place_of
-from raftctl.deploy.state import RESCUE, Founding, Placement, State
+from raftctl.deploy.state import Founding, Placement, State
 from raftctl.deploy.steps import Do, Plan, Planner
 from raftctl.deploy.versions import programs_of
 from raftnode.cli_common.errors import RefusedError
@@ -64,15 +64,16 @@ class FoundingPlanner(Planner):
 
     def restore(self) -> Plan:
         """Plan a cluster from a backup, or from the best surviving directory."""
-        facts, plan, source = self.facts, self.plan, self.wishes.source
+        facts, plan, recovers = self.facts, self.plan, self.wishes.recover
+        source = self.wishes.recorded_source
         begun = facts.state.founding if facts.state.founding and facts.state.founding.source == source else None
         kept_id = begun.cluster_id if begun and begun.voters == voters_digest(facts.file) else None
         if kept_id != facts.file.given_id:
             kept_id = None
         missing = [place for place in self.founders if self.report(place).cluster_id != kept_id]
-        needs_rescue = source == RESCUE and not begun
+        needs_rescue = recovers and not begun
         old = self._old_nodes()
-        if source != RESCUE:
+        if not recovers:
             self.check_named()
 
         self.install(self.founders, self.founders, self._version())
@@ -81,7 +82,7 @@ class FoundingPlanner(Planner):
         if facts.has_leader:
             plan.add(Do.SAVE_LIVE)
         plan.on(old, Do.STOP)
-        if source != RESCUE and not facts.state.founding and any(self.report(place).identity for place in old):
+        if not recovers and not facts.state.founding and any(self.report(place).identity for place in old):
             plan.add(Do.SAVE_STOPPED)
         if needs_rescue:
             plan.add(Do.RESCUE)
@@ -93,7 +94,7 @@ class FoundingPlanner(Planner):
                 self.revoke(place, self.serials_of(place.name))
         self._create(missing, Do.RESTORE)
         plan.add(Do.OUTWAIT_LOCKS)
-        origin = "the best surviving directory" if source == RESCUE else "the backup"
+        origin = "the best surviving directory" if recovers else "the backup"
         where = f" on {', '.join(place.host for place in facts.members)}" if facts.members else ""
         plan.question = (
             f"replace cluster {facts.file.name}{where} with a new one from {origin}, without any later write"

@@ -74,7 +74,7 @@ def make_plan(facts: Facts, wishes: Wishes) -> Plan:
         return plan_adoption(facts, wishes)
     if wishes.retire:
         return _plan_retirement(facts, wishes)
-    restores = wishes.source and not _is_restored(facts, wishes)
+    restores = wishes.replaces_cluster and not _is_restored(facts, wishes)
     if wishes.upgrade:
         check_level(facts.package, facts.backup_level if restores and facts.backup_level else facts.level)
     if restores:
@@ -97,7 +97,7 @@ def make_plan(facts: Facts, wishes: Wishes) -> Plan:
         why = f"their cluster has the id {facts.cluster_id}, not {file.given_id}"
         raise _wrong_cluster(file, why, f'write id = "{facts.cluster_id}" under [cluster]')
     plan = UpkeepPlanner(facts, wishes).build()
-    if wishes.source:
+    if wishes.replaces_cluster:
         plan.notes.append("the cluster was already restored from this backup; to go back to it once more, add --again")
     return plan
 
@@ -140,10 +140,10 @@ def _plan_retirement(facts: Facts, wishes: Wishes) -> Plan:
 def _is_restored(facts: Facts, wishes: Wishes) -> bool:
     """Return whether the command is repeated. A second restore would discard the writes since the first one."""
     state = facts.state
-    if wishes.source == RESCUE or wishes.again or state.founding:
+    if wishes.recover or wishes.again or state.founding:
         return False
     is_gone = not facts.failures and all(r.cluster_id != state.cluster_id for r in facts.reports.values())
-    return (state.source, state.cluster_id) == (wishes.source, facts.cluster_id) and not is_gone
+    return (state.source, state.cluster_id) == (wishes.restore_sha256, facts.cluster_id) and not is_gone
 
 
 def _check_names(facts: Facts, wishes: Wishes) -> None:

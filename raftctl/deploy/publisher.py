@@ -14,7 +14,6 @@ from raftctl.deploy.machines import operator
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import Deployment, Placement, Stamp
 from raftnode.cli_common.errors import UnknownOutcomeError
-from raftnode.config import data_files
 from raftnode.config.values import rfc3339
 
 
@@ -54,11 +53,8 @@ class Publisher:
             site.save(
                 site.state, successor(site.state.stamp, os.urandom(8).hex(), digest, operator(), rfc3339(time.time()))
             )
-        files = {
-            f"tls/{data_files.DEPLOYMENT}": msgspec.json.encode(replace(content, state=site.state)),
-            f"tls/{data_files.UNSTOPPED}": "".join(f"{place.address}\n" for place in site.state.unstopped).encode(),
-        }
-        done, failures = site.machines.each(self._lagging(), lambda place: site.run(place, "certificate", files=files))
+        record = replace(content, state=site.state)
+        done, failures = site.machines.each(self._lagging(), lambda place: site.send_record(place, record))
         self._held |= dict.fromkeys(done, site.state.stamp.id)
         # A machine with a full or broken disk must not prevent its own replacement.
         reasons = [f"{self._places.pop(host)}: {reason}" for host, reason in failures.items()]

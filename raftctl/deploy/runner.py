@@ -26,7 +26,6 @@ from raftctl.recovery.dated_id import dated_id
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted
-from raftnode.config.data_files import DEPLOYED_FROM
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 PLAIN: Final = {
@@ -144,8 +143,7 @@ class Runner:
                 name = "wheels" if package.is_dir() else "raftctl.deb"
                 site.run(place, "install", name, files={name: package})
             case Do.SEND_CERTIFICATE:
-                origin = {f"tls/{DEPLOYED_FROM}": os.fsencode(site.path.absolute())}
-                site.run(place, "certificate", files={**self._tls(place.name), **origin})
+                site.send_certificate(place, self._tls(place.name))
                 # Pending settings are reloaded in turn. Until then, the node notices the files within seconds.
                 if not self.facts.settings.get(place.name):
                     site.run(place, "reload")
@@ -195,7 +193,7 @@ class Runner:
     def _save_for_undo(self, *, is_live: bool) -> None:
         """Save the cluster that a restore replaces. Damaged data must not prevent the restore of a stopped one."""
         site = self.site
-        path = backups.undo_file(site, site.state.cluster_id, self.wishes.source)
+        path = backups.undo_file(site, site.state.cluster_id, self.wishes.recorded_source)
         try:
             if is_live:
                 site.ask("snapshot save", str(path), "--force")
@@ -211,10 +209,10 @@ class Runner:
 
     def _new_id(self) -> None:
         """Begin the new cluster. The state is saved first, because a new id in the file alone allows an empty one."""
-        site, source, begun = self.site, self.wishes.source, self.site.state.founding
+        site, source, begun = self.site, self.wishes.recorded_source, self.site.state.founding
         self._check_stopped()
         cluster_id, ttl_s = os.urandom(16).hex(), 0
-        if source:
+        if self.wishes.replaces_cluster:
             evidence, ttl_s = backups.examine(site, self.facts, backups.read_backup(self.backup))
             scale, warnings = choose_scale(self.facts, self.wishes, evidence, now := time.time())
             cluster_id = dated_id(now, scale)

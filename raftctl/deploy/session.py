@@ -50,59 +50,108 @@ class DeploySession:
 
     def plan(self) -> tuple[Facts, Plan]:
         """Survey the machines, and plan the next steps."""
-        facts, notes = survey(self._site, self._wishes, self._failed), list[str]()
-        self._failed |= facts.failures
-        if self.failure:
-            facts = replace(facts, settings={n: keys for n, keys in facts.settings.items() if not _runs(facts, n)})
-        fetched = {name for step in self.done if step.action is Do.FETCH for name in step.arguments}
-        newer = {name: place for name, place in facts.newer.items() if name not in fetched}
-        facts = replace(facts, newer=newer, backup_level=self._backup.level if self._backup else 0)
-        begun = facts.state.founding
-        if self._wishes.source == RESCUE and not (begun and begun.source) and not newer:
-            facts, notes = self._compare_survivors(facts)
-        elif self._wishes.source == RESCUE and begun and begun.source not in ("", RESCUE):
-            # Some directories may be set aside already, so only the interrupted restore can go on.
-            self._wishes = replace(self._wishes, source="")
+        site = self._site
+        facts = self._survey()
+        notes: list[str] = []
+        if self._wishes.recover:
+            facts, notes = self._prepare_recovery(facts)
         plan = make_plan(facts, self._wishes)
-        if any(step.action is Do.COMMIT for step in plan.steps):
+
+        if plan.has(Do.COMMIT):
             # The machines would refuse a file with flaws, but only after the old cluster has been stopped.
-            load_cluster_file(str(self._site.path), data_dirs=False)
+            load_cluster_file(str(site.path), data_dirs=False)
         if self._backup and plan.question:
-            notes = comparison(self._site, facts, self._backup)
-        if self._wishes.source and any(step.action is Do.NEW_ID for step in plan.steps):
-            backup = self._backup
-            evidence = Evidence(backup.cluster_id, backup.last_index) if backup else Evidence(facts.cluster_id, 0)
-            notes += choose_scale(facts, self._wishes, evidence, time.time())[1]
-        if self._site.pki.exists and any(step.action is Do.ISSUE for step in plan.steps):
-            self._site.pki.check_can_sign()
-        notes += quota_notes(facts, plan, self._site.settings)
-        plan.notes[:0] = [*self._site.flaws, *self._package_notes(facts, plan), *notes]
-        plan.notes = [text for text in plan.notes if text not in self.notes]
+            notes += comparison(site, facts, self._backup)
+        if self._wishes.replaces_cluster and plan.has(Do.NEW_ID):
+            notes += self._revision_warnings(facts)
+        if site.pki.exists and plan.has(Do.ISSUE):
+            site.pki.check_can_sign()
+        notes += quota_notes(facts, plan, site.settings)
+
+        all_notes = [*site.flaws, *self._package_notes(facts, plan), *notes, *plan.notes]
+        # An earlier plan of this run may have shown a note already.
+        plan.notes = [text for text in all_notes if text not in self.notes]
         self.notes += plan.notes
         return facts, plan
 
+    def _survey(self) -> Facts:
+        """Return the facts, without the work that this run has done or must not try again."""
+        facts = survey(self._site, self._wishes, self._failed)
+        self._failed |= facts.failures
+
+        settings = dict(facts.settings)
+        if self.failure:
+            # New settings may have caused the failure, so the running nodes keep theirs.
+            for place in facts.places:
+                if place.name in settings and facts.reports[place.host].node.is_running:
+                    del settings[place.name]
+
+        newer = dict(facts.newer)
+        for step in self.done:
+            if step.action is Do.FETCH:
+                for name in step.arguments:
+                    newer.pop(name, None)
+
+        backup_level = self._backup.level if self._backup else 0
+        return replace(facts, settings=settings, newer=newer, backup_level=backup_level)
+
+    def _prepare_recovery(self, facts: Facts) -> tuple[Facts, list[str]]:
+        """Return the facts and the notes for --recover. Drop that wish if there is nothing to recover."""
+        begun = facts.state.founding
+        if begun and begun.source == RESCUE:
+            # An interrupted recovery has chosen its survivor already.
+            return facts, []
+        if begun and begun.source:
+            # Some directories may be set aside already, so only the interrupted restore can go on.
+            self._wishes = self._wishes.without_replacement()
+            return facts, []
+        if facts.newer:
+            # The next plan only fetches certificates.
+            return facts, []
+        return self._compare_survivors(facts)
+
+    def _revision_warnings(self, facts: Facts) -> list[str]:
+        """Return the warnings about the new cluster's revisions. Raise now if their scale cannot be chosen."""
+        if self._backup:
+            evidence = Evidence(self._backup.cluster_id, self._backup.last_index)
+        else:
+            evidence = Evidence(facts.cluster_id, 0)
+        _, warnings = choose_scale(facts, self._wishes, evidence, time.time())
+        return warnings
+
     def _origins(self, facts: Facts, plan: Plan) -> dict[Wanted, Path | Placement | None]:
-        """Return where the packages of a plan come from. Only one to go back to may be missing."""
-        steps = [(s, facts.reports[p.host].platform) for s in plan.steps for p in s.places if p.host in facts.reports]
-        needed = {Wanted(platform, *step.arguments) for step, platform in steps if step.action is Do.INSTALL}
-        former = {Wanted(platform, step.former) for step, platform in steps if step.former}
+        """Return where the packages of a plan come from. Only a package to go back to may be missing."""
+        needed: set[Wanted] = set()
+        former: set[Wanted] = set()
+        for step in plan.steps:
+            for place in step.places:
+                report = facts.reports.get(place.host)
+                if report and step.action is Do.INSTALL:
+                    needed.add(Wanted(report.platform, *step.arguments))
+                if report and step.former:
+                    former.add(Wanted(report.platform, step.former))
         origins = {wanted: self._site.packages.origin(wanted, facts) for wanted in sorted(needed | former)}
-        for platform, version in (wanted for wanted in needed if origins[wanted] is None):
-            raise RefusedError(
-                f"a machine needs version {version}, which the cluster runs",
-                f"there is no such package for Python {platform.python} on {platform.machine}",
-                "pass it with --package, or add --upgrade to give all machines another version",
-            )
+        for wanted in sorted(needed):
+            if origins[wanted] is None:
+                raise RefusedError(
+                    f"a machine needs version {wanted.version}, which the cluster runs",
+                    f"there is no such package for Python {wanted.platform.python} on {wanted.platform.machine}",
+                    "pass it with --package, or add --upgrade to give all machines another version",
+                )
         return origins
 
     def _package_notes(self, facts: Facts, plan: Plan) -> list[str]:
-        notes = [
-            f"{f'version {version}' if version else 'the package'} comes from {origin}"
-            if origin
-            else f"warning: there is no copy of version {version}, so a machine that fails cannot go back to it"
-            for (_, version), origin in self._origins(facts, plan).items()
-        ]
-        if former := sorted({step.former for step in plan.steps} - {""}):
+        notes = []
+        for (_, version), origin in self._origins(facts, plan).items():
+            if not origin:
+                notes.append(
+                    f"warning: there is no copy of version {version}, so a machine that fails cannot go back to it"
+                )
+            elif version:
+                notes.append(f"version {version} comes from {origin}")
+            else:
+                notes.append(f"the package comes from {origin}")
+        if former := sorted({step.former for step in plan.steps if step.former}):
             notes.append(f"the first machine that fails ends the run, and gets {' or '.join(former)} again")
         return list(dict.fromkeys(notes))
 
@@ -131,7 +180,7 @@ class DeploySession:
                 "the cluster has a leader" if facts.has_leader else "a majority of the voters has intact data",
                 advise("start the nodes, which loses nothing", "deploy", self._site.path),
             )
-        self._wishes = replace(self._wishes, source="")
+        self._wishes = self._wishes.without_replacement()
         return facts, ["the cluster was already recovered, and has the data of a majority"]
 
     def run(self) -> Plan:
@@ -145,7 +194,7 @@ class DeploySession:
                 self._carry_out(facts, plan)
             except StepFailed as error:
                 wishes = self._wishes
-                is_risky = wishes.source or wishes.upgrade or wishes.restart or wishes.adopt
+                is_risky = wishes.replaces_cluster or wishes.upgrade or wishes.restart or wishes.adopt
                 if is_risky or self._site.state.founding or error.step.action in IN_TURN:
                     raise
                 self._ctx.note(f"{error.what}: {error.why}", "continuing with the other machines")
@@ -194,13 +243,14 @@ class DeploySession:
             runner.take(step)
             self.done.append(step)
             if step.action is Do.COMMIT:
-                self._wishes = replace(self._wishes, source="")
+                self._wishes = self._wishes.without_replacement()
             publish(step)
 
     def _say(self, text: str) -> None:
         with self._printing:
             self._ctx.note(f"  {text}")
-            self.notes += [text] if text.startswith("warning: ") and text not in self.notes else []
+            if text.startswith("warning: ") and text not in self.notes:
+                self.notes.append(text)
 
 
 def confirm_plan(ctx: CommandContext, plan: Plan) -> None:
@@ -221,7 +271,3 @@ def plan_lines(plan: Plan, done: int = 0) -> list[str]:
         lines.append("     then plan the rest")
     left = [f"not possible now: {text}" for text in plan.left]
     return [*(["plan:", *lines, *left] if lines else []), *plan.notes]
-
-
-def _runs(facts: Facts, name: str) -> bool:
-    return any(place.name == name and facts.reports[place.host].node.is_running for place in facts.places)

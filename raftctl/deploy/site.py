@@ -2,12 +2,14 @@
 
 import io
 import json
+import os
 from collections.abc import Iterable
 from contextlib import redirect_stdout
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
+import msgspec
 from msgspec.structs import replace
 
 from raftctl.cli import registry
@@ -23,6 +25,7 @@ from raftctl.deploy.ssh import Files
 from raftctl.deploy.state import (
     CLUSTER_FILE,
     DIRECTORY,
+    Deployment,
     Placement,
     Stamp,
     State,
@@ -37,7 +40,11 @@ from raftctl.pki import open_pki_beside
 from raftnode.cli_common.advice import advise, render
 from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.client.deadline import Deadline
+from raftnode.config import data_files
 from raftnode.config.settings import read_file
+
+PUT_TLS_FILES: Final = "certificate"
+"""The step of machine/steps.sh that puts any files into a node's directory tls."""
 
 
 class Site:
@@ -94,6 +101,20 @@ class Site:
     def run(self, place: Placement, *words: str, files: Files | None = None) -> bytes:
         """Run a step of machine/steps.sh, and return its output. Raises MachineError."""
         return self.machines.run(place, {**self.files_for(place), **(files or {})}, *words)
+
+    def send_certificate(self, place: Placement, tls_files: Files) -> None:
+        """Give a node its TLS files, and the path of the cluster file that they come from. Raises MachineError."""
+        origin = {f"tls/{data_files.DEPLOYED_FROM}": os.fsencode(self.path.absolute())}
+        self.run(place, PUT_TLS_FILES, files={**tls_files, **origin})
+
+    def send_record(self, place: Placement, deployment: Deployment) -> None:
+        """Give a machine the record of the deployment, and the old nodes that may still run. Raises MachineError."""
+        unstopped = "".join(f"{old.address}\n" for old in deployment.state.unstopped)
+        files = {
+            f"tls/{data_files.DEPLOYMENT}": msgspec.json.encode(deployment),
+            f"tls/{data_files.UNSTOPPED}": unstopped.encode(),
+        }
+        self.run(place, PUT_TLS_FILES, files=files)
 
     @property
     def endpoints(self) -> list[str]:

@@ -104,6 +104,10 @@ class Plan:
         if chosen := tuple(dict.fromkeys(places)):
             self.steps.append(DeployStep(action, chosen, arguments))
 
+    def has(self, action: Do) -> bool:
+        """Return whether this action is planned."""
+        return any(step.action is action for step in self.steps)
+
     def places(self, action: Do) -> list[Placement]:
         """Return the nodes for which this action is planned."""
         return [place for step in self.steps if step.action is action for place in step.places]

@@ -38,7 +38,7 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str]) -> Facts:
     listed = {place.host: facts.reports[place.host] for place in facts.places if place.host in facts.reports}
     cluster_id = existing_cluster(site.file, state, facts.reports, list(_traces(site, listed.values())))
     # A restore on other machines may have another CA.
-    check_authority(site.pki, site.file, listed if wishes.source else facts.own_reports)
+    check_authority(site.pki, site.file, listed if wishes.replaces_cluster else facts.own_reports)
     facts = replace(facts, cluster_id=cluster_id, view=find_view(site, cluster_id))
     facts = with_certificates(site.pki, with_reports(site, facts, facts.members))
     unrecorded = update_records(facts, dry_run=True) if facts.has_leader else ()

@@ -241,7 +241,7 @@ class Pki:
             self.__dict__.pop("access", None)
             yield
             if self.access.digest:
-                self.spread(self.access_file, f"{NODE}.crt", self.gateways)
+                self.update_copies(self.access_file, f"{NODE}.crt", self.gateways)
 
     def create(self, cluster: str) -> None:
         """Make the authority. The key is written first, so that a ca.crt can always be used."""
@@ -322,11 +322,14 @@ class Pki:
             with whole_file(str(Path(part, TOKEN_FILE))) as write:
                 yield write
 
-    def spread(self, file: Path, beside: str, also: Iterable[str] = ()) -> None:
-        """Copy a file to every NAME that has the file `beside` or is in `also`. A failure does not stop the others."""
+    def update_copies(self, file: Path, marker: str, also: Iterable[str] = ()) -> None:
+        """Update each holder's copy of a file. A failure does not stop the others.
+
+        The holders are the subdirectories that contain a file named `marker`, and those in `also`.
+        """
         data = self.read(file)
         failures: list[CommandError] = []
-        for name in (*(path.parent.name for path in self._holders_files(beside)), *also):
+        for name in (*(path.parent.name for path in self._holders_files(marker)), *also):
             target = self.directory / name / file.name
             try:
                 if not os.path.exists(target) or self.read(target) != data:

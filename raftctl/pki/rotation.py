@@ -26,7 +26,7 @@ def trust(pki: Pki, *, dry_run: bool) -> bool:
         pair = certificates.make_authority(pki.cluster)
         pki.write(pki.next_key_file, pair.key)
         pki.write(pki.authorities_file, bundle.rstrip() + b"\n" + pair.certificate)
-    pki.spread(pki.authorities_file, CA_FILE)
+    pki.update_copies(pki.authorities_file, CA_FILE)
     return changed
 
 
@@ -78,7 +78,7 @@ def forget(pki: Pki, *, dry_run: bool) -> bool:
         return changed
     if changed:
         pki.write(pki.authorities_file, signer.pem)
-    pki.spread(pki.authorities_file, CA_FILE)
+    pki.update_copies(pki.authorities_file, CA_FILE)
     return changed
 
 

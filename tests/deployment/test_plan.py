@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from raftctl.deploy.facts import DataOwner, Wishes, place_of
 from raftctl.deploy.plan import make_plan
-from raftctl.deploy.state import RESCUE, State
+from raftctl.deploy.state import State
 from raftctl.deploy.steps import Do
 from raftnode.cli_common.errors import CommandError
 from tests.deployment.world import EMPTY, Killed, World, node
@@ -106,22 +106,22 @@ def damaged_disk_without_a_leader(world: World) -> Options:
 
 def restore(world: World) -> Options:
     world.nodes[2] = node(3, "observer")
-    return {"source": "backup"}
+    return {"restore_sha256": "backup"}
 
 
 def restore_elsewhere(world: World) -> Options:
     world.nodes = [node(1, on=4), node(5), node(6)]
-    return {"source": "backup", "stop": ("m1", "m2", "m3")}
+    return {"restore_sha256": "backup", "stop": ("m1", "m2", "m3")}
 
 
 def restore_on_empty_machines(world: World) -> Options:
     wipe(world)
-    return {"source": "backup"}
+    return {"restore_sha256": "backup"}
 
 
 def return_after_a_restore(world: World) -> Options:
     world.off.add("m3")
-    world.deploy(source="backup")
+    world.deploy(restore_sha256="backup")
     world.off.clear()
     return {}
 
@@ -223,14 +223,14 @@ def test_certificates_as_the_only_trace_lead_to_a_new_id(world: World) -> None:
 
 def test_an_id_that_was_replaced_is_not_a_new_one(world: World) -> None:
     first = world.state.cluster_id
-    world.deploy(source="backup")
+    world.deploy(restore_sha256="backup")
     world.given_id = first
     assert refusal(world) == "E_WRONG_CLUSTER"
     wipe(world)
     assert refusal(world) == "E_LOST_DATA"
 
 
-@pytest.mark.parametrize("options", [{}, {"source": "backup"}, {"remove": ("n3",)}])
+@pytest.mark.parametrize("options", [{}, {"restore_sha256": "backup"}, {"remove": ("n3",)}])
 @pytest.mark.parametrize("name", ["prod", "staging"])
 def test_the_data_of_another_cluster_is_never_touched(world: World, name: str, options: Options) -> None:
     world.change("m3", identity=DataOwner("other", name, 3, "n3"))
@@ -263,7 +263,7 @@ def test_a_removal_that_has_not_begun_can_be_taken_back(world: World) -> None:
 def test_a_replaced_machine_that_returns_after_a_restore_is_stopped(world: World) -> None:
     options = replace_dead(world)
     world.deploy(**options)
-    world.deploy(source="backup")
+    world.deploy(restore_sha256="backup")
     world.off.clear()
     world.log.clear()
     world.deploy(**options)
@@ -381,17 +381,19 @@ def test_a_retirement_continues_when_a_machine_is_back(world: World) -> None:
     assert (world.did(Do.STOP), world.deploy(retire=True).steps) == (["n1", "n2", "n3"], [])
 
 
-@pytest.mark.parametrize("options", [{"source": "backup"}, {"retire": True}, {"source": "backup", "stop": ("m1",)}])
+@pytest.mark.parametrize(
+    "options", [{"restore_sha256": "backup"}, {"retire": True}, {"restore_sha256": "backup", "stop": ("m1",)}]
+)
 def test_a_working_cluster_outside_the_file_must_be_named(world: World, options: Options) -> None:
     world.nodes = [node(1, on=4)]
     assert refusal(world, **options) == "E_STILL_RUNS"
 
 
-@pytest.mark.parametrize("options", [{}, {"source": "other"}, {"retire": True}, {"remove": ("n3",)}])
+@pytest.mark.parametrize("options", [{}, {"restore_sha256": "other"}, {"retire": True}, {"remove": ("n3",)}])
 def test_a_node_with_another_cluster_name_is_never_stopped(world: World, options: Options) -> None:
     """Its cluster file was copied with the id."""
     replace_dead(world)
-    world.deploy(source="backup")
+    world.deploy(restore_sha256="backup")
     world.change("m3", identity=DataOwner(world.state.old_ids[0], "staging", 3, "n3"))
     world.off.clear()
     world.deploy(**options)
@@ -455,41 +457,41 @@ def test_a_new_machine_gets_the_version_that_all_run_whatever_was_recorded(world
 
 def test_a_restore_can_be_taken_back_only_before_its_new_id(world: World) -> None:
     early = copy.deepcopy(world)
-    kill_after(early, Do.STOP, source="backup")
+    kill_after(early, Do.STOP, restore_sha256="backup")
     early.deploy()
     assert_matches(early)
-    kill_after(world, Do.NEW_ID, source="backup")
+    kill_after(world, Do.NEW_ID, restore_sha256="backup")
     assert refusal(world) == "E_RESTORING"
 
 
 @pytest.mark.parametrize("change", ["backup", "voters"])
 def test_directories_of_different_restores_are_not_mixed(world: World, change: str) -> None:
-    kill_after(world, Do.RESTORE, source="one")
+    kill_after(world, Do.RESTORE, restore_sha256="one")
     world.nodes[2] = node(4 if change == "voters" else 3)
-    world.deploy(source="two" if change == "backup" else "one")
+    world.deploy(restore_sha256="two" if change == "backup" else "one")
     assert world.did(Do.RESTORE).count("n1") == 2
     assert_matches(world)
 
 
 def test_the_same_backup_is_restored_again_on_request_or_if_all_is_gone(world: World) -> None:
-    world.deploy(source="backup")
-    world.deploy(source="backup", again=True)
+    world.deploy(restore_sha256="backup")
+    world.deploy(restore_sha256="backup", again=True)
     wipe(world)
-    world.deploy(source="backup")
+    world.deploy(restore_sha256="backup")
     assert len(world.clusters) == 4
 
 
 def test_a_restore_is_refused_while_an_old_node_cannot_be_stopped(world: World) -> None:
     world.without_ssh.add("m3")
-    assert refusal(world, source="backup") == "E_STILL_RUNS"
+    assert refusal(world, restore_sha256="backup") == "E_STILL_RUNS"
 
 
 def test_a_lost_majority_is_looked_for_until_it_is_stopped_or_forgotten(world: World) -> None:
     """The rescue is not repeated either, because the best directory has been set aside."""
     world.off = {"m2", "m3"}
     world.nodes[1:] = [node(4), node(5)]
-    kill_after(world, Do.SET_ASIDE, source=RESCUE)
-    assert len(world.deploy(source=RESCUE).notes) == 2
+    kill_after(world, Do.SET_ASIDE, recover=True)
+    assert len(world.deploy(recover=True).notes) == 2
     assert len(world.did(Do.RESCUE)) == 1
     world.off.remove("m2")
     world.deploy()

@@ -117,7 +117,7 @@ class World:
                     self.log.append((step.action, place.name if place else ""))
             if not plan.continues:
                 return plan
-            wishes = dataclasses.replace(wishes, source="")
+            wishes = wishes.without_replacement()
 
     def _here(self, step: DeployStep, wishes: Wishes) -> None:
         match step.action:
@@ -131,7 +131,7 @@ class World:
                 assert self.view(self.state.cluster_id) is None
                 self.last_id += 1
                 self.given_id = f"new{self.last_id}"
-                founding = Founding(self.given_id, wishes.source, voters_digest(self.file))
+                founding = Founding(self.given_id, wishes.recorded_source, voters_digest(self.file))
                 self.state = self.state.with_founding(founding)
             case Do.COMMIT:
                 self.state = committed(self.state, self.file, step.arguments)
