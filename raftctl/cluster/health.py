@@ -226,8 +226,8 @@ def _is_awaited(listed: MemberStatus, leader: NodeStatus | None, met: Collection
 
     The leader may be newer than a member that is down. `met` has the ids of the members that any node has met.
     """
-    # A node of 0.1.0, which reports no TLS status, does not say which members it has met.
-    if leader is None or leader.tls is None or listed.kind not in ("learner", "observer"):
+    # A node of 0.1.0 does not say which members it has met.
+    if leader is None or leader.is_first_release or listed.kind not in ("learner", "observer"):
         return False
     return listed.id not in met and not listed.match_index
 

@@ -194,8 +194,8 @@ def replaced_data(statuses: Sequence[NodeStatus]) -> tuple[list[str], list[str]]
     n1 knows n2 by instance a, n3 by b      n1 has entries of the old cluster, and refuses n2 and n3
     n2 is instance c, n3 is instance d      both have entries of the new one
     """
-    # Skip nodes of 0.1.0, which report no TLS status: they give their instance id instead of a digest.
-    with_data = {status.node_id: status for status in statuses if status.last_log_index > 0 and status.tls is not None}
+    # Nodes of 0.1.0 give their instance id instead of a digest.
+    with_data = {s.node_id: s for s in statuses if s.last_log_index > 0 and not s.is_first_release}
     old: list[str] = []
     new: dict[str, None] = {}
     for status in with_data.values():

@@ -114,7 +114,7 @@ def _read_survivors(directories: Sequence[str]) -> list[Survivor]:
         survivors = mark_reformatted([read_survivor(path) for path in dict.fromkeys(directories)])
     for survivor in survivors:
         # It may be the best directory, but only its own version can read it.
-        if survivor.is_whole:
+        if survivor.is_newer_format:
             raise of_later_version(survivor.data_dir, "; ".join(survivor.reasons))
         if survivor.is_embedded:
             raise RefusedError(

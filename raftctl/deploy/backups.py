@@ -114,7 +114,7 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
         with storage_errors():
             found = mark_reformatted([read_survivor(path) for path in copies.values()])
         for survivor in found:
-            if survivor.is_whole:
+            if survivor.is_newer_format:
                 raise of_later_version(Path(survivor.data_dir).name, "; ".join(survivor.reasons))
         if not (ranked := rank(found)):
             raise NotFound(

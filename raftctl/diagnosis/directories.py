@@ -117,7 +117,7 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         text = f"{content.data_dir} cannot be used: {'; '.join(content.reasons)}"
         yield Finding(Severity.CRITICAL, "directory.unusable", name, text, f"ls -la {quote_path(content.data_dir)}")
         return
-    if content.state == DAMAGED and not content.is_whole and locked_by(content.data_dir) is not None:
+    if content.state == DAMAGED and not content.is_newer_format and locked_by(content.data_dir) is not None:
         healing = advise_healing(content.data_dir, content.damaged_files, is_embedded=content.is_embedded)
         text = f"the data of {name} is damaged; {KEEP_RUNNING}"
         evidence = (*content.reasons, healing.step, healing.otherwise)

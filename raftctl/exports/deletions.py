@@ -45,7 +45,7 @@ class Deletion:
     items: dict[bytes, Item] = field(default_factory=dict)
     skipped: int = 0
     """How many locks and leased keys it has also removed."""
-    is_whole: bool = True
+    is_complete: bool = True
     """False if its first batches lie before the oldest base."""
 
     def __str__(self) -> str:
@@ -67,7 +67,7 @@ class DeletionFinder:
         self._unfinished: dict[Hashable, Deletion] = {}
         if first := unfinished_deletion(past.source, self._list, prefix, past.oldest):
             view = next(past.source.read(first, first))
-            self._unfinished[_identity(view, command_of(view))] = Deletion(stamp(view), is_whole=False)
+            self._unfinished[_identity(view, command_of(view))] = Deletion(stamp(view), is_complete=False)
 
     def deletions(self) -> Iterator[Deletion]:
         """Give a deletion after each of its batches that removed a key. Later batches add to the same object."""

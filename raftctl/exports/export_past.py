@@ -90,7 +90,7 @@ class PastExport:
         return True
 
     def _names(self) -> list[bytes]:
-        """Return the prefix, and the prefix that `kv list` prints in this way."""
+        """Return the prefix as typed, and unescaped."""
         shown = None if self._is_hex else key_shown_as(self._prefix)
         return [self._prefix] if shown is None else [self._prefix, shown]
 

@@ -20,7 +20,7 @@ CHANGES_MAX: Final = 16_384
 
 
 class Replay:
-    """The state after entry `position.index`, which begins at a base. Any call may raise CommandError."""
+    """Loads a snapshot, and applies the log to it. Any call may raise CommandError."""
 
     def __init__(self, ctx: CommandContext, past: Past, base: int) -> None:
         self.source = past.source

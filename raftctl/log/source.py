@@ -15,7 +15,7 @@ from raftctl.cluster.view import Member, View, find_one_member
 from raftctl.local.atomic_write import cannot_read
 from raftctl.offline.data_dir import OfflineLog, chunks_of, open_log, storage_errors
 from raftctl.snapshots.download import checked, read_pieces
-from raftctl.snapshots.nodes import CannotGive
+from raftctl.snapshots.nodes import SnapshotUnavailable
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, InternalError, NotFound, Unreachable, UsageError
 from raftnode.cli_common.text import quote
@@ -235,7 +235,7 @@ class MemberSource(LogSource):
         try:
             for _, chunks in checked(self._ctx, pieces, self._member, reader, "reading a snapshot"):
                 yield from chunks
-        except CannotGive as cause:
+        except SnapshotUnavailable as cause:
             raise cause.error from cause
         return reader.stored(f"the snapshot of {self.node}")
 

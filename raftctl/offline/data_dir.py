@@ -50,7 +50,7 @@ class OfflineLog:
     committed_to: int
     """The last entry of this log that is known to be committed. A snapshot may have replaced the later ones."""
     damage: tuple[str, ...]
-    is_whole: bool
+    is_newer_format: bool
     """Whether the unreadable part is not damaged, but was written by a later version."""
     read: Callable[[int, int], Iterator[LogEntryView]]
     """Gives the existing entries from one index to another. Raises CommandError."""
@@ -58,7 +58,7 @@ class OfflineLog:
     def damaged(self) -> CommandError:
         """Return the error for a directory that can be shown only in part."""
         reasons = "; ".join(self.damage)
-        if self.is_whole:
+        if self.is_newer_format:
             return of_later_version(f"the data directory {self.data_dir}", reasons)
         return ConditionFalse(
             f"the data directory {self.data_dir} is damaged: not all damage could be shown",
@@ -95,7 +95,7 @@ def open_log(data_dir: str) -> Iterator[OfflineLog]:
             known_committed=look.known_committed,
             committed_to=_committed_to(look),
             damage=tuple(map(str, look.damage)),
-            is_whole=any(damage.is_whole for damage in look.damage),
+            is_newer_format=any(damage.is_newer_format for damage in look.damage),
             read=read,
         )
 
@@ -125,10 +125,14 @@ def storage_errors() -> Iterator[None]:
                 f"cannot use the data directory {error.path}", error.reason, error.advice, code="E_DATA_DIR"
             ) from error
         except WalDamaged as error:
-            raise damaged(error.file, error.offset, error.reason, error.advice, is_whole=error.is_whole) from error
+            raise damaged(
+                error.file, error.offset, error.reason, error.advice, is_newer_format=error.is_newer_format
+            ) from error
         except SnapshotDamaged as error:
             advice = "use another copy of the snapshot"
-            raise damaged(error.file, error.offset, error.reason, advice, is_whole=error.is_whole) from error
+            raise damaged(
+                error.file, error.offset, error.reason, advice, is_newer_format=error.is_newer_format
+            ) from error
         except NoSpaceError as error:
             raise RefusedError(
                 str(error), "the disk is full", "free some space, or use another disk", code="E_NO_SPACE"
@@ -144,9 +148,9 @@ def chunks_of(stored: StoredSnapshot) -> Iterator[bytes]:
     return read_chunks(stored, RealFilesystem())
 
 
-def damaged(file: str, offset: int, reason: str, advice: str, *, is_whole: bool) -> ConditionFalse:
-    """Return the error for a damaged file, or for one that a later version wrote (`is_whole`)."""
-    if is_whole:
+def damaged(file: str, offset: int, reason: str, advice: str, *, is_newer_format: bool) -> ConditionFalse:
+    """Return the error for a damaged file, or for one that a later version wrote (`is_newer_format`)."""
+    if is_newer_format:
         return of_later_version(file, reason)
     return ConditionFalse(f"{file} is damaged at byte {offset}", reason, advice, code="E_DAMAGED")
 
@@ -240,7 +244,7 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
         found = reader.verify()
         damage = tuple(map(str, found.damage))
         if damage and not damaged:
-            if any(one.is_whole for one in found.damage):
+            if any(one.is_newer_format for one in found.damage):
                 raise of_later_version(data_dir, "; ".join(damage))
             raise ConditionFalse(
                 f"{data_dir} is damaged",

@@ -48,7 +48,7 @@ class Survivor:
     """The last entry that the directory proves to be committed."""
     members: Any = None
     """The Configuration at the last entry."""
-    is_whole: bool = False
+    is_newer_format: bool = False
     """Whether the unreadable part is not damaged, but was written by a later version."""
     damaged_files: tuple[str, ...] = ()
     instance_id: str = ""
@@ -84,9 +84,11 @@ def _read(data_dir: str, fs: Filesystem | None) -> Survivor:
     with DataDirReader(data_dir, fs, skips_covered=True) as reader:
         found = reader.verify()
         reasons = tuple(map(str, found.damage))
-        is_whole = any(damage.is_whole for damage in found.damage)
+        is_newer_format = any(damage.is_newer_format for damage in found.damage)
         files = tuple(damage.file for damage in found.damage)
-        survivor = Survivor(data_dir, DAMAGED if reasons else WHOLE, reasons, is_whole=is_whole, damaged_files=files)
+        survivor = Survivor(
+            data_dir, DAMAGED if reasons else WHOLE, reasons, is_newer_format=is_newer_format, damaged_files=files
+        )
         if (identity := found.identity) is not None:
             survivor = replace(
                 survivor,

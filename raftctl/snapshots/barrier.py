@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import LEADER_S, ROUND_S, fetch_view
 from raftctl.cluster.view import REJECTED, Member, View
-from raftctl.snapshots.nodes import CannotGive, ask_member, view_with_time_left
+from raftctl.snapshots.nodes import SnapshotUnavailable, ask_member, view_with_time_left
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import Unreachable
 from raftnode.wire.client import MemberState, SnapshotInfo, SnapshotTaken, TriggerSnapshot
@@ -80,7 +80,7 @@ def retake_if_stale(cluster: Cluster, member: Member, barrier: Barrier | None, t
     """Return `taken`, or a later snapshot of the member that covers the barrier.
 
     Without a barrier, or if the cluster loses its leader before the member has caught up, the snapshot has what the
-    member had applied. Raises MemberLost, CannotGive, CommandError.
+    member had applied. Raises MemberLost, SnapshotUnavailable, CommandError.
     """
 
     def retake() -> SnapshotTaken:
@@ -99,7 +99,7 @@ def retake_if_stale(cluster: Cluster, member: Member, barrier: Barrier | None, t
 def _await_applied(cluster: Cluster, member: Member, index: int) -> bool:
     """Wait until a member has applied an entry. Return False if it cannot, because the cluster has no leader.
 
-    Raises CannotGive at the deadline, or earlier if the member stays cut off from the leader.
+    Raises SnapshotUnavailable at the deadline, or earlier if the member stays cut off from the leader.
     """
     wait_limit = cluster.deadline.for_one_try(LEADER_S)
     now: Member | None = member
@@ -118,7 +118,7 @@ def _await_applied(cluster: Cluster, member: Member, index: int) -> bool:
             break
     what = f"{member.name} is behind"
     state = "it was removed" if now is None else f"it is {now.condition}"
-    raise CannotGive(
+    raise SnapshotUnavailable(
         what,
         Unreachable(
             f"{what}: its snapshot may lack acknowledged writes",

@@ -11,8 +11,8 @@ from raftctl.cluster.view import Member
 from raftctl.offline.data_dir import damaged
 from raftctl.output.progress import ProgressDisplay
 from raftctl.snapshots.nodes import (
-    CannotGive,
     MemberLost,
+    SnapshotUnavailable,
     ask_member,
 )
 from raftnode.cli_common.errors import (
@@ -40,7 +40,7 @@ def checked(
 ) -> Iterator[tuple[bytes, list[bytes]]]:
     """Give the bytes of each piece, and the machine's chunks that end in it, with the checks of a restore.
 
-    `verb` begins the progress line. Raises MemberLost, CannotGive, CommandError.
+    `verb` begins the progress line. Raises MemberLost, SnapshotUnavailable, CommandError.
     """
     first = next(pieces)
     snapshot = first.snapshot
@@ -52,8 +52,8 @@ def checked(
             reader.finish()
         except Malformed as error:
             file, advice = f"{snapshot.file} at {member.address}", "save from another member with --from"
-            damage = damaged(file, error.offset, error.reason, advice, is_whole=error.is_whole)
-            raise CannotGive(f"the snapshot of {member.name} is damaged", damage) from error
+            damage = damaged(file, error.offset, error.reason, advice, is_newer_format=error.is_newer_format)
+            raise SnapshotUnavailable(f"the snapshot of {member.name} is damaged", damage) from error
     found = reader.head and (reader.head.index, reader.head.term)
     if found != (snapshot.index, snapshot.term):
         wrong = InternalError(
@@ -61,7 +61,7 @@ def checked(
             f"{found}, not {snapshot}",
             "repeat the command, or save from another member with --from",
         )
-        raise CannotGive(f"{member.name} sent a snapshot that does not match the announced one", wrong)
+        raise SnapshotUnavailable(f"{member.name} sent a snapshot that does not match the announced one", wrong)
 
 
 def read_pieces(
@@ -70,7 +70,7 @@ def read_pieces(
     """Give a snapshot file's pieces in order, over as many connections as that takes.
 
     If the member is lost, the copy waits for it, and continues where it stopped. It waits only for SILENT_S if it can
-    start again from another member. Raises MemberLost, CannotGive, CommandError.
+    start again from another member. Raises MemberLost, SnapshotUnavailable, CommandError.
     """
     snapshot: SnapshotInfo | None = None
     request = ReadSnapshot(0, index, term, 0, min(FIRST_PIECE_BYTES, PIECE_BYTES))
@@ -93,14 +93,14 @@ def read_pieces(
             changed = ConflictError(
                 "the node has another snapshot of this index now", f"its file was {snapshot.file}", "repeat the command"
             )
-            raise CannotGive(f"{member.name} has replaced its snapshot", changed)
+            raise SnapshotUnavailable(f"{member.name} has replaced its snapshot", changed)
         if piece.offset != offset or not piece.data or zlib.crc32(piece.data) != piece.checksum:
             bad = InternalError(
                 f"{member.address} sent an invalid snapshot chunk",
                 f"at byte {offset} of {snapshot.file}",
                 "repeat the command, or save from another member with --from",
             )
-            raise CannotGive(f"{member.name} sent an invalid snapshot chunk", bad)
+            raise SnapshotUnavailable(f"{member.name} sent an invalid snapshot chunk", bad)
         offset += len(piece.data)
         if not quick.passed:
             piece_bytes = min(2 * piece_bytes, PIECE_BYTES)

@@ -144,7 +144,7 @@ def read_standard_input(
         contents = _contents("standard input", chunks(), depth, separator)
     except Malformed as error:
         advice = "use another copy of the snapshot"
-        found = damaged("standard input", error.offset, error.reason, advice, is_whole=error.is_whole)
+        found = damaged("standard input", error.offset, error.reason, advice, is_newer_format=error.is_newer_format)
         raise (explained(found, "", passage) or found) from error
     except OSError as error:
         raise UsageError(
@@ -165,7 +165,7 @@ def _contents(
     except FrameError as error:
         # Its checksums may be right if another state machine or a faulty program wrote it.
         reason, advice = f"it is not a snapshot of the key-value store: {error}", "use another copy of the snapshot"
-        raise damaged(name, 0, reason, advice, is_whole=isinstance(error, UnknownPartFormat)) from error
+        raise damaged(name, 0, reason, advice, is_newer_format=isinstance(error, UnknownPartFormat)) from error
 
 
 def head_record(stored: StoredSnapshot) -> dict[str, Any]:

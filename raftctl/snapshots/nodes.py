@@ -86,7 +86,7 @@ class MemberLost(Unreachable):
     """The member hangs, has ended or is stopping. Another member may still answer the request."""
 
 
-class CannotGive(Exception):
+class SnapshotUnavailable(Exception):
     """The member answers, but cannot give a snapshot, or is too slow. Another member may do better.
 
     If none can, the user sees `error`.
@@ -142,7 +142,7 @@ def _watch(cluster: Cluster, addresses: Sequence[str], silent_s: float) -> Itera
 def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: float = 0.0) -> T:
     """Return a member's answer to a repeatable request that may take until the deadline.
 
-    `resume_s` is how long a lost member may take to come back. Raises MemberLost, CannotGive, CommandError.
+    `resume_s` is how long a lost member may take to come back. Raises MemberLost, SnapshotUnavailable, CommandError.
     """
     wait_limit: Deadline | None = None
     while True:
@@ -154,11 +154,11 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
             failure = found.failures[member.address]
             if isinstance(failure, ConnectionDenied):
                 # The copies of access.toml may differ.
-                raise CannotGive(f"{member.name} rejects this client", command_error(denied_error(failure)))
+                raise SnapshotUnavailable(f"{member.name} rejects this client", command_error(denied_error(failure)))
             if cluster.deadline.passed and not silent and wait_limit is None:
                 late = f"{member.name} has not finished within {cluster.deadline.seconds:.3g} s"
                 advice = "set a longer timeout, such as --timeout 10m; repeating the command is safe"
-                raise CannotGive(late, Unreachable(late, "it is up, and may still be working", advice))
+                raise SnapshotUnavailable(late, Unreachable(late, "it is up, and may still be working", advice))
             why = failure.reason
         elif failed.code is ErrorCode.SHUTTING_DOWN:
             why = failed.message
@@ -168,7 +168,7 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
             # A denial ends with a command, which no word may follow.
             is_denied = failed.code is ErrorCode.DENIED
             what = f"{member.name} does not allow this" if is_denied else f"{failed.message} on {member.name}"
-            raise CannotGive(what, command_error(failed_error(failed)))
+            raise SnapshotUnavailable(what, command_error(failed_error(failed)))
         if wait_limit is None:
             wait_limit = cluster.deadline.capped(max(resume_s - (SILENT_S if silent else 0.0), 0.0))
         if not wait_limit.pause():
@@ -179,16 +179,16 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
             )
 
 
-def given_by_any(
+def snapshot_from_any_member(
     ctx: CommandContext,
     cluster: Cluster,
     first: Member,
-    give: Callable[[Member], T],
+    fetch: Callable[[Member], T],
     *,
     each_s: float = 0.0,
     existing: bool = False,
 ) -> tuple[Member, T]:
-    """Return the result of `give` and the member that gave it: `first`, or another one if `first` cannot.
+    """Return the result of `fetch` and the member that gave it: `first`, or another one if `first` cannot.
 
     The other one is chosen as `furthest_member` says. With `each_s`, it gets that many seconds, not only the time until
     the deadline. Raises CommandError if no member can give it.
@@ -198,17 +198,17 @@ def given_by_any(
     reasons: list[str] = []
     while True:
         try:
-            given = give(member)
+            result = fetch(member)
         except MemberLost as error:
             failures[member.id] = error
             reasons.append(error.what)
-        except CannotGive as cause:
+        except SnapshotUnavailable as cause:
             failures[member.id] = cause.error
             reasons.append(cause.what)
         else:
             for reason in reasons:
                 ctx.note(f"{reason}: {member.name} provides the snapshot instead")
-            return member, given
+            return member, result
         if each_s:
             cluster.deadline = Deadline(each_s)
         other = _other_member(cluster, failures, existing=existing)

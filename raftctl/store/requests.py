@@ -180,10 +180,10 @@ def write(ctx: CommandContext, key: bytes, change: kv.KvCommand, expected: type[
 def evaluate(cluster: Cluster, key: bytes, change: kv.KvCommand) -> bytes:
     """Return the encoded result that `change` of a key would have now, and write nothing. Raises CommandError."""
     command = kv.encode(change)
-    # Only 0.1.0 reports no TLS status. It would hang up if asked to evaluate a write, so this program does that.
+    # A node of 0.1.0 would hang up if asked to evaluate a write, so this program does that.
     # It knows only basic commands.
     is_basic = isinstance(change, kv.BasicCommand)
-    if not is_basic or cluster.leader_status(cluster.deadline.seconds).tls is not None:
+    if not is_basic or not cluster.leader_status(cluster.deadline.seconds).is_first_release:
         return cluster.call(EvaluateWrite(0, command)).result
     found = kv_result(cluster.call(Read(0, kv.encode(kv.Get(key)))).result, kv.GetResult, key)
     return _apply(command, found)

@@ -48,8 +48,8 @@ def format_command(cluster: ClusterFile, node: ClusterNode) -> str:
 def peer_record_of(status: NodeStatus) -> PeerRecord:
     """Return the information from a running node's status."""
     known = {member.id: member.instance_id for member in status.members}
-    # Only a node of 0.1.0 reports no TLS status. It reports its instance id, not a digest.
-    instance = "" if status.tls is None else status.instance_id
+    # A node of 0.1.0 reports its instance id, not a digest.
+    instance = "" if status.is_first_release else status.instance_id
     return PeerRecord(status.node_id, instance, known, status.last_log_index > 0, True)
 
 

@@ -65,11 +65,11 @@ StoredMachine = tuple[str, int, tuple[int, ...]]
 class DataDirError(RaftError):
     """A data directory cannot be used. `reason` says why, `advice` what to do.
 
-    `is_whole`: nothing is damaged, but this version does not know the format.
+    `is_newer_format`: nothing is damaged, but this version does not know the format.
     """
 
-    def __init__(self, path: str, reason: str, advice: str, *, is_whole: bool = False) -> None:
-        self.is_whole = is_whole
+    def __init__(self, path: str, reason: str, advice: str, *, is_newer_format: bool = False) -> None:
+        self.is_newer_format = is_newer_format
         self.path = path
         self.reason = reason
         self.advice = advice
@@ -204,7 +204,7 @@ def read_identity(path: StrPath, fs: Filesystem | None = None) -> NodeIdentity:
 
 def _too_new(path: str, reason: str) -> NoDataDir:
     advice = "run the version of raftnode that wrote it, or a newer one"
-    return NoDataDir(path, f"{data_files.IDENTITY} {reason}", advice, is_whole=True)
+    return NoDataDir(path, f"{data_files.IDENTITY} {reason}", advice, is_newer_format=True)
 
 
 def read_instances(path: StrPath, fs: Filesystem | None = None) -> dict[int, str]:

@@ -55,7 +55,7 @@ _T = TypeVar("_T")
 class Damage(msgspec.Struct, frozen=True):
     """Data that differs from what was written. `index` is the first log entry that it concerns; 0: none.
 
-    `is_whole`: nothing is damaged, but this version cannot read it. A later one wrote it.
+    `is_newer_format`: nothing is damaged, but this version cannot read it. A later one wrote it.
     """
 
     file: str
@@ -63,7 +63,8 @@ class Damage(msgspec.Struct, frozen=True):
     index: int
     reason: str
     advice: str
-    is_whole: bool = False
+    is_newer_format: bool = msgspec.field(default=False, name="is_whole")
+    """`log verify` prints this struct, and its JSON keeps the former name."""
 
     def __str__(self) -> str:
         return f"{self.file}, byte {self.offset}: {self.reason}"
@@ -194,7 +195,7 @@ class DataDirReader:
             if permission_denied(error):
                 raise
             file = posixpath.join(self.path, name)
-            self.damage.append(Damage(file, 0, 0, error.reason, error.advice, error.is_whole))
+            self.damage.append(Damage(file, 0, 0, error.reason, error.advice, error.is_newer_format))
             return None
 
     def _examine_wal(self) -> Wal:
@@ -325,9 +326,11 @@ class DataDirReader:
             raise error
         match error:
             case WalDamaged():
-                damage = Damage(error.file, error.offset, error.index, error.reason, error.advice, error.is_whole)
+                damage = Damage(
+                    error.file, error.offset, error.index, error.reason, error.advice, error.is_newer_format
+                )
             case SnapshotDamaged():
-                damage = Damage(error.file, error.offset, 0, error.reason, error.advice, error.is_whole)
+                damage = Damage(error.file, error.offset, 0, error.reason, error.advice, error.is_newer_format)
             case _:
                 advice = "check the path, its permissions and the disk"
                 damage = Damage(path, 0, 0, str(error), advice, isinstance(error, OtherFormat))

@@ -88,23 +88,23 @@ def damage_summary(error: StorageError) -> str:
 class WalDamaged(FileDamaged):
     """The log is damaged. The node must not start.
 
-    `is_whole`: the checksum is right, so a later version may have written it.
+    `is_newer_format`: the checksum is right, so a later version may have written it.
     """
 
-    def __init__(self, file: str, offset: int, index: int, reason: str, *, is_whole: bool = False) -> None:
+    def __init__(self, file: str, offset: int, index: int, reason: str, *, is_newer_format: bool = False) -> None:
         self.file = file
         self.offset = offset
         self.index = index
         self.reason = reason
-        self.is_whole = is_whole
+        self.is_newer_format = is_newer_format
         advice = (
             LATER_ADVICE
-            if is_whole
+            if is_newer_format
             else "the log before this entry is intact, but this node may have acknowledged what follows: do not "
             "truncate it by hand; remove the node from the cluster and bring it back as a new member with an "
             "empty data directory"
         )
-        what = "cannot be read" if is_whole else "is damaged"
+        what = "cannot be read" if is_newer_format else "is damaged"
         super().__init__(f"{file} {what} at byte {offset} (log index {index}): {reason}", advice)
 
 
@@ -396,7 +396,7 @@ class SegmentScan:
             return decode_batch(self._window.read(offset, header.size), header, salt)
         except (msgspec.MsgspecError, RecursionError) as error:
             reason = f"the checksum is right and the contents are invalid: {error}"
-            raise WalDamaged(self._window.file.path, offset, self.next_index, reason, is_whole=True) from error
+            raise WalDamaged(self._window.file.path, offset, self.next_index, reason, is_newer_format=True) from error
 
     def _judge(self, offset: int, header: BatchHeader | None) -> None:
         """Decide whether an invalid batch is torn or damaged: set `torn_bytes`, or raise WalDamaged."""

@@ -44,19 +44,19 @@ _READ_BYTES: Final = 1 << 20
 class SnapshotDamaged(FileDamaged):
     """A snapshot file differs from what was written."""
 
-    def __init__(self, file: str, offset: int, reason: str, *, is_whole: bool = False) -> None:
-        """`is_whole`: nothing is damaged, but the file has the format of a later version."""
+    def __init__(self, file: str, offset: int, reason: str, *, is_newer_format: bool = False) -> None:
+        """`is_newer_format`: nothing is damaged, but the file has the format of a later version."""
         self.file = file
         self.offset = offset
         self.reason = reason
-        self.is_whole = is_whole
+        self.is_newer_format = is_newer_format
         advice = (
             LATER_ADVICE
-            if is_whole
+            if is_newer_format
             else "if this node cannot start, remove it from the cluster and bring it back as a new member with an "
             "empty data directory"
         )
-        what = "cannot be read" if is_whole else "is damaged"
+        what = "cannot be read" if is_newer_format else "is damaged"
         super().__init__(f"{file} {what} at byte {offset}: {reason}", advice)
 
 
@@ -102,10 +102,10 @@ class SnapshotHead(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Malformed(Exception):
-    """The bytes at `offset` are not those of a snapshot, or the snapshot has another format (`is_whole`)."""
+    """The bytes at `offset` are not those of a snapshot, or the snapshot has another format (`is_newer_format`)."""
 
-    def __init__(self, offset: int, reason: str, *, is_whole: bool = False) -> None:
-        self.is_whole = is_whole
+    def __init__(self, offset: int, reason: str, *, is_newer_format: bool = False) -> None:
+        self.is_newer_format = is_newer_format
         self.offset = offset
         self.reason = reason
         super().__init__(reason)
@@ -216,7 +216,7 @@ class BlockReader:
             raise Malformed(len(MAGIC), f"its header is invalid: {error}") from error
         if head.format_version not in (FORMAT_VERSION, FORMAT_EXACT):
             reason = f"it has format {head.format_version}, and this program reads {FORMAT_VERSION} and {FORMAT_EXACT}"
-            raise Malformed(len(MAGIC), reason, is_whole=True)
+            raise Malformed(len(MAGIC), reason, is_newer_format=True)
         return head
 
 
@@ -235,7 +235,7 @@ def read_head(path: str, fs: Filesystem) -> StoredSnapshot:
             raise Malformed(size, "the file ends early")
         checksum, created_at = _read_end(file.pread(_END.size, size - _END.size), size - _END.size)
     except Malformed as error:
-        raise SnapshotDamaged(path, error.offset, error.reason, is_whole=error.is_whole) from error
+        raise SnapshotDamaged(path, error.offset, error.reason, is_newer_format=error.is_newer_format) from error
     finally:
         file.close()
     return _stored(reader.head, size, created_at, path, checksum)
@@ -301,7 +301,7 @@ def _checked_chunks(stored: StoredSnapshot, read: Callable[[int], bytes]) -> Ite
             yield from reader.feed(data)
         reader.finish()
     except Malformed as error:
-        raise SnapshotDamaged(stored.path, error.offset, error.reason, is_whole=error.is_whole) from error
+        raise SnapshotDamaged(stored.path, error.offset, error.reason, is_newer_format=error.is_newer_format) from error
     head = reader.head
     found = head and (head.index, head.term, reader.checksum)
     if found != (stored.index, stored.term, stored.checksum):

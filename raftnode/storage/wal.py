@@ -614,7 +614,7 @@ class Wal(LogStorage):
                 break
             except WalDamaged as error:
                 damage.append(error)
-                if covered is None or error.is_whole or segment_number(error.file) <= skip.segment:
+                if covered is None or error.is_newer_format or segment_number(error.file) <= skip.segment:
                     raise damage[0] from None
                 self._close_segments()
                 skip = Skip(segment_number(error.file), skip.covered or covered())

@@ -282,7 +282,7 @@ class Node:
         data_dir = DataDir.open(DATA, self.fs)
         if data_dir.identity.level > self.level:
             data_dir.close()
-            raise DataDirError(DATA, "identity.json has format 2", "run a newer version", is_whole=True)
+            raise DataDirError(DATA, "identity.json has format 2", "run a newer version", is_newer_format=True)
         transport = _Transport(self, self._boot)
         snapshots = SnapshotStore(data_dir.snapshots_path, self.fs, self.snapshot_keep, wall_clock=self.wall_clock)
         wal = self.storage = Wal.open(

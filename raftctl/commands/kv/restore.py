@@ -128,7 +128,7 @@ def _export_deletion(
     lost = ConditionFalse(
         "the first keys of this deletion are no longer available", reach, from_backup, code="E_INCOMPLETE"
     )
-    return _Source(str(found), {"deletion": record}, {"deletion": first}, None if found.is_whole else lost)
+    return _Source(str(found), {"deletion": record}, {"deletion": first}, None if found.is_complete else lost)
 
 
 def _check_rights(cluster: Cluster) -> None:

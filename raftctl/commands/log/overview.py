@@ -230,7 +230,7 @@ def verify(
         with DataDirReader(data_dir, UncachedFilesystem()) as look:
             found = look.verify()
         damage = list(found.damage)
-        if damage and not damage[0].is_whole and locked_by(data_dir) is not None:
+        if damage and not damage[0].is_newer_format and locked_by(data_dir) is not None:
             is_embedded = found.identity is not None and found.identity.machine is not None
             for position, each in enumerate(damage):
                 healing = advise_healing(data_dir, [each.file], is_embedded=is_embedded)
@@ -264,7 +264,7 @@ def verify(
             "damage": to_builtins(damage),
         }
     first = damage[0] if damage else None
-    later = None if first is None or not first.is_whole else of_later_version(data_dir, first.reason)
+    later = None if first is None or not first.is_newer_format else of_later_version(data_dir, first.reason)
     verdict = "whole" if first is None else "DAMAGED" if later is None else "OF A LATER VERSION"
     ctx.output.emit(
         Report(

@@ -239,7 +239,7 @@ def drain(
 
         def knows(status: NodeStatus) -> bool:
             # A node of 0.1.0 stores the drain, but its status does not show it.
-            return status.tls is None or change.holds(build_view([status]))
+            return status.is_first_release or change.holds(build_view([status]))
 
         def still_needed(now: View) -> str:
             """Return why the member cannot be stopped yet; empty if it can."""

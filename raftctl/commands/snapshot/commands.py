@@ -26,14 +26,14 @@ from raftctl.snapshots.barrier import (
 from raftctl.snapshots.files import head_record, read_snapshot
 from raftctl.snapshots.nodes import (
     COLUMNS,
-    CannotGive,
     MemberLost,
+    SnapshotUnavailable,
     ask_watched,
     choose,
     every_answer,
     furthest_member,
-    given_by_any,
     missing_answer,
+    snapshot_from_any_member,
     snapshot_record,
     view_with_time_left,
 )
@@ -164,7 +164,7 @@ def _take_on_leader(ctx: CommandContext, cluster: Cluster, view: View, leader: M
             return take_snapshot(cluster, member, barrier_of(view))
 
     try:
-        return given_by_any(ctx, cluster, leader, take)
+        return snapshot_from_any_member(ctx, cluster, leader, take)
     except Unreachable as error:
         unknown = _unknown(leader, error.why, LIST)
         if (other := furthest_member(view, {leader.id})) is not None:
@@ -204,7 +204,7 @@ def _take(
                     )
             except MemberLost as lost:
                 errors.append(_unknown(member, lost.why, raftctl("snapshot list --node", member.name)))
-            except CannotGive as cause:
+            except SnapshotUnavailable as cause:
                 errors.append(cause.error)
     # An unknown outcome decides the exit code, because the other codes mean that nothing was done.
     errors.sort(key=lambda error: not isinstance(error, UnknownOutcomeError))

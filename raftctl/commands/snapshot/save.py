@@ -34,11 +34,11 @@ from raftctl.snapshots.barrier import (
 )
 from raftctl.snapshots.download import checked, read_pieces
 from raftctl.snapshots.nodes import (
-    CannotGive,
     MemberLost,
+    SnapshotUnavailable,
     ask_member,
     first_member,
-    given_by_any,
+    snapshot_from_any_member,
     view_with_time_left,
 )
 from raftctl.snapshots.rotation import Backups, Rotation
@@ -201,12 +201,14 @@ def _save_present(
         target = _Target(file, replace=force, mode=mode, shared=backups is not None)
         if dry_run:
             would_save = partial(_would_save, ctx, cluster, file=file, backups=backups, existing=existing)
-            _given(ctx, cluster, member, would_save, existing=existing, only=from_ is not None)
+            _from_any_member(ctx, cluster, member, would_save, existing=existing, only=from_ is not None)
             return
         save_from = partial(
             _save_from, ctx, cluster, barrier=barrier, target=target, existing=existing, only=from_ is not None
         )
-        member, (snapshot, sha256) = _given(ctx, cluster, member, save_from, existing=existing, only=from_ is not None)
+        member, (snapshot, sha256) = _from_any_member(
+            ctx, cluster, member, save_from, existing=existing, only=from_ is not None
+        )
         if target.is_file:
             _confirm(ctx, cluster, member, snapshot)
         after = _view_after(ctx, cluster)
@@ -258,13 +260,15 @@ def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None
         raise failure
 
 
-def _missing_entries(giver: Member, index: int, before: View, after: View | None, *, is_named: bool) -> tuple[int, str]:
+def _missing_entries(
+    source: Member, index: int, before: View, after: View | None, *, is_named: bool
+) -> tuple[int, str]:
     """Return how many entries a copy that ends at `index` lacks, and the warning about them, if there is one."""
-    name, barrier = giver.name, barrier_of(before)
+    name, barrier = source.name, barrier_of(before)
     # Otherwise the member's own log does not show what the copy lacks.
-    had_all = barrier is not None and max(index, longest_log(giver)) >= barrier.commit_index
-    is_chosen = had_all and after is not None and _is_current(after, giver, is_named=is_named)
-    log_end = longest_log(giver, *(() if is_chosen else (after or before).members))
+    had_all = barrier is not None and max(index, longest_log(source)) >= barrier.commit_index
+    is_chosen = had_all and after is not None and _is_current(after, source, is_named=is_named)
+    log_end = longest_log(source, *(() if is_chosen else (after or before).members))
     missing = max(log_end - index, 0)
     if is_chosen and missing:
         ends = f"the copy ends at entry {index}, and the log of {name} ended at entry {log_end}"
@@ -288,12 +292,12 @@ def _view_after(ctx: CommandContext, cluster: Cluster) -> View | None:
         return None
 
 
-def _is_current(view: View, giver: Member, *, is_named: bool) -> bool:
+def _is_current(view: View, source: Member, *, is_named: bool) -> bool:
     """Return whether the member that gave the snapshot still leads, or was named and is in contact with the leader."""
-    now = next((member for member in view.members if member.id == giver.id), None)
+    now = next((member for member in view.members if member.id == source.id), None)
     if now is None or why_not_led(view):
         return False
-    return now.up if is_named else now.role == giver.role == "leader" and now.term == giver.term
+    return now.up if is_named else now.role == source.role == "leader" and now.term == source.term
 
 
 def _check_words(file: str | None, to: str | None, keep: int | None, data_dir: str | None, *, force: bool) -> None:
@@ -327,19 +331,19 @@ class _Target(NamedTuple):
         return self.file != STANDARD_OUTPUT and not is_special(self.file)
 
 
-def _given(
-    ctx: CommandContext, cluster: Cluster, member: Member, give: Callable[[Member], T], *, existing: bool, only: bool
+def _from_any_member(
+    ctx: CommandContext, cluster: Cluster, member: Member, fetch: Callable[[Member], T], *, existing: bool, only: bool
 ) -> tuple[Member, T]:
-    """Return the result of `give` for this member, or for another one if it cannot. `only`: the user named it."""
+    """Return the result of `fetch` for this member, or for another one if it cannot. `only`: the user named it."""
     if not only:
-        return given_by_any(ctx, cluster, member, give, each_s=ctx.timeout, existing=existing)
+        return snapshot_from_any_member(ctx, cluster, member, fetch, each_s=ctx.timeout, existing=existing)
     other = "take it from another member: " + ctx.command_line(from_=None)
     try:
-        return member, give(member)
+        return member, fetch(member)
     except MemberLost as error:
         error.next_step = other
         raise
-    except CannotGive as cause:
+    except SnapshotUnavailable as cause:
         is_full = cause.error.code == "E_NO_SPACE"
         if is_full:
             cause.error.what = f"{member.name} cannot provide a snapshot: {cause.error.what}"
@@ -360,7 +364,7 @@ def _save_from(
 ) -> tuple[SnapshotInfo, str]:
     """Have a member take a snapshot, and copy it. Return its description and its SHA-256.
 
-    Raises MemberLost, CannotGive, CommandError.
+    Raises MemberLost, SnapshotUnavailable, CommandError.
     """
     index = term = 0
     if not existing:
@@ -377,7 +381,7 @@ def _save_from(
         ) as write:
             for data, _ in checked(ctx, chain([first], pieces), member, BlockReader(), "saving"):
                 write(data)
-    except CannotGive as cause:
+    except SnapshotUnavailable as cause:
         if target.is_file:
             raise
         cause.error.details = ["only part of it was written"]
@@ -412,7 +416,7 @@ def _would_save(
     if existing and not kept.snapshots:
         what = f"{name} has no snapshot"
         advice = "omit --existing: the member then takes a snapshot"
-        raise CannotGive(what, NotFound(what, "none was taken there yet", advice))
+        raise SnapshotUnavailable(what, NotFound(what, "none was taken there yet", advice))
     index = kept.snapshots[0].index if existing else None
     # A new snapshot has at least what the member has applied, and that of a leader has all acknowledged writes.
     applied = 0 if member.status is None else member.status.applied_index

@@ -255,8 +255,7 @@ def failure_of_later(answer: Answer) -> Failed | None:
         assert isinstance(answer, Failed), "a GetStatus has no other answer"
         return answer
     status = answer.status
-    # Only the status of version 0.1.0 says nothing about TLS.
-    if status.tls is not None:
+    if not status.is_first_release:
         return None
     return with_own_version(unknown_request(0, status.node_name, status.version))
 
