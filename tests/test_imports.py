@@ -273,7 +273,7 @@ def violations(root: Path) -> list[str]:
     return found
 
 
-def _arrows(root: Path) -> dict[str, set[str]]:
+def arrows_of(root: Path) -> dict[str, set[str]]:
     """Return what each module imports of this project: at the top, inside functions, and for types only."""
     modules = _read_modules(root)
     arrows: dict[str, set[str]] = {}
@@ -319,7 +319,7 @@ def circles(arrows: dict[str, set[str]]) -> list[list[str]]:
 
 def test_no_modules_import_each_other_in_a_circle() -> None:
     """Arrows point down only, those inside functions and behind TYPE_CHECKING included."""
-    assert circles(_arrows(ROOT)) == []
+    assert circles(arrows_of(ROOT)) == []
 
 
 @pytest.mark.parametrize(
@@ -336,7 +336,7 @@ def test_a_planted_circle_is_found(tmp_path: Path, first: str, second: str) -> N
     (tmp_path / "raftnode").mkdir()
     for name, source in (("a", first), ("b", second), ("c", "from raftctl.a import z"), ("d", "import raftctl.a")):
         (tmp_path / "raftctl" / f"{name}.py").write_text(source)
-    (found,) = circles(_arrows(tmp_path))
+    (found,) = circles(arrows_of(tmp_path))
     assert {"raftctl.a", "raftctl.b"} <= set(found)
     assert "raftctl.d" not in found
 
@@ -344,7 +344,7 @@ def test_a_planted_circle_is_found(tmp_path: Path, first: str, second: str) -> N
 def test_command_modules_do_not_import_each_other() -> None:
     """A verb's module is nobody's library: what two verbs need stands in their group's shared module or in a street."""
     commands = {f"raftctl.commands.{entry.location.partition(':')[0]}" for entry in registry.COMMANDS.values()}
-    arrows = _arrows(ROOT)
+    arrows = arrows_of(ROOT)
     found = {(name, target) for name in arrows for target in arrows[name] if target in commands}
     assert found == set()
 
