@@ -72,7 +72,7 @@ MANUALS: Final = (
         "raft-operations",
         7,
         "install, change, back up and repair a Raft cluster",
-        (*(f"how-to/{task}" for task in TASKS), "guarantees"),
+        (*(f"how-to/{task}" for task in TASKS), "reference/restore", "guarantees"),
     ),
     Manual(
         "raftnode-embedded", 7, "replicate an object of a Python program", ("how-to/embedded", "reference/embedded")
