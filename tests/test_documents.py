@@ -343,4 +343,4 @@ def test_only_some_pages_name_releases() -> None:
     releases = re.findall(r"^## ([\d.]+)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
     release = re.compile(rf"(?<![\d.])(?:{'|'.join(map(re.escape, releases))})(?!\.?\d)")
     naming = {page.name for page in pages.all_pages() if release.search(page.read_text())}
-    assert naming == {"CHANGELOG.md", "upgrade.md", "protocol.md", "files.md"}
+    assert naming == {"CHANGELOG.md", "upgrade.md", "upgrade-older.md", "protocol.md", "files.md"}

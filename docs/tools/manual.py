@@ -51,6 +51,7 @@ TASKS: Final = (
     "troubleshooting",
     "monitoring",
     "by-hand",
+    "upgrade-older",
 )
 """The pages in docs/how-to that make up the operator's manual."""
 MANUALS: Final = (
