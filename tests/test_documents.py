@@ -19,6 +19,7 @@ from raftctl.cli import registry
 from raftctl.cli.command import Opt
 from raftctl.cli.parser import fill_bare, leading_options, parse
 from raftnode import commands as raftnode_commands
+from tests.compatibility.releases import RELEASES
 from tests.support.documents import OPERATIONS, blocks, long_paragraphs
 from tests.support.paths import ROOT
 
@@ -33,6 +34,14 @@ SNIPPET_TESTS = {
 }
 """Each page with Python code, and the file of the tests that run that code."""
 SCRIPTS = sorted(ROOT.glob("examples/**/*.sh"))
+SHIPPED = ("raftctl", "raftnode", "examples", "packaging")
+OLD_SPELLINGS = {
+    "File systems": "FILE SYSTEMS",
+    "Move a node to another address": "MOVE A NODE TO ANOTHER ADDRESS",
+    "see snapshot restore": "RAFTCTL SNAPSHOT RESTORE",
+    "raftctl snapshot restore": "RAFTCTL SNAPSHOT RESTORE",
+}
+"""The headings that a release cites without capitals."""
 
 COMMAND = re.compile(r"(?<![\w.-])(raftctl|raftnode) ((?: '[^'\n]*'|[^|;&)`\n])*)")
 """A command line up to where the shell's own signs begin."""
@@ -286,19 +295,33 @@ def test_the_index_links_to_every_page() -> None:
 
 
 def shipped_text() -> str:
-    """Return the programs, scripts, units and alerts, with the citations that the doctor assembles."""
-    paths = [
-        path for folder in ("raftctl", "raftnode", "examples", "packaging") for path in ROOT.glob(f"{folder}/**/*")
-    ]
+    """Return the programs, scripts, units and alerts."""
+    paths = [path for folder in SHIPPED for path in ROOT.glob(f"{folder}/**/*")]
     files = [path for path in paths if path.is_file() and "__pycache__" not in path.parts]
-    text = "\n".join(path.read_text(errors="replace") for path in files).replace("{heading} in {MANUAL_PAGE}", "")
+    return as_printed("\n".join(path.read_text(errors="replace") for path in files))
+
+
+def released_text(release: str) -> str:
+    """Return the same of a release, from the history of this repository."""
+    command = ["git", "grep", "-h", "-I", "--no-line-number", "", RELEASES[release]["commit"], "--", *SHIPPED]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, errors="replace")
+    if done.returncode != 0:
+        pytest.skip(f"the source of {release} is not in this clone: {done.stderr.strip()}")
+    text = as_printed(done.stdout)
+    for spelling, heading in OLD_SPELLINGS.items():
+        text = text.replace(f" {spelling} in ", f" {heading} in ")
+    return text
+
+
+def as_printed(source: str) -> str:
+    """Join the lines of strings and comments, and complete the citations that the doctor assembles."""
+    text = source.replace("{heading} in {MANUAL_PAGE}", "")
     text = re.sub(r"\{facts.recovery_section\('(.+?)'\)\}", r"\1 in {MANUAL_PAGE}", text)
-    return text.replace("{MANUAL_PAGE}", "raft-operations(7)")
+    return re.sub(r'(?:\bf"|"|\s#|\s)+', " ", text.replace("{MANUAL_PAGE}", "raft-operations(7)"))
 
 
-def dead_citations(source: str) -> list[str]:
+def dead_citations(text: str) -> list[str]:
     """Return the manual pages, sections, files and anchors that a text names in vain."""
-    text = re.sub(r'(?:\bf"|"|\s#|\s)+', " ", source)
     titles = {
         str(manual): {pages.plain(node).upper() for page in manual.pages for node in pages.headings(page).values()}
         for manual in MANUALS
@@ -319,6 +342,14 @@ def test_every_page_and_section_that_the_programs_cite_exists() -> None:
     """A citation has a heading in capitals: "see REPLACE A NODE in raft-operations(7)"."""
     text = shipped_text()
     assert text.count(" in raft-operations(7)") > 25
+    assert dead_citations(text) == []
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_every_page_and_section_that_a_release_cites_still_exists(release: str) -> None:
+    """During an upgrade, an operator reads the messages of old nodes and scripts with the new manual."""
+    text = released_text(release)
+    assert " in raftctl(1)" in text
     assert dead_citations(text) == []
 
 
