@@ -20,7 +20,7 @@ from raftctl.cli.command import Opt
 from raftctl.cli.parser import fill_bare, leading_options, parse
 from raftnode import commands as raftnode_commands
 from tests.compatibility.releases import RELEASES
-from tests.support.documents import OPERATIONS, blocks, long_paragraphs
+from tests.support.documents import OPERATIONS, README, blocks, long_paragraphs
 from tests.support.paths import ROOT
 
 DOCUMENTS = [page.relative_to(ROOT) for page in pages.all_pages() if not page.match("docs/reference/python-*.md")]
@@ -285,6 +285,12 @@ def test_the_page_for_operators_lists_every_script() -> None:
     scripts = [script.relative_to(folder) for script in (*folder.glob("*.sh"), *folder.glob("three-node/*.sh"))]
     text = (folder / "README.md").read_text()
     assert [script for script in scripts if f"]({script})" not in text] == []
+
+
+def test_the_readme_is_short_and_has_its_picture() -> None:
+    """The picture follows the first commands, so that it does not push them off the first screen."""
+    assert len(README.splitlines()) <= 115
+    assert README.index("```sh") < README.index("](docs/images/status.svg)")
 
 
 def test_the_index_links_to_every_page() -> None:
