@@ -1,7 +1,8 @@
 """Write data with the imported release, and keep what its raftctl prints about it: python record_data.py FOLDER
 
 record.py runs this with the release's Python. FOLDER/data gets a key-value store, FOLDER/gateway a store with etcd
-leases, FOLDER/embedded an embedded node, and FOLDER/deployment a deployment. README.md lists the files.
+leases, FOLDER/past a store with a retained past, FOLDER/embedded an embedded node, and FOLDER/deployment a deployment.
+README.md lists the files.
 """
 
 import asyncio
@@ -17,10 +18,11 @@ from contextlib import chdir, contextmanager, suppress
 from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
+from unittest.mock import patch
 from zoneinfo import ZoneInfo
 
 import tomli_w
-from gateway import call, contents, running_gateway
+from gateway import call, contents, running_gateway, tls_of
 from inventory import Inventory, InventoryV1, Item, state_of
 from record_deployment import record_deployment
 
@@ -33,6 +35,9 @@ ADDRESS, OBSERVER = f"127.0.0.1:{PORT}", f"127.0.0.1:{PORT + 1}"
 GATEWAY = f"127.0.0.1:{PORT + 2}"
 BERLIN = ZoneInfo("Europe/Berlin")
 SETTINGS = {"storage": {"segment_bytes": "64KiB"}, "snapshot": {"trailing_entries": 8}}
+RETAINING = SETTINGS | {"snapshot": {"trailing_entries": 0, "retain": "11500d"}}
+"""The setting's limit is 31 years. After that time, a node discards the recorded past when it starts."""
+ADMIN, BILLING = "new/pki/admin", "new/pki/billing"
 YEAR_S = 365 * 24 * 3600
 
 
@@ -118,6 +123,57 @@ def record_gateway() -> None:
         Path("state.json").write_text(json.dumps(contents(GATEWAY)) + "\n")
 
 
+def fill_segment(client: Client) -> None:
+    """Make the log begin a new segment, without making a snapshot larger."""
+    client.put("filler", "x" * 64 * 1024)
+    client.delete("filler")
+
+
+def keep_moment(client: Client, name: str) -> None:
+    """Keep the present keys in a file that is named after their revision."""
+    revision = client.put("app/phase", name).revision
+    raftctl("kv export", f"moments/{revision}.jsonl")
+
+
+def write_past(admin: Client, billing: Client) -> None:
+    """Write moments in old segments, between snapshots, and after the newest snapshot."""
+    keep_moment(admin, "before the changes")
+    write_keys(admin, "app/shapes")
+    billing.put("app/colors/1", "changed by billing")
+    keep_moment(admin, "before the deletion")
+    raftctl("snapshot trigger")
+    billing.delete_prefix("app/colors/")
+    fill_segment(admin)
+    raftctl("snapshot trigger")
+    with running_gateway(ADDRESS, GATEWAY, credentials="new/pki/n1-gateway"):
+        call(GATEWAY, "kv/put", tls_of(BILLING), key=b"app/colors/1", value=b"written again")
+    keep_moment(admin, "after the deletion")
+    raftctl("snapshot trigger")
+    keep_moment(admin, "at the end")
+
+
+def record_past() -> None:
+    """Only TLS gives the entries an author. The certificates are left out, so the node later runs without it."""
+    raftctl(f"cluster init new --name old --nodes 1 --base-port {PORT} --tls")
+    raftctl("tls client billing --role writer -f new/cluster.toml")
+    raftctl("tls gateway n1 -f new/cluster.toml")
+    shutil.move("new/data/n1", "n1")
+    Path("moments").mkdir()
+    with patch.dict(os.environ, RAFTCTL_CREDENTIALS=ADMIN):
+        # The first run discards its log, so that the past begins with a snapshot.
+        Path("n1/node.toml").write_text(tomli_w.dumps(SETTINGS))
+        with running(), Client(ADDRESS, credentials=ADMIN) as admin:
+            fill_segment(admin)
+            write_keys(admin, "app/colors")
+            raftctl("snapshot trigger")
+        Path("n1/node.toml").write_text(tomli_w.dumps(RETAINING))
+        with running(), Client(ADDRESS, credentials=ADMIN) as admin, Client(ADDRESS, credentials=BILLING) as billing:
+            write_past(admin, billing)
+            raftctl("kv restore app/colors/ --dry-run -o json", "restore.json")
+    shutil.rmtree("new")
+    shutil.rmtree("n1/tls")
+
+
 async def record_embedded() -> None:
     async with Node("n1", InventoryV1(), name="n1", members={"n1": ADDRESS}, settings=SETTINGS) as first:
         for number in range(12):
@@ -152,8 +208,16 @@ def record_directory() -> None:
 
 @contextmanager
 def recording(target: Path) -> Iterator[None]:
-    """Run the block in an empty directory, which then becomes `target`. Exit if a file has that directory's path."""
-    with tempfile.TemporaryDirectory() as folder, chdir(folder):
+    """Run the block in an empty directory, which then becomes `target`. Exit if a file has that directory's path.
+
+    The contexts that raftctl saves in the block are discarded.
+    """
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        tempfile.TemporaryDirectory() as home,
+        chdir(folder),
+        patch.dict(os.environ, RAFTCTL_CONFIG=f"{home}/contexts.toml"),
+    ):
         yield
         record_directory()
         for file in Path().rglob("*"):
@@ -168,6 +232,8 @@ def main() -> None:
         record_store()
     with recording(folder / "gateway"):
         record_gateway()
+    with recording(folder / "past"):
+        record_past()
     with recording(folder / "embedded"):
         asyncio.run(record_embedded())
     with recording(folder / "deployment"):

@@ -6,6 +6,7 @@ The node is real. `LocalMachine` replaces ssh and systemd, so it must know the s
 import hashlib
 import json
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -37,6 +38,7 @@ class LocalMachine:
     def __init__(self, stack: ExitStack) -> None:
         self._stack = stack
         self._is_installed = self._is_running = False
+        self._backup_job: dict[str, str] | None = None
 
     def run(self, _place: object, files: dict[str, Any], step: str, *_words: str) -> bytes:
         match step:
@@ -50,6 +52,9 @@ class LocalMachine:
                     # tls/deployed-from has the path of the cluster file.
                     (DATA / name).write_bytes(files[name].replace(os.getcwdb(), b"/home/admin"))
                     (DATA / name).chmod(0o600)
+            case "schedule_backups":
+                job = {Path(name).name: files[name] for name in files if name.startswith("job/")}
+                self._backup_job = {name: hashlib.sha256(content).hexdigest() for name, content in job.items()}
             case "format":
                 subprocess.check_call([*RAFTNODE, "format", "--cluster-file", FILE, "--name", "n1", "--data-dir", DATA])
             case "start":
@@ -72,6 +77,7 @@ class LocalMachine:
             "has_data": bool(identity(DATA)),
             "has_run": self._is_running,
             **identity(DATA),
+            "backup_job": self._backup_job,
             "record": text(DATA / "tls" / "deployment.json"),
             "settings": text(DATA / "node.toml"),
             "authorities": text(DATA / "tls" / "ca.crt"),
@@ -79,22 +85,29 @@ class LocalMachine:
         }
 
 
+def raftctl(line: str) -> None:
+    """Run a command line that has to succeed. It runs in this process, where the machine is replaced."""
+    if run(line.split()):
+        sys.exit(f"raftctl {line} failed")
+
+
 def record_deployment(address: str) -> None:
     FILE.parent.mkdir()
     FILE.write_text(f'[cluster]\nname = "prod"\n\n[[node]]\nid = 1\nname = "n1"\naddress = "{address}"\n')
     FILE.with_name("node.toml").write_text('[storage]\nsegment_bytes = "64KiB"\n')
-    with tempfile.TemporaryDirectory() as wheels, tempfile.TemporaryDirectory() as home, ExitStack() as stack:
+    FILE.with_name("backup.toml").write_text("keep = 3\n")
+    with tempfile.TemporaryDirectory() as wheels, ExitStack() as stack:
         Path(wheels, "VERSION").write_text(" ".join((PACKAGE, *PLATFORM[1:])) + "\n")
         for name, value in LIFETIMES.items():
             stack.enter_context(patch(name, value))
-        stack.enter_context(patch.dict(os.environ, RAFTCTL_CONFIG=f"{home}/contexts.toml"))
         machine = LocalMachine(stack)
         stack.enter_context(patch("raftctl.deploy.publisher.operator", return_value="admin@ops"))
         stack.enter_context(
             patch.multiple("raftctl.deploy.machines.Machines", run=machine.run, _run_and_lock=machine.run)
         )
+        raftctl(f"deploy {FILE} --package {wheels}")
+        shutil.copy(FILE.parent / "deployed" / "state.json", "stale-state.json")
         for line in (
-            f"deploy {FILE} --package {wheels}",
             f"tls client billing --role writer --prefix billing/ -f {FILE}",
             f"tls client intern --role writer -f {FILE}",
             f"tls revoke intern -f {FILE}",
@@ -102,7 +115,6 @@ def record_deployment(address: str) -> None:
             "kv put billing/1 paid",
             "snapshot trigger",
         ):
-            if run(line.split()):
-                sys.exit(f"raftctl {line} failed")
+            raftctl(line)
     # The recording needs the files that it would keep out of git.
     FILE.with_name(".gitignore").unlink()
