@@ -23,10 +23,14 @@ from raftnode.testing.nodes import reserve_port
 from tests.compatibility.gateway import ALL_KEYS, call, contents, running_gateway
 from tests.compatibility.inventory import Inventory, state_of
 from tests.compatibility.releases import HERE
+from tests.deployment.loopback import Loopback
 from tests.support.processes import free_ports, python_module
 
 STORES, EMBEDDED = sorted(HERE.glob("*/data")), sorted(HERE.glob("*/embedded"))
 GATEWAYS, DEPLOYMENTS = sorted(HERE.glob("*/gateway")), sorted(HERE.glob("*/deployment"))
+PASTS = sorted(HERE.glob("*/past"))
+RECORDS = [path for path in DEPLOYMENTS if (path / "n1" / "tls" / "deployment.json").exists()]
+"""The deployments whose machines hold the record."""
 
 
 def name_of(path: Path) -> str:
@@ -65,7 +69,7 @@ def lines(text: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in text.splitlines()]
 
 
-@pytest.mark.parametrize("old", STORES + EMBEDDED + GATEWAYS + DEPLOYMENTS, ids=name_of)
+@pytest.mark.parametrize("old", STORES + EMBEDDED + GATEWAYS + PASTS + DEPLOYMENTS, ids=name_of)
 def test_a_directory_is_read_as_its_release_read_it(old: Path, copy: Path) -> None:
     """Identity, hard state, every entry, the snapshot and the events: every field that was printed, in its order."""
     entries = lines((old / "export.jsonl").read_text())[0]
@@ -193,6 +197,50 @@ def test_a_backup_has_the_leases_of_a_gateway(old: Path, tmp_path: Path) -> None
         use_leases(address, old / "backup.json")
 
 
+@pytest.fixture
+def own_address(old: Path, copy: Path) -> Iterator[str]:
+    """Run a node on the copy at its recorded address, because raftctl fetches the past from a member's address."""
+    address = json.loads((old / "inspect.json").read_text())["configuration"]["voters"][0]["address"]
+    with held_addresses(old), running(copy, address):
+        yield address
+
+
+def moments_of(old: Path) -> dict[int, list[dict[str, Any]]]:
+    """Return the keys that the release had at some revisions, oldest first."""
+    revisions = sorted(int(file.stem) for file in old.glob("moments/*"))
+    return {revision: keys_in((old / f"moments/{revision}.jsonl").read_text()) for revision in revisions}
+
+
+@pytest.mark.parametrize("old", PASTS, ids=name_of)
+def test_each_moment_of_a_retained_past_is_read_by_revision_and_by_time(
+    old: Path, copy: Path, own_address: str
+) -> None:
+    """Afterwards the node still has the old snapshots and segments."""
+    times = {entry["index"]: entry.get("ts") for entry in lines((old / "export.jsonl").read_text())[1:-1]}
+    for revision, keys in moments_of(old).items():
+        assert keys_in(raftctl(copy, "kv", "export", "--revision", str(revision), "-e", own_address)) == keys
+        raftctl(copy, "snapshot", "save", f"{revision}.snap", "--at", times[revision], "-e", own_address)
+        assert keys_in(raftctl(copy, "kv", "export", "--snapshot", f"{revision}.snap")) == keys
+    for pattern in ("n1/snapshots/*.snap", "n1/wal/*.wal"):
+        assert {file.name for file in old.glob(pattern)} <= {file.name for file in copy.glob(pattern)}
+
+
+@pytest.mark.parametrize("old", PASTS, ids=name_of)
+def test_a_deletion_in_a_retained_past_has_its_author_and_is_undone(old: Path, copy: Path, own_address: str) -> None:
+    """The key that a gateway's client wrote after the deletion keeps its value."""
+    known = json.loads((old / "restore.json").read_text())
+    undo = ("kv", "restore", "app/colors/", "-o", "json", "-e", own_address)
+    assert json.loads(raftctl(copy, *undo, "--dry-run")).items() >= known.items()
+    written = lines(raftctl(copy, "log", "tail", "--by", "billing", "-o", "jsonl", "-e", own_address))
+    assert [(entry["by"], entry["client"]) for entry in written[-2:]] == [("billing", None), ("n1-gateway", "billing")]
+
+    raftctl(copy, *undo, "--yes")
+    _, before_deletion, _, last = moments_of(old).values()
+    expected = {item.get("key") or item["key_b64"]: item for item in before_deletion + last}
+    restored = keys_in(raftctl(copy, "kv", "export", "-e", own_address))
+    assert {item.get("key") or item["key_b64"]: item for item in restored} == expected
+
+
 async def go_on(node: Node[Inventory], state: Path) -> None:
     """Check that an embedded node starts with this state, and runs commands on it."""
     expected = json.loads(state.read_text())
@@ -250,3 +298,65 @@ def test_deploy_reads_the_directory_and_misses_only_the_machine(old: Path, deplo
     """A file that it cannot read gives the exit code 2."""
     with held_addresses(old):
         assert run(["deploy", str(deployed / "cluster.toml"), "--dry-run"]) == 4
+
+
+@pytest.fixture
+def site(
+    old: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> Iterator[Loopback]:
+    """Return a machine that runs the recorded node. The operator's directory is prod/ in the working directory."""
+    monkeypatch.chdir(tmp_path)
+    state = json.loads((old / "prod" / "deployed" / "state.json").read_text())
+    site = Loopback(int(state["members"][0]["address"].rpartition(":")[2]), monkeypatch, capsys)
+    for source, target in ((old / "prod", Path("prod")), (old / "n1", site.data(1))):
+        shutil.copytree(source, target)
+        # Git does not keep the modes of keys and their directories.
+        for path in (target, *target.rglob("*")):
+            path.chmod(0o700)
+    (site.root(1) / "etc/raftnode").mkdir(parents=True)
+    shutil.copy("prod/cluster.toml", site.root(1) / "etc/raftnode")
+    package = state["package"] if Path(state["package"]).exists() else site.package(state["package"])
+    subprocess.run([f"{package}/install.sh"], env=os.environ | {"RAFT_ROOT": str(site.root(1))}, check=True)
+    with held_addresses(old):
+        try:
+            site.systemctl(1, "enable")
+            site.systemctl(1, "start")
+            site.raftctl(f"wait --leader --timeout 30s -e 127.0.0.1:{site.port} --credentials prod/pki/admin")
+            yield site
+        finally:
+            site.power_off(1)
+
+
+def stamp_in(directory: Path) -> dict[str, Any]:
+    """Return the lineage, the serial and the ancestors of an operator's directory."""
+    stamp: dict[str, Any] = json.loads((directory / "deployed" / "state.json").read_text())["stamp"]
+    return stamp
+
+
+@pytest.mark.parametrize("old", RECORDS, ids=name_of)
+def test_deploy_continues_the_record_on_a_machine(old: Path, site: Loopback) -> None:
+    """Only the backup job is missing there, because it is outside the data directory. A change gets a serial."""
+    process, before = site.process(1), stamp_in(old / "prod")
+    assert [step["action"] for step in site.deploy()["steps"]] == ["schedule_backups", "record"]
+    assert stamp_in(Path("prod")) == before
+    site.raftctl("tls revoke billing -f prod/cluster.toml")
+    site.deploy()
+    stamp = stamp_in(Path("prod"))
+    assert (stamp["lineage"], stamp["ancestors"][before["id"]]) == (before["lineage"], before["serial"])
+    assert json.loads((site.data(1) / "tls" / "deployment.json").read_text())["state"]["stamp"] == stamp
+    assert site.process(1) == process
+
+
+@pytest.mark.parametrize("old", RECORDS, ids=name_of)
+def test_the_record_on_a_machine_refuses_a_stale_directory_and_refreshes_it(old: Path, site: Loopback) -> None:
+    shutil.copy(old / "stale-state.json", "prod/deployed/state.json")
+    files = [file.relative_to(old) for pattern in ("*.toml", "pki/issued/*") for file in (old / "prod").glob(pattern)]
+    for file in files:
+        if file.name != "cluster.toml":
+            file.unlink()
+    refusal = site.deploy(code=8)
+    assert refusal["code"] == "E_STALE"
+    assert stamp_in(old / "prod")["at"] in refusal["why"]
+    site.follow(refusal["next"])
+    assert stamp_in(Path("prod")) == stamp_in(old / "prod")
+    assert [file.read_bytes() for file in files] == [(old / file).read_bytes() for file in files]
