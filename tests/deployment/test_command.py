@@ -17,7 +17,7 @@ from raftctl.deploy.session import DeploySession
 from raftctl.deploy.settings import changed_keys, wanted_settings
 from raftctl.deploy.site import run_quietly
 from raftctl.deploy.ssh import MachineError
-from raftctl.deploy.state import Placement, only_run
+from raftctl.deploy.state import Founding, Placement, State, only_run, save_state
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path, load_contexts
 from raftctl.main import run
 from raftctl.pki import open_pki
@@ -73,6 +73,12 @@ def test_the_context_of_an_earlier_deployment_prevents_an_empty_twin(capsys: pyt
     with changing_contexts(config_path(), dry_run=False) as contexts:
         contexts.saved["prod"] = EndpointSource(("m1:7001",), "first", str(Path("pki/admin").absolute()))
     assert deploy(capsys, "", 6)["code"] == "E_LOST_DATA"
+
+
+def test_a_recovery_does_not_take_over_an_interrupted_restore(capsys: pytest.CaptureFixture[str]) -> None:
+    """The restore may have set the best directory aside already."""
+    save_state(FILE, State(founding=Founding("new", "the SHA-256 of a backup", "voters")))
+    assert deploy(capsys, "--recover --dry-run", 6)["code"] == "E_RESTORING"
 
 
 def test_the_advice_of_an_inner_command_is_passed_on(

@@ -31,6 +31,16 @@ def test_settings_that_fail_on_one_node_reach_no_other(site: Loopback, monkeypat
     assert len(failed) == 1
 
 
+def test_after_a_failure_the_running_nodes_keep_their_settings(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The run continues with the other machines, but new settings may have caused the failure."""
+    site.form(1, 2)
+    site.raftctl("tls renew n2 -f prod/cluster.toml")
+    Path("prod/node.toml").write_text('[log]\nlevel = "warn"\n')
+    break_step(monkeypatch, "certificate", "n2")
+    site.deploy(code=7)
+    assert 'level = "warn"' not in (site.data(1) / "node.toml").read_text()
+
+
 def test_a_change_needs_one_machine_that_records_it(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
     site.form(1, 2)
     Path("prod/node.toml").write_text('[log]\nlevel = "warn"\n')

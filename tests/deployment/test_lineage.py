@@ -87,6 +87,16 @@ def test_an_adoption_takes_the_newest_descendant_and_every_revocation(
     assert AccessList.load(tmp_path / "pki/access.toml").revoked_names == set(changes)
 
 
+def test_a_file_from_only_some_members_does_not_replace_the_recorded_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The machines of the other members were wiped, so they cannot confirm the file."""
+    recorded = machine("a")
+    edited = replace(recorded, access="# edited by hand\n" + recorded.access)
+    adopt(tmp_path / "cluster.toml", monkeypatch, edited, EMPTY, EMPTY)
+    assert (tmp_path / "pki/access.toml").read_text() == recorded.access
+
+
 def test_a_record_cannot_name_other_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     report = machine("a", **dict.fromkeys(("../up", "node./../x.toml", ".envrc"), "stray"))
     adopt(tmp_path / "prod/cluster.toml", monkeypatch, report, report, report)

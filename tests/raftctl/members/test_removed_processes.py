@@ -24,3 +24,7 @@ def test_a_removed_node_says_so_everywhere(tmp_path: Path, cli: Cli) -> None:
         assert stopped["text"].startswith(said)
         others = ",".join(cluster.addresses[name] for name in ("n1", "n2"))
         assert f"raftnode join --cluster {others} --name n3" in stopped["evidence"][0]
+        (cluster.data_dir("n3") / "tls").mkdir()
+        (cluster.data_dir("n3") / "tls" / "deployed-from").write_text("/prod/cluster.toml")
+        (deployed,) = cli("doctor -o json --data-dir", directory).json["findings"]
+        assert deployed["next"] == "raftctl deploy /prod/cluster.toml --remove n3"
