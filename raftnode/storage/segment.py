@@ -74,10 +74,17 @@ class OtherFormat(StorageError):
 class FileDamaged(StorageError):
     """A file differs from what was written. `summary` says where and how; `advice` is for a node that cannot start."""
 
+    is_newer_format: bool
+
     def __init__(self, summary: str, advice: str) -> None:
         self.summary = summary
         self.advice = advice
         super().__init__(f"{summary}; {advice}")
+
+    @property
+    def is_whole(self) -> bool:
+        """The former name of `is_newer_format`, for programs that catch the errors of `Wal` and `SnapshotStore`."""
+        return self.is_newer_format
 
 
 def damage_summary(error: StorageError) -> str:
