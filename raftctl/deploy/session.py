@@ -111,7 +111,7 @@ class DeploySession:
         return self._compare_survivors(facts)
 
     def _revision_warnings(self, facts: Facts) -> list[str]:
-        """Return the warnings about the new cluster's revisions. Raise now if their scale cannot be chosen."""
+        """Return the warnings about the new cluster's revisions."""
         if self._backup:
             evidence = Evidence(self._backup.cluster_id, self._backup.last_index)
         else:
