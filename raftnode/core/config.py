@@ -43,7 +43,7 @@ class RaftConfig:
         observer_inflight_messages_max: `inflight_messages_max` for an observer.
         observer_inflight_bytes_max: `inflight_bytes_max` for an observer.
         ready_bytes_max: The maximum bytes of committed data in one Ready; one entry may be longer.
-        log_cache_bytes_max: How many bytes of the newest entries stay in memory. Older applied ones are read from the
+        log_cache_bytes_max: How many bytes of the newest entries stay in memory. Older durable ones are read from the
             storage.
         commit_broadcast_delay: How long a leader waits for an entry that can carry a new commit index to the followers,
             before it sends the index alone. 0: at once. A few milliseconds save two messages a write under load.

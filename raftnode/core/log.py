@@ -16,6 +16,12 @@ from raftnode.core.membership import Configuration
 from raftnode.core.storage import CheckedStorage, CommitStorage, LogStorage, data_ends, keeps_configuration
 from raftnode.core.types import EntryKind, LogEntry
 
+ENTRY_BYTES_MIN = 128
+"""About the memory of an entry without its data. So the cache's budget also limits the number of small entries."""
+
+CACHE_ENTRIES_MIN = 1024
+"""This many entries are never too many."""
+
 
 class RaftLog:
     """Entries by index. Writes go to the storage first, so that a storage error leaves the log as it was."""
@@ -229,10 +235,16 @@ class RaftLog:
         else:
             storage.compact(index, term)
 
-    def evict(self, applied_index: int) -> None:
-        """Drop applied entries from memory if the cache is over its budget; they stay in the storage."""
+    def evict(self) -> None:
+        """Drop the oldest durable entries from memory if the cache is over its budget; they stay in the storage.
+
+        These may be unapplied, because a member that catches up can store entries faster than it applies them.
+        """
         if self.cached_bytes > self._cache_bytes_max:
-            self._evict(min(applied_index, self.stable_index))
+            self._evict(self.stable_index)
+        most = self._cache_bytes_max // ENTRY_BYTES_MIN
+        if len(self._cache) > max(most, CACHE_ENTRIES_MIN):
+            self.shrink(0, min(self.stable_index, self.last_index - most * 3 // 4))
 
     def _evict(self, up_to: int) -> None:
         self.shrink(self._cache_bytes_max * 3 // 4, up_to)

@@ -107,13 +107,13 @@ def release_spares(state: RaftState, index: int) -> None:
 
 
 def trim_cache(state: RaftState) -> None:
-    """Drop applied entries from memory if the cache is over its budget, or if no answering member needs them."""
+    """Drop entries from memory if the cache is over its budget, or if they are applied and no member needs them."""
     log, config = state.log, state.config
     if config.log_cache_bytes_min is not None and log.cached_bytes > 2 * config.log_cache_bytes_min:
         now, within = state.clock(), 2 * config.heartbeat_interval
         sent = [progress.next_index - 1 for progress in state.progress.values() if progress.answers(now, within)]
         log.shrink(config.log_cache_bytes_min, min(state.applied_index, log.stable_index, *sent))
-    log.evict(state.applied_index)
+    log.evict()
 
 
 def append(state: RaftState, entries: list[LogEntry]) -> None:

@@ -80,9 +80,9 @@ class LogMachine(RuleBasedStateMachine):
         self.model = self.model[ahead:] if kept else []
         self.base = (index, term)
 
-    @rule(fraction=fractions)
-    def evict(self, fraction: float) -> None:
-        self.log.evict(self.pick(fraction, self.base[0], self.last))
+    @rule()
+    def evict(self) -> None:
+        self.log.evict()
 
     @rule()
     def restart(self) -> None:

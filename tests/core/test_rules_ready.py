@@ -3,9 +3,11 @@
 import pytest
 
 from raftnode import RaftConfig, RaftNode
+from raftnode.core.log import ENTRY_BYTES_MIN
 from raftnode.core.membership import SnapshotMeta
+from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.ready import Ready
-from raftnode.core.types import HardState
+from raftnode.core.types import HardState, LogEntry
 from raftnode.testing import Clock, Disk, Stage
 from tests.support.bench import Bench
 
@@ -112,6 +114,20 @@ def test_entries_that_nobody_needs_leave_the_memory_early(least: int | None, cac
         bench.node.propose(bytes(10))
         bench.ready()
     assert bench.node._state.log.cached_bytes in cached
+
+
+@pytest.mark.parametrize("size", [0, 1000])
+def test_a_member_that_stores_faster_than_it_applies_keeps_its_memory_within_the_budget(size: int) -> None:
+    bench = Bench([1], log_cache_bytes_max=200_000, ready_bytes_max=1)
+    log, applied = bench.node._state.log, []
+    for first in range(2, 5002, 100):
+        sent = [LogEntry(1, index, bytes(size + 1)) for index in range(first, first + 100)]
+        bench.node.handle_append_entries(AppendEntriesRequest(1, 2, first - 1, 1, sent, first + 99))
+        applied += delivered(bench.ready())
+        assert max(log.cached_bytes, len(log._cache) * ENTRY_BYTES_MIN) <= 200_000
+    while piece := delivered(bench.ready()):
+        applied += piece
+    assert applied == list(range(1, 5002))
 
 
 def test_entries_stay_in_memory_for_a_member_that_is_behind_while_it_answers() -> None:
