@@ -20,6 +20,7 @@ NOTE_S: Final = 30 * 86400.0
 LISTED_MAX: Final = 3
 """The most files that a finding lists."""
 
+CHECK_DISK: Final = "journalctl --dmesg --priority warning"
 REPLACE: Final = f"replace the member: see REPLACE A NODE in {MANUAL_PAGE}"
 
 
@@ -95,8 +96,7 @@ def _healed(facts: Facts, name: str, own: Sequence[Damage]) -> Iterator[Finding]
     if age < WARNING_S:
         severity = Severity.WARNING
         evidence += ("this warning becomes a note one day after the repair",)
-    look = "journalctl --dmesg --priority warning"
-    yield Finding(severity, "storage.healed", name, text, look, facts.machine_of(name), evidence)
+    yield Finding(severity, "storage.healed", name, text, CHECK_DISK, facts.machine_of(name), evidence)
 
 
 def _listed(lines: Sequence[str]) -> list[str]:

@@ -48,6 +48,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     *HEALTH,
     damage.find_recorded_damage,
     nodes.find_small_disks,
+    nodes.find_short_pasts,
     nodes.find_large_quotas,
     nodes.find_slow_links,
     settings.find_different_settings,

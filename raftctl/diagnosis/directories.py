@@ -8,6 +8,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
+from raftctl.diagnosis.damage import CHECK_DISK
 from raftctl.diagnosis.findings import (
     AT_AUTHORITY,
     MANUAL_PAGE,
@@ -21,7 +22,6 @@ from raftctl.diagnosis.findings import (
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.diagnosis.local_node import RunningNode, address_taken, diagnose_running
 from raftctl.diagnosis.node_directory import REVOKED, NodeDirectory, NodeProcess
-from raftctl.diagnosis.nodes import is_small_disk
 from raftctl.diagnosis.remedies import Embedded, Manual, Step, Target, find_remedies
 from raftctl.local.processes import locked_by
 from raftctl.output.text import format_bytes
@@ -31,7 +31,9 @@ from raftnode.cli_common.errors import system_error
 from raftnode.cli_common.text import quote, quote_path
 from raftnode.config import data_files
 from raftnode.config.cluster_file import join_command, move_away
+from raftnode.config.disk_space import is_low
 from raftnode.config.values import rfc3339
+from raftnode.storage.inspect import ONLY_THE_PAST
 from raftnode.wire.address import same_address
 
 FULL_BYTES: Final = 1 << 20
@@ -126,6 +128,10 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         text = f"the data of {name} is damaged: {content.reasons[0]}"
         verify = raftctl("log verify --data-dir", content.data_dir)
         yield Finding(Severity.CRITICAL, "directory.damaged", name, text, verify, evidence=content.reasons[1:])
+    if directory.past_damage:
+        text = f"the retained past of {name} is damaged: {directory.past_damage[0]}"
+        evidence = (*directory.past_damage[1:], ONLY_THE_PAST)
+        yield Finding(Severity.WARNING, "past.damaged", name, text, CHECK_DISK, evidence=evidence)
     if directory.settings_problem:
         text = f"{name} cannot start with these settings: {directory.settings_problem}"
         # If access.toml is refused, it must be copied again, not edited here.
@@ -144,7 +150,7 @@ def _disk(directory: NodeDirectory) -> Iterator[Finding]:
         # The directory is missing or may not be read: `_data()` says so.
         return
     free, size = found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize
-    if size and is_small_disk(free, size):
+    if size and is_low(free, size):
         full = free < FULL_BYTES
         severity, code = (Severity.CRITICAL, "disk.full") if full else (Severity.WARNING, "disk.nearly-full")
         text = f"the disk of {_name(directory)} has {format_bytes(free)} of {format_bytes(size)} left"

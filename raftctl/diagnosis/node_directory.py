@@ -77,7 +77,7 @@ def read_settings(data_dir: str) -> NodeSettings:
 
 def _find_damage(data_dir: str) -> str:
     try:
-        with DataDirReader(data_dir, skips_covered=True) as reader:
+        with DataDirReader(data_dir) as reader:
             return "; ".join(map(str, reader.damage))
     except (DataDirError, StorageError) as error:
         return str(error)
@@ -122,6 +122,8 @@ class NodeDirectory:
     """
     is_access_refused: bool = False
     """Whether `settings_problem` is about access.toml."""
+    past_damage: tuple[str, ...] = ()
+    """Damage that costs only the retained past."""
 
 
 def read_node_directory(data_dir: str) -> NodeDirectory:
@@ -168,7 +170,13 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
         missing,
         obstacle,
         is_access_refused=has_settings and bool(settings_problem),
+        past_damage=() if content.state == UNUSABLE else _find_past_damage(data_dir),
     )
+
+
+def _find_past_damage(data_dir: str) -> tuple[str, ...]:
+    with storage_errors(), DataDirReader(data_dir, UncachedFilesystem()) as reader:
+        return tuple(map(str, reader.verify().past_damage))
 
 
 def _check_readable(data_dir: str) -> None:

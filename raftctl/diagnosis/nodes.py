@@ -6,17 +6,16 @@ from typing import Final
 from raftctl.cluster.quota import EXCEEDED, quota_problems
 from raftctl.cluster.view import FULL
 from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, find_large_files, usual_clock
-from raftctl.output.text import format_bytes, human_duration
+from raftctl.diagnosis.remedies import Step
+from raftctl.output.text import format_bytes, human_duration, shown_time
 from raftnode.cli_common.advice import advise, raftctl
+from raftnode.config.disk_space import is_low
 from raftnode.config.values import parse_duration, rfc3339
 from raftnode.wire import legacy
 from raftnode.wire.client import QuotaStatus
 from raftnode.wire.counted import counted
 from raftnode.wire.details import Durations, NodeDetails
-
-ROOM_SHARE: Final = 0.1
-ROOM_BYTES: Final = 10 << 30
-"""A disk is nearly full if less than this and less than ROOM_SHARE of it is free."""
+from raftnode.wire.past import PastLimit
 
 SLOW_SYNC_MS: Final = 50.0
 """A disk is slow if its typical fsync takes this long, because each write waits for an fsync."""
@@ -40,11 +39,6 @@ CLOCK_SKEW_MAX_S: Final = 1.0
 """If clocks differ by more, the order of events is unreliable, and certificates end at the wrong time."""
 
 
-def is_small_disk(free: int, size: int) -> bool:
-    """Return whether a disk is nearly full."""
-    return free < min(size * ROOM_SHARE, ROOM_BYTES)
-
-
 def find_small_disks(facts: Facts) -> Iterator[Finding]:
     """Disks that are nearly full, or have no room for another snapshot."""
     for name, node in facts.nodes.items():
@@ -53,7 +47,7 @@ def find_small_disks(facts: Facts) -> Iterator[Finding]:
         if free is None or not size or (member is not None and member.state == FULL):
             continue
         data = (details.log_bytes or 0) + (details.snapshot_bytes or 0)
-        if not is_small_disk(free, size) and free >= data:
+        if not is_low(free, size) and free >= data - details.past_bytes:
             continue
         yield Finding(
             Severity.WARNING,
@@ -64,6 +58,27 @@ def find_small_disks(facts: Facts) -> Iterator[Finding]:
             facts.machine_of(name),
             (f"log and snapshots take {format_bytes(data)} in {details.data_dir}",),
         )
+
+
+def find_short_pasts(facts: Facts) -> Iterator[Finding]:
+    """Members whose past was cut to much less than `snapshot.retain`."""
+    for member in facts.view.members:
+        status, name = member.status, member.name
+        # A later version may know other causes.
+        if status is None or status.past_limit not in tuple(PastLimit):
+            continue
+        limit = PastLimit(status.past_limit)
+        text = f"the past of {name} reaches back only to {shown_time(status.past_at)}: {limit.reason}"
+        evidence = ["kv restore and --at cannot go further back on this member"]
+        if limit is PastLimit.BUDGET:
+            evidence.append("raise snapshot.retain_bytes, or lower snapshot.retain")
+            step = facts.change_settings(name)
+        elif limit is PastLimit.DISK:
+            step = Step(find_large_files(facts.data_dir(name)), facts.machine_of(name))
+        else:
+            evidence.append("the past grows again from now on")
+            step = Step(raftctl("log info"))
+        yield Finding(Severity.NOTE, "past.short", name, text, evidence=tuple(evidence)).with_step(step)
 
 
 def find_large_data(facts: Facts) -> Iterator[Finding]:

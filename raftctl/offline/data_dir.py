@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from raftctl.offline.log_entries import call_of
+from raftctl.output.output import note
 from raftnode import __version__
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NotFound, RefusedError, UsageError
@@ -49,6 +50,8 @@ class OfflineLog:
     """The last entry that the files prove to be committed."""
     committed_to: int
     """The last entry of this log that is known to be committed. A snapshot may have replaced the later ones."""
+    past_damage: tuple[str, ...]
+    """Damage that costs only the retained past. The log begins after it."""
     damage: tuple[str, ...]
     is_newer_format: bool
     """Whether the unreadable part is not damaged, but was written by a later version."""
@@ -72,6 +75,9 @@ class OfflineLog:
 def open_log(data_dir: str) -> Iterator[OfflineLog]:
     """Read a data directory's log. Raises UsageError if it is not a data directory."""
     with storage_errors(), DataDirReader(data_dir) as look:
+        look.check_past()
+        for damage in look.past_damage:
+            note(f"warning: the retained past is damaged: {damage}")
 
         def read(first: int, last: int) -> Iterator[LogEntryView]:
             with storage_errors():
@@ -86,14 +92,15 @@ def open_log(data_dir: str) -> Iterator[OfflineLog]:
             id=identity.node_id if identity else None,
             cluster_id=identity.cluster_id if identity else None,
             term=look.wal.load_hard_state().current_term,
-            first_index=look.wal.readable_from,
+            first_index=look.first_index,
             last_index=look.wal.last_index,
             snapshot_index=newest.index if newest else 0,
             snapshot_term=newest.term if newest else 0,
             snapshots=tuple(look.snapshots),
-            compacted_to=look.wal.first_index - 1,
+            compacted_to=look.wal.archive.start.index,
             known_committed=look.known_committed,
             committed_to=_committed_to(look),
+            past_damage=tuple(map(str, look.past_damage)),
             damage=tuple(map(str, look.damage)),
             is_newer_format=any(damage.is_newer_format for damage in look.damage),
             read=read,
@@ -240,8 +247,8 @@ def rebuild(
 
 
 def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable[[int, int], None]) -> Rebuilt:
-    with DataDirReader(data_dir, skips_covered=True) as reader:
-        found = reader.verify()
+    with DataDirReader(data_dir) as reader:
+        found = reader.verify_state()
         damage = tuple(map(str, found.damage))
         if damage and not damaged:
             if any(one.is_newer_format for one in found.damage):

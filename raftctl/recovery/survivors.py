@@ -68,7 +68,7 @@ class Survivor:
 
 
 def read_survivor(data_dir: str, fs: Filesystem | None = None) -> Survivor:
-    """Read all of a directory, even if it is damaged. Nothing is locked or changed.
+    """Read all that a directory's newest state needs, even if it is damaged. Nothing is locked or changed.
 
     Raises StorageError or DataDirError if permission is denied, because this may be the best directory.
     """
@@ -81,8 +81,8 @@ def read_survivor(data_dir: str, fs: Filesystem | None = None) -> Survivor:
 
 
 def _read(data_dir: str, fs: Filesystem | None) -> Survivor:
-    with DataDirReader(data_dir, fs, skips_covered=True) as reader:
-        found = reader.verify()
+    with DataDirReader(data_dir, fs) as reader:
+        found = reader.verify_state()
         reasons = tuple(map(str, found.damage))
         is_newer_format = any(damage.is_newer_format for damage in found.damage)
         files = tuple(damage.file for damage in found.damage)

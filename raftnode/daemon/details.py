@@ -93,6 +93,7 @@ class SelfDescription:
             unstopped=_unstopped(self._data_dir),
             deployed_from=encodable(deployed_from(self._data_dir)),
             scheduled_backup=backup_status(self._data_dir),
+            past_bytes=self._replica.snapshots.retention.size_bytes,
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:

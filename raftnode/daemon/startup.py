@@ -74,7 +74,11 @@ def open_storage(data_dir: DataDir, settings: NodeSettings) -> tuple[Wal, Snapsh
         snapshots = SnapshotStore(
             data_dir.snapshots_path, fs, keep=settings.snapshot_keep, cluster_id=data_dir.identity.cluster_id
         )
-        wal = Wal.open(data_dir.wal_path, fs, segment_bytes=settings.segment_bytes, covered=snapshots.verified_index)
+        # Raft needs only the trailing entries of a snapshot. Earlier ones are a daemon's retained past.
+        archived = snapshots.newest_index() - settings.snapshot_trailing if data_dir.identity.machine is None else 0
+        wal = Wal.open(
+            data_dir.wal_path, fs, settings.segment_bytes, covered=snapshots.verified_index, archived=max(archived, 0)
+        )
         try:
             data_dir.admit_snapshot(wal, snapshots)
             return wal, snapshots, data_dir.next_boot()

@@ -19,7 +19,7 @@ The components share one `ReplicaContext` (`component.py`). They reach the outsi
     requests/     answers clients: writes, the read index, watches, locks, and keys that expire
     leadership/   the failure detector, and leadership transfer
     membership/   the members, their addresses, and who may connect
-    snapshots/    takes and sends snapshots, and repairs damaged files
+    snapshots/    takes and sends snapshots, retains the past, and repairs damaged files
     reporting/    status and events
     levels.py     feature levels, for members of older versions
     stalls.py     pauses of the process, and heartbeats during long turns

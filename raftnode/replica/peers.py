@@ -19,6 +19,7 @@ from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.levels import Levels
 from raftnode.replica.reporting.audit import Refusals
+from raftnode.replica.snapshots.catch_up import CatchUp
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.wire.peer import PeerMessage, PeerResponse
 
@@ -40,6 +41,7 @@ class Peers(Component):
         *,
         durability: Durability,
         snapshots: Snapshots,
+        catch_up: CatchUp,
         connectivity: Connectivity,
         levels: Levels,
         refusals: Refusals,
@@ -48,6 +50,7 @@ class Peers(Component):
         super().__init__(context)
         self._durability = durability
         self._snapshots = snapshots
+        self._catch_up = catch_up
         self._connectivity = connectivity
         self._levels = levels
         self._refusals = refusals
@@ -80,6 +83,7 @@ class Peers(Component):
             case AppendEntriesResponse():
                 self._connectivity.take_report(peer, message.cannot_dial)
                 self._node.handle_append_entries_response(peer, message)
+                self._catch_up.handle_answer(peer, message)
                 return None
             case InstallSnapshotRequest():
                 return None if self._durability.full else self._snapshots.handle_chunk(message)

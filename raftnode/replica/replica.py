@@ -16,13 +16,14 @@ from raftnode.config.settings import NodeSettings
 from raftnode.core.config import RaftConfig
 from raftnode.core.errors import StorageError
 from raftnode.core.membership import SnapshotMeta
-from raftnode.core.messages import AppendEntriesResponse
+from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.core.node import RaftNode
 from raftnode.core.ready import Ready
 from raftnode.core.storage import data_bytes
 from raftnode.core.types import EntryKind, LogEntry, NodeId, NodeRole
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import ReplicaContext, Transport
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.connectivity import Connectivity
@@ -43,6 +44,7 @@ from raftnode.replica.reporting.status import StatusReport
 from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.router import REQUESTS_AT_ONCE, Router
 from raftnode.replica.shutdown import Shutdown
+from raftnode.replica.snapshots.catch_up import CatchUp
 from raftnode.replica.snapshots.healing import Healer
 from raftnode.replica.snapshots.retention import Retention
 from raftnode.replica.snapshots.scheduler import Snapshots
@@ -142,6 +144,7 @@ class Replica:
 
         self.admission = Admission(identity, data_dir.known_instances(), data_dir.remember_instance)
         self.node = RaftNode(core_config(identity, settings), storage, clock=clock, rng=rng)
+        self._log = CommittedLog(self.node, storage)
         self._timers = Timers()
         self.address_book = AddressBook(identity, self.node, overrides, partial(try_save_overrides, data_dir))
         context = ReplicaContext(
@@ -195,10 +198,12 @@ class Replica:
         self._refusals = Refusals(context)
         self._write_watch = WriteWatch(context, failure_detector=failure_detector, stall_detector=self._stall_detector)
         self._failover_timer = FailoverTimer(context, heard=self._heard, on_ready=self._write_watch.leader_ready)
+        self._catch_up = CatchUp(context, wal=self._storage, snapshots=self.snapshots, send=self._send_archived)
         self._peers = Peers(
             context,
             durability=self.durability,
             snapshots=self.snapshots,
+            catch_up=self._catch_up,
             connectivity=connectivity,
             levels=self.levels,
             refusals=self._refusals,
@@ -216,6 +221,7 @@ class Replica:
             machine=self.machine,
             process=process,
             durability=self.durability,
+            log=self._log,
             snapshots=self.snapshots,
             healer=self.healer,
             connectivity=self._connectivity,
@@ -228,6 +234,7 @@ class Replica:
             machine=self.machine,
             process=process,
             durability=self.durability,
+            log=self._log,
             levels=self.levels,
             quota=quota,
             status=self.status,
@@ -502,8 +509,7 @@ class Replica:
         requests: list[tuple[NodeId, PeerRequest]] = [*ready.vote_requests, *ready.pre_vote_requests]
         if ready.hard_state is not None:
             durability.save_hard_state(ready.hard_state)
-        appends = self._failure_detector.attach_faults(ready.messages)
-        appends = self.levels.cut_at_unknown_level(appends)
+        appends = self._for_receivers(ready.messages)
 
         # A leader's entries promise nothing about its own disk, so they are sent before its fsync (thesis 10.2.1). So
         # is a request to take over: otherwise a leader with a full disk could not hand over.
@@ -544,9 +550,19 @@ class Replica:
         if ready.transfers:
             self._transfers.ended(ready.transfers)
         for peer in ready.snapshots_needed:
-            self.snapshots.start_sending(peer)
+            self._catch_up.begin(peer)
         # Serving a renewal may have proposed an entry.
         return syncs or any((ready.committed_entries, ready.transfers, ready.snapshots_needed)) or durability.wants_sync
+
+    def _for_receivers(
+        self, appends: list[tuple[NodeId, AppendEntriesRequest]]
+    ) -> list[tuple[NodeId, AppendEntriesRequest]]:
+        """Return a leader's requests with each receiver's fault, and without entries that it cannot know."""
+        return self.levels.cut_at_unknown_level(self._failure_detector.attach_faults(appends))
+
+    def _send_archived(self, peer: NodeId, request: AppendEntriesRequest) -> None:
+        ((_, adapted),) = self._for_receivers([(peer, request)])
+        self._transport.send_request(peer, adapted)
 
     def _is_durable(self, entries: list[LogEntry]) -> bool:
         """Return whether these entries, and this node's term, are on its own disk."""
@@ -600,6 +616,7 @@ class Replica:
                 if changing:
                     members.entry_applied(entry)
                 if kind is _CONFIGURATION:
+                    self._log.note_change(entry.index)
                     members.configuration_applied(entry, self.members.apply(entry, members.asked_by(entry)))
                 elif kind is _LEVEL:
                     self.levels.apply(entry)

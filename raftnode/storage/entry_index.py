@@ -6,7 +6,6 @@ shortens its row: the batch's later entries stay in the file and are never read 
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
 from typing import NamedTuple
 
 
@@ -73,10 +72,31 @@ class EntryIndex:
         row = bisect_right(self._segments, segment)
         return self._firsts[row] if row < len(self._firsts) else None
 
-    def sizes(self, first: int, last: int) -> Sequence[int]:
-        """Return the size of each batch that begins with one of these entries."""
-        return self._sizes[bisect_left(self._firsts, first) : bisect_right(self._firsts, last)]
-
     def _delete(self, begin: int, end: int) -> None:
         for column in (self._firsts, self._segments, self._offsets, self._sizes):
             del column[begin:end]
+
+
+class SparseIndex(EntryIndex):
+    """Has one row for about `row_bytes` of consecutive batches, so that its size does not depend on their number."""
+
+    __slots__ = ("_may_grow", "_row_bytes")
+
+    def __init__(self, row_bytes: int) -> None:
+        super().__init__()
+        self._row_bytes = row_bytes
+        self._may_grow = False
+        """Whether the next batch continues the entries of the last row."""
+
+    def add(self, first: int, segment: int, offset: int, size: int) -> None:
+        if self._may_grow and self._segments and self._segments[-1] == segment:
+            grown = offset + size - self._offsets[-1]
+            if grown <= self._row_bytes:
+                self._sizes[-1] = grown
+                return
+        super().add(first, segment, offset, size)
+        self._may_grow = True
+
+    def truncate(self, index: int) -> None:
+        super().truncate(index)
+        self._may_grow = False

@@ -131,6 +131,9 @@ class Filesystem(Protocol):
         0 does not prove that the disk is full: root may write more, and some file systems always say 0.
         """
 
+    def disk_bytes(self, path: str) -> int | None:
+        """Return the size of the disk that has `path`; None: unknown."""
+
     def lock(self, path: str, holder: str) -> FileLock:
         """Lock a file exclusively, and write `holder` in it. The file is made if it is missing.
 
@@ -363,6 +366,13 @@ class RealFilesystem:
             return None
         # Not f_bfree, even for root: ext4 counts blocks there that it keeps for itself.
         return found.f_frsize * found.f_bavail
+
+    def disk_bytes(self, path: str) -> int | None:
+        try:
+            found = os.statvfs(path)
+        except OSError:
+            return None
+        return found.f_frsize * found.f_blocks or None
 
     def lock(self, path: str, holder: str) -> RealLock:
         try:

@@ -7,6 +7,7 @@ Anything that looks wrong is read again before it is reported.
 import posixpath
 import time
 from collections.abc import Callable, Iterator
+from itertools import chain
 from os import fspath
 from typing import Final, TypeVar
 
@@ -15,7 +16,7 @@ import msgspec
 from raftnode.config import data_files
 from raftnode.core.errors import SerializationError, StorageError, permission_denied
 from raftnode.core.membership import Configuration, decode_configuration
-from raftnode.core.types import EntryKind, HardState, LogEntry
+from raftnode.core.types import EntryKind, HardState, LogEntry, SnapshotPoint
 from raftnode.storage.data_dir import (
     MOUNT,
     DataDirError,
@@ -30,6 +31,7 @@ from raftnode.storage.segment import OtherFormat
 from raftnode.storage.snapshot_file import SnapshotDamaged, StoredSnapshot, read_chunks, read_head
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Cut, Wal, WalDamaged
+from raftnode.storage.wal_open import read_segment_head, segment_number, segment_path
 
 __all__ = [
     "Damage",
@@ -49,6 +51,11 @@ NEW_MEMBER: Final = (
     "data directory"
 )
 
+ONLY_THE_PAST: Final = (
+    "the node can start, and keeps all its data; it loses only the retained past up to this file, and removes the "
+    "file in its next scrub; check the disk"
+)
+
 _T = TypeVar("_T")
 
 
@@ -65,6 +72,8 @@ class Damage(msgspec.Struct, frozen=True):
     advice: str
     is_newer_format: bool = msgspec.field(default=False, name="is_whole")
     """`log verify` prints this struct, and its JSON keeps the former name."""
+    only_past: bool = False
+    """Whether it costs only the retained past."""
 
     def __str__(self) -> str:
         return f"{self.file}, byte {self.offset}: {self.reason}"
@@ -94,6 +103,7 @@ class Verification(msgspec.Struct, frozen=True):
     unfinished: list[str]
     """Unfinished files, which are ignored."""
     damage: list[Damage]
+    past_damage: list[Damage]
 
 
 def check_place(path: str, fs: Filesystem) -> None:
@@ -107,26 +117,28 @@ def check_place(path: str, fs: Filesystem) -> None:
 
 
 class DataDirReader:
-    """The contents of a data directory. The log is read up to the first damage, which is listed in `damage`."""
+    """The contents of a data directory, as its node would find them.
 
-    def __init__(self, path: StrPath, fs: Filesystem | None = None, *, skips_covered: bool = False) -> None:
-        """Read the identity, the log's batches and the snapshots' heads.
+    The log is read up to the first damage, which is listed in `damage`. The files of the retained past are different:
+    damage there is listed in `past_damage`, and the log begins after it. Only `check_past()` reads all of these files.
+    """
 
-        `skips_covered`: as a node does, leave out damaged segments that the newest snapshot covers.
+    def __init__(self, path: StrPath, fs: Filesystem | None = None) -> None:
+        """Read the identity, the snapshots' heads, and the log's batches from the newest snapshot on.
 
         Raises DataDirError if it is not a data directory, StorageError if it cannot be listed or read.
         """
         self.path = fspath(path)
         self._fs = fs or RealFilesystem()
-        self._skips_covered = skips_covered
         self.damage: list[Damage] = []
+        self.past_damage: list[Damage] = []
         check_place(self.path, self._fs)
         self.identity = self._document(data_files.IDENTITY, read_identity)
         found = self.damage
         for look in range(READS_MAX):
             self.damage = [*found]
             # Read the log first: a snapshot is durable before the log is cut, and an old one is removed after that.
-            self.wal = self._examine_wal()
+            self.wal = self._open_wal()
             self.snapshots = self._snapshot_heads()
             # Between the two, a running node may have taken a snapshot of entries that were not in the log yet.
             if self._fit_together() or look == READS_MAX - 1:
@@ -144,12 +156,33 @@ class DataDirReader:
         """The last entry that these files prove to be committed; 0 for none. Damage may have destroyed it."""
         return max(self.wal.commit_index, self.snapshots[0].index if self.snapshots else 0)
 
+    @property
+    def first_index(self) -> int:
+        """The lowest index that is present."""
+        return self.wal.archive.first_index if len(self.wal.archive) else self.wal.readable_from
+
     def entries(self, first: int, last: int) -> Iterator[LogEntry]:
         """Yield the stored entries from `first` to `last`. Raises WalDamaged."""
-        for entry in self.wal.load_entries_after(max(first, self.wal.readable_from) - 1):
+        wal = self.wal
+        archived = wal.archive.entries(max(first, wal.archive.first_index))
+        for entry in chain(archived, wal.load_entries_after(max(first, wal.readable_from) - 1)):
             if entry.index > last:
                 return
             yield entry
+
+    def check_past(self) -> None:
+        """Read the archive from its newest segment back, and let the log begin after any damage."""
+        wal = self.wal
+        for sequence in reversed(wal.segment_numbers()):
+            if not wal.is_archived(segment_path(wal.path, sequence)):
+                continue
+            try:
+                wal.archive.check(sequence)
+            except WalDamaged as error:
+                self._add_past_damage(error)
+                while not wal.discard_damaged_archive():
+                    pass
+                return
 
     def members_before(self, index: int) -> Configuration | None:
         """Return the members that the last CONFIGURATION entry or snapshot before `index` put in force.
@@ -157,7 +190,7 @@ class DataDirReader:
         None if these files have no such entry or snapshot. It reads the log from the last snapshot before `index` on.
         Raises WalDamaged, SerializationError.
         """
-        members, since = None, self.wal.readable_from
+        members, since = None, self.first_index
         for stored in self.snapshots:
             if since - 1 <= stored.index < index:
                 members, since = stored.configuration, stored.index + 1
@@ -169,16 +202,30 @@ class DataDirReader:
 
     def verify(self) -> Verification:
         """Read everything that was not read yet, and return what was found."""
+        self.check_past()
+        return self._verify(self._verify_snapshots(), self.first_index)
+
+    def verify_state(self) -> Verification:
+        """Read only what the newest state needs. The result's log begins at the newest intact snapshot."""
+        snapshots = self._verify_snapshots(only_newest=True)
+        first = self.first_index
+        if snapshots and SnapshotPoint(snapshots[0].index, snapshots[0].term) == self.wal.archive.end:
+            first = self.wal.readable_from
+        elif snapshots:
+            # The snapshot's last entry shows whether the log continues it.
+            first = max(first, snapshots[0].index)
+        return self._verify(snapshots, first)
+
+    def _verify(self, snapshots: list[StoredSnapshot], first: int) -> Verification:
         self._document(data_files.INSTANCES, read_instances)
         boots = self._document(data_files.BOOTS, read_boots) or 0
-        terms = self._verify_entries()
-        snapshots = [stored for stored in self.snapshots if self._verify_snapshot(stored)]
+        terms = self._verify_entries(first)
         wal = self.wal
         return Verification(
             self.identity,
             boots,
             wal.load_hard_state(),
-            wal.readable_from,
+            first,
             wal.last_index,
             wal.recovery.segments,
             terms,
@@ -186,6 +233,7 @@ class DataDirReader:
             wal.recovery.cut,
             self._unfinished(),
             self.damage,
+            self.past_damage,
         )
 
     def _document(self, name: str, read: Callable[[StrPath, Filesystem], _T]) -> _T | None:
@@ -198,34 +246,54 @@ class DataDirReader:
             self.damage.append(Damage(file, 0, 0, error.reason, error.advice, error.is_newer_format))
             return None
 
-    def _examine_wal(self) -> Wal:
+    def _open_wal(self) -> Wal:
         path = posixpath.join(self.path, data_files.WAL)
-        before = ""
+        wal, stopped = self._read_wal(path)
         for _ in range(READS_MAX):
-            wal, stopped = Wal.examine(path, self._fs)
-            if stopped is None or str(stopped) == before:
+            trouble = stopped or wal.recovery.dropped
+            if not trouble:
                 break
-            before = str(stopped)
             wal.close()
             time.sleep(REREAD_DELAY_S)
-        else:
-            wal, stopped = Wal.examine(path, self._fs)
-        if isinstance(stopped, WalDamaged) and self._skips_covered and (rest := self._after_covered_damage(path)):
-            wal.close()
-            return rest
+            wal, stopped = self._read_wal(path)
+            if str(stopped or wal.recovery.dropped) == str(trouble):
+                break
         if stopped is not None:
             self._add_damage(path, stopped)
         elif not wal.recovery.segments:
             self.damage.append(Damage(path, 0, 0, "the log is missing: there is no segment", NEW_MEMBER))
         return wal
 
-    def _after_covered_damage(self, path: str) -> Wal | None:
-        """Return the log after its damage; None if the state needs the damaged part."""
+    def _read_wal(self, path: str) -> tuple[Wal, StorageError | None]:
+        """Open the log as a node does. If a node would refuse it, return the intact part and the error."""
         store = SnapshotStore(posixpath.join(self.path, data_files.SNAPSHOTS), self._fs, read_only=True)
+        self.past_damage = []
         try:
-            return Wal.open(path, self._fs, read_only=True, covered=store.verified_index)
+            wal = Wal.open(path, self._fs, read_only=True, covered=store.verified_index, archived=store.newest_index())
         except StorageError:
-            return None
+            return self._examine_wal(path, store)
+        if wal.recovery.damage is not None:
+            self._add_past_damage(wal.recovery.damage)
+        return wal, None
+
+    def _examine_wal(self, path: str, store: SnapshotStore) -> tuple[Wal, StorageError | None]:
+        """Read the log up to the first damage that costs more than the past."""
+        wal, stopped = Wal.examine(path, self._fs)
+        while isinstance(stopped, WalDamaged) and self._is_covered(path, stopped, store):
+            self._add_past_damage(stopped)
+            wal.close()
+            wal, stopped = Wal.examine(path, self._fs, after_segment=segment_number(stopped.file))
+        return wal, stopped
+
+    def _is_covered(self, path: str, error: WalDamaged, store: SnapshotStore) -> bool:
+        """Return whether an intact snapshot covers all of a damaged segment."""
+        if error.is_newer_format or any(known.file == error.file for known in self.past_damage):
+            return False
+        try:
+            following = read_segment_head(path, segment_number(error.file) + 1, self._fs)
+            return following.last_index < store.verified_index()
+        except StorageError:
+            return False
 
     def _snapshot_heads(self) -> list[StoredSnapshot]:
         directory = posixpath.join(self.path, data_files.SNAPSHOTS)
@@ -246,12 +314,12 @@ class DataDirReader:
                 # A running node removed it, because it has newer ones.
                 continue
             except StorageError as error:
-                self._add_damage(path, error)
+                self._add_snapshot_damage(path, error, is_old=bool(found))
         return found
 
     def _fit_together(self) -> bool:
         """Check the log against the newest snapshot. Return whether they fit together."""
-        index, _ = self.wal.snapshot_metadata()
+        index = self.wal.archive.start.index
         newest = self.snapshots[0] if self.snapshots else None
         covered = newest.index if newest else 0
         if index > covered:
@@ -273,12 +341,12 @@ class DataDirReader:
                 return False
         return True
 
-    def _verify_entries(self) -> list[TermRun]:
+    def _verify_entries(self, first: int) -> list[TermRun]:
         runs: list[TermRun] = []
         wal = self.wal
-        begun, term, last = wal.readable_from, 0, wal.readable_from - 1
+        begun, term, last = first, 0, first - 1
         try:
-            for entry in wal.load_entries_after(last):
+            for entry in self.entries(first, wal.last_index):
                 if entry.term != term and last >= begun:
                     runs.append(TermRun(term, begun, last))
                     begun = entry.index
@@ -295,16 +363,22 @@ class DataDirReader:
             self._add_nonsense(last, f"its term is {term}, above the hard state's {wal.load_hard_state().current_term}")
         return runs
 
-    def _verify_snapshot(self, stored: StoredSnapshot) -> bool:
-        try:
-            for _ in read_chunks(stored, self._fs):
-                pass
-        except MissingFileError:
-            return False
-        except StorageError as error:
-            self._add_damage(stored.path, error)
-            return False
-        return True
+    def _verify_snapshots(self, *, only_newest: bool = False) -> list[StoredSnapshot]:
+        """Return the intact snapshots, newest first."""
+        intact: list[StoredSnapshot] = []
+        for stored in self.snapshots:
+            try:
+                for _ in read_chunks(stored, self._fs):
+                    pass
+            except MissingFileError:
+                continue
+            except StorageError as error:
+                self._add_snapshot_damage(stored.path, error, is_old=bool(intact))
+                continue
+            intact.append(stored)
+            if only_newest:
+                break
+        return intact
 
     def _unfinished(self) -> list[str]:
         found: list[str] = []
@@ -319,6 +393,17 @@ class DataDirReader:
         self.damage.append(
             Damage(posixpath.join(self.path, data_files.WAL), 0, index, f"entry {index}: {reason}", NEW_MEMBER)
         )
+
+    def _add_snapshot_damage(self, path: str, error: StorageError, *, is_old: bool) -> None:
+        """`is_old`: there is a newer snapshot, so a node does not read this one."""
+        if is_old and isinstance(error, SnapshotDamaged) and not error.is_newer_format:
+            self._add_past_damage(error)
+        else:
+            self._add_damage(path, error)
+
+    def _add_past_damage(self, error: WalDamaged | SnapshotDamaged) -> None:
+        index = error.index if isinstance(error, WalDamaged) else 0
+        self.past_damage.append(Damage(error.file, error.offset, index, error.reason, ONLY_THE_PAST, only_past=True))
 
     def _add_damage(self, path: str, error: StorageError) -> None:
         """Add `error` to the damage. Raises it instead if only a permission is missing."""

@@ -56,7 +56,7 @@ class Extent(msgspec.Struct, frozen=True):
 def find_extent(reader: DataDirReader, found: Verification) -> Extent | None:
     """Return how far the state can be rebuilt; None if the snapshot before the log is missing."""
     members = found.identity.configuration if found.identity else UNKNOWN_MEMBERS
-    point = SnapshotPoint(*reader.wal.snapshot_metadata())
+    point = reader.wal.archive.start
     end = SnapshotPoint(found.terms[-1].last_index, found.terms[-1].term) if found.terms else point
     if not found.snapshots:
         if point.index or (found.terms and found.terms[0].first_index > 1):

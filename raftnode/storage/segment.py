@@ -126,6 +126,14 @@ class SegmentHead(msgspec.Struct, frozen=True, array_like=True):
     hard_state: HardState
 
 
+class Segment(msgspec.Struct, frozen=True):
+    """An open segment. `position` is how many bytes the earlier segments had since the log was opened."""
+
+    file: File
+    head: SegmentHead
+    position: int
+
+
 class Batch(msgspec.Struct, array_like=True, gc=False):
     """What one batch does, in this order: hard state, truncation, compaction, entries."""
 
@@ -280,6 +288,40 @@ def read_batch(file: File, offset: int, size: int, head: SegmentHead, index: int
     return batch
 
 
+def read_batches(segment: Segment, offset: int, size: int, index: int) -> Iterator[tuple[int, BatchAt]]:
+    """Yield the batches that begin in `size` bytes from `offset`, each with the number of its write.
+
+    These batches are durable, so none can be torn. `index` is for the error. Raises WalDamaged.
+    """
+    file, salt = segment.file, segment.head.salt
+    seed = salt_crc(salt)
+    data = file.pread(size + _BATCH.size, offset)
+    at = 0
+    while at < size:
+        header = decode_batch_header(data[at : at + _BATCH.size], seed)
+        batch = None
+        if header is not None:
+            raw = data[at : at + header.size]
+            if len(raw) < header.size <= file.size():
+                raw = file.pread(header.size, offset + at)
+            batch = _decode_stored(raw, header, salt, file.path, offset + at, index)
+        if header is None or batch is None:
+            raise WalDamaged(file.path, offset + at, index, "a batch does not match its checksum")
+        yield header.sync, BatchAt(batch, offset + at, header.size)
+        at += header.size
+        if batch.entries:
+            index = batch.entries[-1].index + 1
+
+
+def _decode_stored(data: bytes, header: BatchHeader, salt: bytes, file: str, offset: int, index: int) -> Batch | None:
+    """Return what `decode_batch()` does. Raises WalDamaged for invalid contents."""
+    try:
+        return decode_batch(data, header, salt)
+    except (msgspec.MsgspecError, RecursionError) as error:
+        reason = f"the checksum is right and the contents are invalid: {error}"
+        raise WalDamaged(file, offset, index, reason, is_newer_format=True) from error
+
+
 def _mask_zeros(payload: bytes, salt: bytes) -> tuple[int, bytes]:
     for mask in range(1, 256):
         masked = _apply_mask(payload, salt, mask)
@@ -381,7 +423,8 @@ class SegmentScan:
             header = decode_batch_header(window.read(offset, _BATCH.size), self._seed)
             batch = None
             if header is not None:
-                batch = self._decode(header, offset, salt)
+                data = window.read(offset, header.size)
+                batch = _decode_stored(data, header, salt, window.file.path, offset, self.next_index)
             if header is None or batch is None:
                 self._judge(offset, header)
                 return
@@ -397,13 +440,6 @@ class SegmentScan:
                 group = []
         if group:
             self._judge(offset, None)
-
-    def _decode(self, header: BatchHeader, offset: int, salt: bytes) -> Batch | None:
-        try:
-            return decode_batch(self._window.read(offset, header.size), header, salt)
-        except (msgspec.MsgspecError, RecursionError) as error:
-            reason = f"the checksum is right and the contents are invalid: {error}"
-            raise WalDamaged(self._window.file.path, offset, self.next_index, reason, is_newer_format=True) from error
 
     def _judge(self, offset: int, header: BatchHeader | None) -> None:
         """Decide whether an invalid batch is torn or damaged: set `torn_bytes`, or raise WalDamaged."""

@@ -142,8 +142,12 @@ class SnapshotStore:
 
     def covers(self, index: int) -> bool:
         """Return whether there is a snapshot of entry `index` or a later one. Raises StorageError."""
+        return bool(self.paths()) and self.newest_index() >= index
+
+    def newest_index(self) -> int:
+        """Return the last entry of the newest snapshot, according to its name; 0 if there is none."""
         newest = next((_NAME.fullmatch(posixpath.basename(path)) for path in self.paths()), None)
-        return newest is not None and int(newest[1]) >= index
+        return 0 if newest is None else int(newest[1])
 
     def writer(
         self, index: int, term: int, configuration: Configuration, *, is_exact: bool = False

@@ -12,6 +12,8 @@ entries; its successor's head repeats the hard state and the snapshot's place. A
 is unusable: every later call raises, and the fsync is never retried. A write that does not fit on the disk is the
 exception: it is undone durably, and `sync()` may be tried again.
 
+With `keeps_archive`, a compaction is not recorded, and its entries stay until `discard_archive()`: see `archive.py`.
+
 A failed read leaves the log usable. The segment is damaged until a compaction removes it: see `retire_damaged()`.
 """
 
@@ -19,19 +21,28 @@ import posixpath
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from os import fspath
 from typing import Final
 
 from raftnode.core.errors import LogCompacted, StorageError
 from raftnode.core.storage import LogStorage, data_ends
-from raftnode.core.types import HardState, LogEntry, SnapshotPoint
+from raftnode.core.types import INDEX_MAX, HardState, LogEntry, SnapshotPoint
+from raftnode.storage.archive import Archive
 from raftnode.storage.entry_index import EntryIndex
-from raftnode.storage.filesystem import PART_SUFFIX, File, Filesystem, NoSpaceError, RealFilesystem, StrPath
+from raftnode.storage.filesystem import (
+    PART_SUFFIX,
+    File,
+    Filesystem,
+    MissingFileError,
+    NoSpaceError,
+    RealFilesystem,
+    StrPath,
+)
 from raftnode.storage.segment import (
     HEAD_BYTES,
     SALT_BYTES,
     Batch,
+    Segment,
     SegmentHead,
     WalDamaged,
     encode_group,
@@ -41,7 +52,7 @@ from raftnode.storage.segment import (
     split_batches,
 )
 from raftnode.storage.segment_end import PREALLOCATE_BYTES, LogFullError, SegmentEnd
-from raftnode.storage.wal_open import Cut, LogOpening, Recovery, Segment, Skip, segment_number, segment_path
+from raftnode.storage.wal_open import Cut, LogOpening, Recovery, Skip, segment_number, segment_path
 from raftnode.storage.watermark import Watermark, WatermarkFile
 
 __all__ = ["Cut", "LogFullError", "Recovery", "Wal", "WalDamaged"]
@@ -64,6 +75,8 @@ class Wal(LogStorage):
 
     Attributes:
         recovery: What `open()` found.
+        archive: For the daemon: the compacted entries that are still on the disk.
+        keeps_archive: For the daemon: whether `compact()` moves entries into `archive`.
         on_damaged: Called with the path of a segment and the error, when a read of that segment first fails.
     """
 
@@ -77,7 +90,8 @@ class Wal(LogStorage):
         self._segments: dict[int, Segment] = {}
         self._index = EntryIndex()
         # The state as the caller sees it, with what is staged.
-        self._snapshot = SnapshotPoint()
+        self.archive = Archive(self._segments, lambda: self._end.offset, self._reading)
+        self.keeps_archive = False
         self._hard_state = HardState()
         self._last = 0
         self._stable = 0
@@ -108,6 +122,7 @@ class Wal(LogStorage):
         *,
         read_only: bool = False,
         covered: Callable[[], int] | None = None,
+        archived: int = 0,
     ) -> "Wal":
         """Read the log in a directory, or begin one if the directory is missing or empty.
 
@@ -117,11 +132,12 @@ class Wal(LogStorage):
         another process's log. Raises WalDamaged for any other damage.
 
         `covered` returns the last entry of an intact snapshot. With it, the log may lose damaged or missing segments
-        before that entry, which `recovery.dropped` reports.
+        before that entry, which `recovery.dropped` reports. The committed entries up to `archived`, which a snapshot
+        covers, go into `archive` without being read.
         """
         wal = cls(fspath(path), fs or RealFilesystem(), segment_bytes, room_bytes, read_only=read_only)
         try:
-            wal._open_past_damage(covered)
+            wal._open_past_damage(covered, archived)
         except BaseException as error:
             # What was read may not be durable, so `close()` must not write a watermark.
             wal._failure = error
@@ -130,15 +146,18 @@ class Wal(LogStorage):
         return wal
 
     @classmethod
-    def examine(cls, path: StrPath, fs: Filesystem | None = None) -> tuple["Wal", StorageError | None]:
+    def examine(
+        cls, path: StrPath, fs: Filesystem | None = None, *, after_segment: int = 0
+    ) -> tuple["Wal", StorageError | None]:
         """Read a log as far as it is intact, changing nothing; return it, and what stopped the reading.
 
-        Use it to inspect a log that may be damaged, or that another process writes to.
+        Use it to inspect a log that may be damaged, or that another process writes to. The segments up to number
+        `after_segment` are left out.
         """
         wal = cls(fspath(path), fs or RealFilesystem(), SEGMENT_BYTES, PREALLOCATE_BYTES, read_only=True)
         stopped: StorageError | None = None
         try:
-            wal._open(Skip())
+            wal._read(Skip(after_segment, INDEX_MAX if after_segment else 0))
         except StorageError as error:
             stopped = error
             wal._stable = wal._last
@@ -149,6 +168,11 @@ class Wal(LogStorage):
         return wal, stopped
 
     # What the log holds
+
+    @property
+    def _snapshot(self) -> SnapshotPoint:
+        """The last entry that is compacted."""
+        return self.archive.end
 
     @property
     def path(self) -> str:
@@ -218,14 +242,33 @@ class Wal(LogStorage):
         """Return the free space of the disk; None: unknown."""
         return self._fs.free_bytes(self._path)
 
-    def batch_sizes(self, first: int, last: int) -> Sequence[int]:
-        """Return the size on disk of each batch that begins with one of these entries."""
-        return self._index.sizes(first, last)
+    def disk_bytes(self) -> int | None:
+        """Return the size of the disk; None: unknown."""
+        return self._fs.disk_bytes(self._path)
+
+    def position_after(self, index: int) -> int:
+        """Return how many bytes the log had before the entry after `index`, which is not compacted.
+
+        Only differences between two positions have a meaning.
+        """
+        if index >= self._last - len(self._staged_entries):
+            return self._newest()[1].position + self._end.offset
+        place, _ = self._index.find(index + 1)
+        return self._segments[place.segment].position + place.offset
 
     def lost_file(self) -> str:
-        """Return the path of a segment that was removed or replaced while the log is open; empty: there is none."""
-        files = (segment.file for segment in self._segments.values())
-        return next((file.path for file in files if not file.is_in_place()), "")
+        """Return the path of a segment that was removed or replaced while the log is open; empty: there is none.
+
+        If only the archive needs such a segment, it counts as damaged instead.
+        """
+        for segment in self._segments.values():
+            path = segment.file.path
+            if segment.file.is_in_place():
+                continue
+            if not self.is_archived(path):
+                return path
+            self._note_damage(segment, StorageError(f"{path} was deleted or replaced"))
+        return ""
 
     @property
     def written_bytes(self) -> int:
@@ -303,10 +346,13 @@ class Wal(LogStorage):
         try:
             yield
         except StorageError as error:
-            if (path := segment.file.path) not in self._damaged:
-                self._damaged[path] = segment.head.sequence
-                self.on_damaged(path, error)
+            self._note_damage(segment, error)
             raise
+
+    def _note_damage(self, segment: Segment, error: StorageError) -> None:
+        if (path := segment.file.path) not in self._damaged:
+            self._damaged[path] = segment.head.sequence
+            self.on_damaged(path, error)
 
     def segment_numbers(self) -> list[int]:
         """Return the numbers of the segments, oldest first."""
@@ -330,6 +376,21 @@ class Wal(LogStorage):
     def is_damaged(self, path: str) -> bool:
         """Return whether `path` is a damaged segment that is still in the log."""
         return path in self._damaged
+
+    def is_archived(self, path: str) -> bool:
+        """Return whether `path` is a segment that only the archive needs."""
+        following = self._segments.get(segment_number(path) + 1)
+        return following is not None and following.head.last_index < self._snapshot.index
+
+    def discard_damaged_archive(self) -> bool:
+        """Discard the archive up to the end of its last damaged segment, as `discard_archive()` does."""
+        if not self._damaged:
+            return True
+        index = self._snapshot.index
+        if following := self._segments.get(max(self._damaged.values()) + 1):
+            # The term of the segment's last entry may be unreadable, so one more entry goes.
+            index = min(index, following.head.last_index + 1)
+        return self.discard_archive(index)
 
     @property
     def damage_ends_at(self) -> int:
@@ -398,16 +459,44 @@ class Wal(LogStorage):
             return
         self._landmarks = None
         written = self._last - len(self._staged_entries)
+        point = SnapshotPoint(index, term)
+        if self.keeps_archive and index <= written:
+            # The position of the former end is still at hand, and would take a scan later.
+            for end in (self._snapshot, point):
+                self.archive.extend(end, self.position_after(end.index))
+        else:
+            self._discard(point)
         if index >= written:
             self._index.clear()
             self._staged_entries = self._staged_entries[index - written :]
             self._last = max(self._last, index)
         else:
             self._index.compact(index)
-        self._snapshot = self._staged_snapshot = SnapshotPoint(index, term)
         # The snapshot covers everything up to here, even entries that were never written.
         self._stable = max(self._stable, index)
         self._commit = max(self._commit, index)
+
+    def discard_archive(self, index: int) -> bool:
+        """Discard the archived entries up to `index`. Return whether that is staged; if not, call it again.
+
+        The record needs the entry's term, which may take several steps of indexing. Raises StorageError.
+        """
+        self._check()
+        archive = self.archive
+        if index <= archive.start.index:
+            return True
+        if index >= archive.end.index:
+            if len(archive):
+                self._discard(archive.end)
+            return True
+        if (place := archive.place(index)) is None:
+            return False
+        self._discard(SnapshotPoint(index, place.term))
+        return True
+
+    def _discard(self, point: SnapshotPoint) -> None:
+        self.archive.discard(point)
+        self._staged_snapshot = point
 
     def save_hard_state(self, state: HardState) -> None:
         self._check()
@@ -513,7 +602,7 @@ class Wal(LogStorage):
     def _begin_segment(self, sequence: int) -> None:
         """Begin a segment that repeats the present state, all of which is durable."""
         head = SegmentHead(
-            sequence, self._fs.entropy(SALT_BYTES), self._sync_count, self._last, self._snapshot, self._hard_state
+            sequence, self._fs.entropy(SALT_BYTES), self._sync_count, self._last, self.archive.start, self._hard_state
         )
         path, data = self._segment_path(sequence), encode_head(head)
         try:
@@ -536,7 +625,8 @@ class Wal(LogStorage):
         # So a segment with its final name always has a whole head, even after a crash.
         self._fs.rename(path + PART_SUFFIX, path)
         self._fs.sync_directory(self._path)
-        self._segments[sequence] = Segment(self._fs.open(path, writable=True), head)
+        position = self._newest()[1].position + self._end.offset if self._segments else 0
+        self._segments[sequence] = Segment(self._fs.open(path, writable=True), head, position)
         self._end.begin(HEAD_BYTES)
         # Make this durable: otherwise the loss of this segment would look like a crash right before it was made.
         self._write_watermark(durable=True)
@@ -559,18 +649,31 @@ class Wal(LogStorage):
         self._check()
         if len(self._index):
             # That start needs an entry that is compacted, and one that follows it.
-            before = [n for n, segment in self._segments.items() if segment.head.last_index < self._snapshot.index]
-            self._remove_before(min(max(before, default=0), self._index.first_segment() or 0))
+            needed = min(self.archive.segment_of(self.archive.start.index), self._first_needed())
+            # One at a time: after a crash, a gap between two segments would look like damage.
+            for sequence in range(min(self._segments), needed):
+                self._remove_before(sequence + 1)
+
+    def _first_needed(self) -> int:
+        """Return the oldest segment that has an entry of the log or the archive; without any, the newest."""
+        needed = self._index.first_segment() or max(self._segments)
+        if len(self.archive):
+            return min(needed, self.archive.segment_of(self.archive.first_index))
+        return needed
 
     def _remove_unneeded(self) -> None:
-        self._remove_before(self._index.first_segment() or max(self._segments))
+        self._remove_before(self._first_needed())
 
     def _remove_before(self, needed: int) -> None:
         unneeded = [sequence for sequence in self._segments if sequence < needed]
         for sequence in unneeded:
             self._segments.pop(sequence).file.close()
-            self._fs.remove(self._segment_path(sequence))
-            self._damaged.pop(self._segment_path(sequence), None)
+            self.archive.forget_segment(sequence)
+            path = self._segment_path(sequence)
+            # An operator may have deleted a segment of the archive.
+            with suppress(MissingFileError):
+                self._fs.remove(path)
+            self._damaged.pop(path, None)
         if unneeded:
             self._fs.sync_directory(self._path)
 
@@ -605,43 +708,75 @@ class Wal(LogStorage):
     def _segment_path(self, sequence: int) -> str:
         return segment_path(self._path, sequence)
 
-    def _open_past_damage(self, covered: Callable[[], int] | None) -> None:
-        damage: list[WalDamaged] = []
+    def _open_past_damage(self, covered: Callable[[], int] | None, archived: int) -> None:
+        errors: list[WalDamaged] = []
         skip = Skip()
         while True:
             try:
-                self._open(skip)
+                opening = self._read(skip, archived)
+                self._archive_to(min(archived, self._commit))
+                lost_to = self._lost_to()
                 break
             except WalDamaged as error:
-                damage.append(error)
+                errors.append(error)
                 if covered is None or error.is_newer_format or segment_number(error.file) <= skip.segment:
-                    raise damage[0] from None
+                    raise errors[0] from None
                 self._close_segments()
+                self._damaged.clear()
                 skip = Skip(segment_number(error.file), skip.covered or covered())
-        if damage:
-            self.recovery = replace(self.recovery, dropped=damage[0].summary)
-        if self.readable_from > self.first_index:
-            # The term of the last lost entry is unknown, so one more entry goes.
-            (first,) = self.load_entries(self.readable_from, self.readable_from)
-            self.compact(first.index, first.term)
+        if errors:
+            self.recovery = opening.with_loss(self.recovery, errors, has_lost_entries=lost_to is not None)
+        if not self._read_only:
+            self._repair(opening)
+        if lost_to is not None:
+            self.compact(lost_to.index, lost_to.term)
+            self._discard(lost_to)
 
-    def _open(self, skip: Skip) -> None:
-        opening = LogOpening(self._path, self._fs, read_only=self._read_only, skip=skip)
+    def _read(self, skip: Skip, archived: int = 0) -> LogOpening:
+        opening = LogOpening(self._path, self._fs, read_only=self._read_only, skip=skip, archived=archived)
+        state = opening.state
         try:
             cut = opening.read()
         finally:
             # Do this even after damage: `examine()` shows the intact part, and `close()` closes the files.
-            self._segments, self._index = opening.segments, opening.index
-            self._snapshot, self._hard_state, self._last = opening.snapshot, opening.hard_state, opening.last_index
-            self._commit = opening.commit_index
-            self._sync_count = opening.sync_count
+            self._segments, self._index = opening.segments, state.index
+            self.archive = Archive(self._segments, lambda: self._end.offset, self._reading)
+            self.archive.discard(state.snapshot)
+            self._hard_state, self._last, self._commit = state.hard_state, state.last_index, state.commit_index
+            self._sync_count = state.sync_count
             self._end.begin(opening.end)
             self._watermark.load(opening.watermark)
         self._stable = self._last
-        self._landmarks = opening.landmarks
+        self._landmarks = state.landmarks
         self.recovery = Recovery(self._last - self._snapshot.index, len(self._segments), cut)
-        if self._read_only:
-            return
+        return opening
+
+    def _archive_to(self, index: int) -> None:
+        """Move the entries up to a committed one into the archive, unless it is lost or compacted."""
+        if index >= self.readable_from:
+            (entry,) = self.load_entries(index, index)
+            self.archive.extend(SnapshotPoint(index, entry.term), self.position_after(index))
+            if index == self._last:
+                self._index.clear()
+            else:
+                self._index.compact(index)
+
+    def _lost_to(self) -> SnapshotPoint | None:
+        """Return the point to which the log must be compacted, because earlier segments are lost; None: none are."""
+        if len(self.archive):
+            first = self.archive.oldest_stored()
+            entries = self.archive.entries(first)
+        else:
+            first = self.readable_from
+            entries = self._iterate(first)
+        if first <= self.archive.first_index:
+            return None
+        # The term of the last lost entry is unknown, so one more entry goes.
+        entry = next(entries)
+        return SnapshotPoint(entry.index, entry.term)
+
+    def _repair(self, opening: LogOpening) -> None:
+        """Make the log that was read ready for writing."""
         if not self._segments:
             self._watermark.load(Watermark())
             self._begin_segment(1)

@@ -7,26 +7,23 @@ with the file, offset and index.
 import posixpath
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
-import msgspec
-
-from raftnode.core.types import EntryKind, HardState, LogEntry, SnapshotPoint
+from raftnode.core.types import INDEX_MAX
 from raftnode.storage.entry_index import EntryIndex
-from raftnode.storage.filesystem import PART_SUFFIX, File, Filesystem
+from raftnode.storage.filesystem import PART_SUFFIX, Filesystem
+from raftnode.storage.log_state import LogState
 from raftnode.storage.segment import (
     HEAD_BYTES,
-    Batch,
+    Segment,
     SegmentHead,
     SegmentScan,
     WalDamaged,
     decode_head,
-    impossible,
 )
 from raftnode.storage.watermark import read_watermark
 
-_COMMAND: Final = EntryKind.COMMAND
 _SEGMENT_NAME: Final = re.compile(r"segment-(\d{12})\.wal")
 
 
@@ -44,12 +41,16 @@ class Cut:
 
 @dataclass(frozen=True)
 class Recovery:
-    """What `Wal.open` found. `cut` is None if nothing was torn. `dropped` says why old segments were lost."""
+    """What `Wal.open` found. `cut` is None if nothing was torn.
+
+    `dropped` says why old segments were lost. `damage` is the error, unless they were only removed.
+    """
 
     entries: int
     segments: int
     cut: Cut | None
     dropped: str = ""
+    damage: WalDamaged | None = None
 
 
 @dataclass(frozen=True)
@@ -60,34 +61,23 @@ class Skip:
     covered: int = 0
 
 
-class Segment(msgspec.Struct, frozen=True):
-    """An open segment."""
-
-    file: File
-    head: SegmentHead
-
-
 class LogOpening:
-    """Reads a log's directory. After `read()`, or the error that it raised, the attributes are the log's state."""
+    """Reads a log's directory. After `read()`, or the error that it raised, `state` is the log's state.
 
-    def __init__(self, path: str, fs: Filesystem, *, read_only: bool, skip: Skip) -> None:
+    Of the segments that end before entry `archived`, it reads only the heads.
+    """
+
+    def __init__(self, path: str, fs: Filesystem, *, read_only: bool, skip: Skip, archived: int = 0) -> None:
         self._skip = skip
+        self._archived = archived
         self._path = path
         self._fs = fs
         self._read_only = read_only
         self._newest: SegmentScan | None = None
         self._leftovers: list[int] = []
-        self._base_term = 0
-        """The term before the first landmark, as far as it is known."""
-        self.landmarks: list[LogEntry] = []
-        """The first entry of each term, and every entry that is not a command."""
+        self._has_unread = False
         self.segments: dict[int, Segment] = {}
-        self.index = EntryIndex()
-        self.snapshot = SnapshotPoint()
-        self.hard_state = HardState()
-        self.last_index = 0
-        self.commit_index = 0
-        self.sync_count = 0
+        self.state = LogState(EntryIndex())
         self.end = HEAD_BYTES
         # Read before the segments: see `read_watermark()`.
         self.watermark = read_watermark(path, fs)
@@ -103,9 +93,9 @@ class LogOpening:
         # Removals may reach the disk in any order. So segments below a gap are leftovers, if the rest is complete.
         live = sequences[_run_start(sequences) :]
         live = [sequence for sequence in live if sequence > self._skip.segment] or live[-1:]
-        for sequence in live[:-1]:
-            self._replay_segment(sequence, last=False)
-        newest = self._replay_segment(live[-1], last=True)
+        needed = self._pass_archived(live)
+        for sequence in range(needed, live[-1] + 1):
+            newest = self._replay_segment(sequence, first=sequence == needed, last=sequence == live[-1])
         self._check_complete(live[0])
         self._check_end(live[-1], newest)
         self._newest, self._leftovers = newest, [sequence for sequence in sequences if sequence < live[0]]
@@ -130,6 +120,17 @@ class LogOpening:
             self._fs.remove(segment_path(self._path, sequence))
         self._fs.sync_directory(self._path)
 
+    def with_loss(self, recovery: Recovery, errors: Sequence[WalDamaged], *, has_lost_entries: bool) -> Recovery:
+        """Return `recovery` with the reason why old segments were left out. `errors` ended the earlier attempts."""
+        oldest = min([*self._leftovers, *self.segments])
+        for error in errors:
+            if segment_number(error.file) >= oldest:
+                return replace(recovery, dropped=error.summary, damage=error)
+        if has_lost_entries:
+            # A node frees a full disk in this way: see `Wal.free_compacted()`.
+            return replace(recovery, dropped=f"the segments before number {oldest} were removed")
+        return recovery
+
     def _list_segments(self) -> list[int]:
         sequences: list[int] = []
         for name in self._fs.list_directory(self._path):
@@ -139,126 +140,91 @@ class LogOpening:
                 self._fs.remove(posixpath.join(self._path, name))
         return sequences
 
-    def _replay_segment(self, sequence: int, *, last: bool) -> SegmentScan:
+    def _pass_archived(self, live: Sequence[int]) -> int:
+        """Open the segments that need not be read, and return the number of the first other one."""
+        # Only committed entries can be archived. Others may be a deposed leader's, whatever a snapshot covers.
+        archived = min(self._archived, self.watermark.commit)
+        for sequence in live[:-1]:
+            if not archived or read_segment_head(self._path, sequence + 1, self._fs).last_index >= archived:
+                return sequence
+            self._open_segment(sequence, writable=False)
+            self._has_unread = True
+        return live[-1]
+
+    def _open_segment(self, sequence: int, *, writable: bool) -> Segment:
         path = segment_path(self._path, sequence)
-        file = self._fs.open(path, writable=last and not self._read_only)
+        file = self._fs.open(path, writable=writable)
         try:
             head = decode_head(file.pread(HEAD_BYTES, 0), path)
-            self._check_head(sequence, head, path)
+            before = self.segments.get(sequence - 1)
+            position = 0 if before is None else before.position + before.file.size()
         except BaseException:
             file.close()
             raise
-        self.segments[sequence] = Segment(file, head)
-        scan = SegmentScan(file, head, last=last)
+        self.segments[sequence] = Segment(file, head, position)
+        return self.segments[sequence]
+
+    def _replay_segment(self, sequence: int, *, first: bool, last: bool) -> SegmentScan:
+        state = self.state
+        segment = self._open_segment(sequence, writable=last and not self._read_only)
+        path = segment.file.path
+        if first:
+            state.begin_at(segment.head)
+        if reason := state.mismatch(sequence, segment.head):
+            self.segments.pop(sequence).file.close()
+            raise WalDamaged(path, 0, state.last_index + 1, reason)
+        scan = SegmentScan(segment.file, segment.head, last=last)
         for group in scan.groups():
             for placed in group:
-                if reason := self._apply(sequence, placed.batch, placed.offset, placed.size):
-                    raise WalDamaged(path, placed.offset, self.last_index + 1, reason)
-            scan.next_index = self.last_index + 1
-        self.sync_count, self.end = scan.sync, scan.end
+                state.apply(path, sequence, placed)
+            scan.next_index = state.last_index + 1
+        state.sync_count, self.end = scan.sync, scan.end
         return scan
 
-    def _check_head(self, sequence: int, head: SegmentHead, path: str) -> None:
-        if not self.segments:
-            self.sync_count, self.last_index = head.sync, head.last_index
-            self.snapshot, self.hard_state = head.snapshot, head.hard_state
-            self.commit_index = head.snapshot.index
-            self._base_term = head.snapshot.term
-        found = (head.sequence, head.sync, head.last_index, head.snapshot, head.hard_state)
-        expected = (sequence, self.sync_count, self.last_index, self.snapshot, self.hard_state)
-        if found != expected:
-            raise WalDamaged(
-                path, 0, self.last_index + 1,
-                f"the segment's header continues from entry {head.last_index} and write {head.sync}, but what "
-                f"is before it ends at entry {self.last_index} and write {self.sync_count}",
-            )  # fmt: skip
-
-    def _apply(self, sequence: int, batch: Batch, offset: int, size: int) -> str | None:
-        """Apply one batch. Return the reason if it does not fit the log so far, or cannot be in any log."""
-        # The last term is the highest, because terms never fall: see `_check_terms()`.
-        if reason := impossible(batch.hard_state, batch.snapshot, *(entry.term for entry in batch.entries[-1:])):
-            return reason
-        if batch.hard_state is not None:
-            self.hard_state = batch.hard_state
-        if batch.truncate:
-            if not self.snapshot.index < batch.truncate <= self.last_index:
-                return f"a truncation at {batch.truncate} is outside {self.snapshot.index + 1}..{self.last_index}"
-            self.index.truncate(batch.truncate)
-            self.last_index = batch.truncate - 1
-            while self.landmarks and self.landmarks[-1].index >= batch.truncate:
-                self.landmarks.pop()
-        if batch.snapshot is not None:
-            if batch.snapshot.index <= self.snapshot.index:
-                return f"a compaction to {batch.snapshot.index} is below {self.snapshot.index}"
-            if batch.snapshot.index >= self.last_index:
-                self.index.clear()
-                self.last_index = batch.snapshot.index
-                self.landmarks, self._base_term = [], batch.snapshot.term
-            else:
-                self.index.compact(batch.snapshot.index)
-            self.snapshot = batch.snapshot
-            self.commit_index = max(self.commit_index, batch.snapshot.index)
-        if self.last_index < self.commit_index:
-            return f"a truncation at {batch.truncate} discards committed entries: those up to {self.commit_index}"
-        for expected, entry in enumerate(batch.entries, self.last_index + 1):
-            if entry.index != expected:
-                return f"entry {entry.index} was found where {expected} was expected"
-        if reason := self._check_terms(batch):
-            return reason
-        if batch.entries:
-            self.index.add(self.last_index + 1, sequence, offset, size)
-            self.last_index += len(batch.entries)
-        if not 0 <= batch.commit <= self.last_index:
-            return f"entry {batch.commit} is recorded as committed, but the log ends at {self.last_index}"
-        self.commit_index = max(self.commit_index, batch.commit)
-        return None
-
     def _check_complete(self, oldest: int) -> None:
-        if self.last_index == self.snapshot.index:
+        state = self.state
+        if state.last_index == state.snapshot.index:
             return
-        if not len(self.index) or self.index.first_index() > max(self.snapshot.index + 1, self._skip.covered):
+        if self._has_unread:
+            begins = self.segments[oldest].head.last_index + 1
+        elif len(state.index):
+            begins = state.index.first_index()
+        else:
+            begins = INDEX_MAX
+        if begins > max(state.snapshot.index + 1, self._skip.covered):
             raise WalDamaged(
-                segment_path(self._path, oldest - 1), 0, self.snapshot.index + 1,
+                segment_path(self._path, oldest - 1), 0, state.snapshot.index + 1,
                 "the segment is missing, and no snapshot covers the entries in it",
             )  # fmt: skip
 
     def _check_end(self, sequence: int, newest: SegmentScan) -> None:
         """Raise WalDamaged if the log has lost durable data at its end."""
-        mark = self.watermark
-        self.commit_index = max(self.commit_index, mark.commit)
+        state, mark = self.state, self.watermark
+        state.commit_index = max(state.commit_index, mark.commit)
         self._check_segments(sequence)
         lost = ""
-        if self.sync_count < mark.write:
-            lost = f"write {self.sync_count}, and it had write {mark.write}"
-        elif self.last_index < mark.commit:
-            lost = f"entry {self.last_index}, and those up to {mark.commit} are committed"
+        if state.sync_count < mark.write:
+            lost = f"write {state.sync_count}, and it had write {mark.write}"
+        elif state.last_index < mark.commit:
+            lost = f"entry {state.last_index}, and those up to {mark.commit} are committed"
         if lost:
             reason = f"the log ends after {lost}: its end is lost"
-            raise WalDamaged(segment_path(self._path, sequence), newest.end, self.last_index + 1, reason)
+            raise WalDamaged(segment_path(self._path, sequence), newest.end, state.last_index + 1, reason)
 
     def _check_segments(self, newest: int) -> None:
         if newest < self.watermark.segment:
             what = "the segment is missing" if newest else "the log is missing"
             reason = f"{what}: it had segments up to number {self.watermark.segment}"
-            raise WalDamaged(segment_path(self._path, newest + 1), 0, self.last_index + 1, reason)
+            raise WalDamaged(segment_path(self._path, newest + 1), 0, self.state.last_index + 1, reason)
 
-    def _check_terms(self, batch: Batch) -> str | None:
-        """Return the reason if a term falls: a later entry comes from the same leader or from a later one (§5.3)."""
-        term = self.landmarks[-1].term if self.landmarks else self._base_term
-        entries = batch.entries
-        if (
-            len(entries)
-            == [entry.term for entry in entries].count(term)
-            == [entry.kind for entry in entries].count(_COMMAND)
-        ):
-            return None
-        for entry in entries:
-            if entry.term < term:
-                return f"entry {entry.index} has term {entry.term} after an entry of term {term}"
-            if entry.term > term or entry.kind is not _COMMAND:
-                self.landmarks.append(entry)
-                term = entry.term
-        return None
+
+def read_segment_head(path: str, sequence: int, fs: Filesystem) -> SegmentHead:
+    """Return the head of a segment of the log in `path`. Raises StorageError."""
+    file = fs.open(segment_path(path, sequence))
+    try:
+        return decode_head(file.pread(HEAD_BYTES, 0), file.path)
+    finally:
+        file.close()
 
 
 def segment_path(path: str, sequence: int) -> str:

@@ -703,7 +703,9 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     past_at: str = ""
     """The time of that state (RFC 3339)."""
     retains_past: bool = False
-    """Whether `snapshot.retain` is in effect now."""
+    """Whether the present state is expected to stay replayable after the next snapshot."""
+    past_limit: str = ""
+    """Why the past is much shorter than `snapshot.retain`, as a `PastLimit`; empty: it is not."""
 
     @property
     def is_first_release(self) -> bool:

@@ -130,6 +130,8 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """The cluster file of `raftctl deploy`, as a path on the operator's machine."""
     scheduled_backup: BackupStatus | None = None
     """None: its machine has no backup job."""
+    past_bytes: int = 0
+    """How much of `log_bytes` and `snapshot_bytes` is the retained past, which yields to a low disk."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

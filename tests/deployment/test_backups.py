@@ -10,6 +10,7 @@ from raftctl.deploy.facts import BackupFile
 from raftctl.deploy.machine import backup
 from raftctl.deploy.schedule import read_schedule
 from raftctl.deploy.state import Placement
+from raftnode.config.disk_space import BACKUP_SNAPSHOTS, PAST_MARGIN_BYTES, spare_bytes
 from raftnode.config.settings import SettingsError
 from tests.deployment.world import EMPTY
 
@@ -50,3 +51,16 @@ def test_the_newest_backup_has_the_most_entries_of_the_present_cluster() -> None
     files = [BackupFile(f"{name}-2026010{day}T000000.000Z.snap", 1, *rest) for name, day, *rest in rows]
     found = kept_backups("prod", "new", [Placement("n1", "m1:1")], {"m1": replace(EMPTY, backups=files[::-1])})
     assert [each.stored for each in found] == files[:3]
+
+
+@pytest.mark.parametrize("total", [1 << 30, 10 << 30, 1 << 40])
+def test_the_job_has_the_same_rule_for_a_low_disk_as_the_node(tmp_path: Path, monkeypatch, total: int) -> None:
+    """So a backup still succeeds when the node has given up the last of its past."""
+    (tmp_path / "snapshots").mkdir()
+    (tmp_path / "snapshots" / "1.snap").write_bytes(bytes(1000))
+    least = -spare_bytes(0, total, 1000) - PAST_MARGIN_BYTES
+    monkeypatch.setattr("shutil.disk_usage", lambda _: (total, 0, least + BACKUP_SNAPSHOTS))
+    assert backup.room_for_backup(tmp_path, tmp_path) == 1001
+    monkeypatch.setattr("shutil.disk_usage", lambda _: (total, 0, least))
+    with pytest.raises(backup.Failure):
+        backup.room_for_backup(tmp_path, tmp_path)

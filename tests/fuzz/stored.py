@@ -193,3 +193,8 @@ def _check_log(replica: Replica, wal: Wal) -> None:
         index, term = entry.index, entry.term
     assert replica.node.last_log_index == index
     assert replica.node.current_term >= term
+    if not wal.has_unsynced:
+        first, stored = wal.first_index, wal.load_entries(wal.first_index, index)
+        wal.keeps_archive = True
+        wal.compact(index, term)
+        assert list(wal.archive.entries(first)) == stored

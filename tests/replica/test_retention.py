@@ -1,19 +1,24 @@
 """A node keeps its recent past, and that never costs it anything else."""
 
 from dataclasses import replace
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
 
+from raftnode.config.disk_space import PAST_MARGIN_BYTES, is_low
 from raftnode.config.settings import NodeSettings
-from raftnode.replica.snapshots.retention import BATCH_BYTES_MIN, FREE_BYTES_MIN, STEPS
+from raftnode.replica.snapshots.retention import STEPS
 from raftnode.storage.wal import WalDamaged
 from raftnode.storage.wal_open import segment_path
 from raftnode.wire import client as wire
-from tests.support.replicas import DATA, SETTINGS, Cluster, local_value, put
+from raftnode.wire.digests import log_digest_input
+from tests.support.replicas import DATA, SETTINGS, Cluster, add_learner, change, local_value, put, remove
 
 RETAIN = 40.0
 WRITES = 10
+ENTRY_BYTES = 580
+"""About what each write of `back_up()` takes on disk."""
 
 
 class Lone:
@@ -23,17 +28,19 @@ class Lone:
         self.cluster = Cluster(1, settings=replace(SETTINGS, snapshot_retain=RETAIN, **settings), segment_bytes=2048)
         self.node, self.client = self.cluster.nodes[self.cluster.leader()], self.cluster.client()
 
-    def back_up(self, times: int = 1) -> int:
-        """Write, and take a snapshot. Return its index."""
+    def back_up(self, times: int = 1, *, pause: float = 0.0) -> int:
+        """Write, and take a snapshot. Return its index. After a `pause` of RETAIN / STEPS, it stays as a base."""
         for _ in range(times):
+            self.cluster.run_for(pause)
             for _ in range(WRITES):
                 assert isinstance(self.client.ask(1, put(self.client, b"k", b"v" * 500)), wire.Written)
             taken = self.client.ask(1, wire.TriggerSnapshot(self.client.next_id()))
         self.cluster.run_for(0.2)
         return taken.snapshot.index
 
-    def restart(self) -> None:
-        self.cluster.crash(1)
+    def restart(self, *, loses_power: bool = True) -> None:
+        """A loss of power may cost the latest events."""
+        (self.cluster.crash if loses_power else self.cluster.kill)(1)
         self.cluster.restart(1)
         self.cluster.settle()
 
@@ -50,12 +57,28 @@ class Lone:
         return [stored.index for stored in self.node.running.snapshot_store.list()]
 
     @property
-    def has_reported(self) -> bool:
-        return self.node.running.events.newest(("storage.past_dropped",)) is not None
+    def reports(self) -> list[dict]:
+        events, _, _ = self.node.running.events.after("", "storage.past_dropped", 100)
+        return [event.data for event in events]
+
+    @property
+    def causes(self) -> list[str]:
+        return [report["cause"] for report in self.reports]
+
+    @property
+    def limit(self) -> str:
+        return self.node.running.status().past_limit
 
     def leave_free(self, size: int) -> None:
         self.node.fs.capacity_bytes = 1 << 40
         self.node.fs.capacity_bytes -= self.node.fs.room_bytes() - size
+
+    def leave_spare(self, size: int) -> None:
+        """Leave this much above the point at which the past begins to shrink."""
+        snapshot = max(stored.size_bytes for stored in self.node.running.snapshot_store.list())
+        self.leave_free(0)
+        used = self.node.fs.capacity_bytes
+        self.node.fs.capacity_bytes = (used + PAST_MARGIN_BYTES + 4 * snapshot + size) * 10 // 9
 
 
 def test_the_past_covers_its_time_with_few_snapshots_through_backups_and_restarts() -> None:
@@ -71,15 +94,91 @@ def test_the_past_covers_its_time_with_few_snapshots_through_backups_and_restart
         assert len(lone.snapshots) <= STEPS + 3
     assert lone.past
     lone.cluster.run_for(RETAIN)
-    assert (lone.past, len(lone.snapshots), lone.has_reported) == (index, 2, False)
+    assert (lone.past, len(lone.snapshots), lone.causes) == (index, 2, [])
     assert lone.node.storage.first_index == index - SETTINGS.snapshot_trailing + 1
 
 
-def test_a_full_budget_loses_only_the_oldest_part() -> None:
-    lone = Lone(snapshot_retain_bytes=100 * BATCH_BYTES_MIN)
-    lone.back_up(10)
-    for _ in range(10):
-        assert 60 <= lone.back_up() - lone.past <= 100
+def test_a_full_budget_loses_only_the_oldest_part_and_says_so_once() -> None:
+    lone = Lone(snapshot_retain_bytes=100 * ENTRY_BYTES)
+    lone.back_up(8)
+    assert (lone.past, lone.causes, lone.limit) == (0, [], "")
+    lone.back_up(3)
+    for number in range(10):
+        assert 60 <= lone.back_up() - lone.past <= 100 + SETTINGS.snapshot_trailing
+        if number == 5:
+            lone.restart(loses_power=False)
+        assert lone.limit == "budget"
+    assert [(report["cause"], report["setting"]) for report in lone.reports] == [("budget", "snapshot.retain_bytes")]
+    lone.cluster.run_for(RETAIN / 2)
+    assert lone.limit == ""
+
+
+def test_old_snapshots_count_for_the_budget() -> None:
+    lone = Lone(snapshot_retain_bytes=100 * ENTRY_BYTES)
+    lone.client.ask(1, put(lone.client, b"large", bytes(40 * ENTRY_BYTES)))
+    for _ in range(20):
+        lone.back_up()
+        old = lone.node.running.snapshot_store.list()[2:]
+        archived = len(lone.node.storage.archive) * ENTRY_BYTES
+        assert sum(stored.size_bytes for stored in old) + archived <= 100 * ENTRY_BYTES
+    assert old
+
+
+def test_a_lower_budget_takes_effect_after_a_start() -> None:
+    lone = Lone(snapshot_retain_bytes=150 * ENTRY_BYTES)
+    newest = lone.back_up(12)
+    lone.node.settings = replace(lone.node.settings, snapshot_retain_bytes=50 * ENTRY_BYTES)
+    lone.restart()
+    lone.cluster.run_for(3)
+    assert 20 <= newest - lone.past <= 55
+
+
+@pytest.mark.parametrize(("budget", "expected"), [(300, True), (150, False)])
+def test_the_status_says_whether_the_present_survives_the_next_snapshot(budget: int, expected: bool) -> None:
+    lone = Lone(snapshot_entries=200, snapshot_retain_bytes=budget * ENTRY_BYTES)
+    lone.back_up()
+    for number in range(200):
+        lone.client.ask(1, put(lone.client, b"k", b"v" * 500))
+        if number == 20:
+            status = lone.node.running.status()
+    assert (status.retains_past, lone.past < status.applied_index) == (expected, expected)
+
+
+@pytest.mark.parametrize("at_start", [False, True])
+def test_a_clock_that_was_ahead_is_named_as_the_cause(at_start: bool) -> None:
+    lone = Lone()
+    newest = lone.back_up(3)
+    lone.node.set_clock(wall_offset=1e6)
+    if at_start:
+        lone.restart()
+    lone.cluster.run_for(3)
+    lone.node.set_clock(wall_offset=0)
+    lone.cluster.run_for(2)
+    assert (lone.past, lone.causes, lone.limit) == (newest, ["clock"], "clock")
+
+
+def test_clients_read_the_archive_like_the_rest_of_the_log() -> None:
+    lone = Lone()
+    for operation in (add_learner(2), remove(2)):
+        lone.client.ask(1, change(lone.client, operation))
+
+    def read(last: int) -> list[wire.LogEntryView]:
+        views: list[wire.LogEntryView] = []
+        while len(views) < last:
+            answer = lone.client.ask(1, wire.GetLog(lone.client.next_id(), len(views) + 1, last))
+            assert answer.first_log_index == 1
+            views += answer.entries
+        return views
+
+    before = read(3)
+    last = lone.back_up(3)
+    assert (read(3), before[2].summary) == (before, "-n2")
+    entries = [view.entry for view in read(last)]
+    lone.restart()
+    digest = lone.client.ask(1, wire.GetLogDigest(lone.client.next_id(), 1, last)).sha256
+    assert digest == sha256(log_digest_input(entries)).digest()
+    lone.restart()
+    assert [view.entry for view in read(last)] == entries
 
 
 def test_a_reload_gives_up_the_past() -> None:
@@ -87,18 +186,26 @@ def test_a_reload_gives_up_the_past() -> None:
     newest = lone.back_up(3)
     lone.node.running.configure(SETTINGS)
     lone.cluster.run_for(2)
-    assert (lone.past, len(lone.snapshots)) == (newest, 2)
+    assert (lone.past, len(lone.snapshots), lone.causes) == (newest, 2, [])
 
 
-def test_a_low_disk_gives_up_the_past_and_says_so() -> None:
-    lone = Lone()
-    newest = lone.back_up(3)
-    lone.leave_free(FREE_BYTES_MIN // 2)
+def test_the_past_shrinks_with_the_free_space_and_is_gone_before_the_disk_is_low() -> None:
+    lone = Lone(snapshot_retain_bytes=150 * ENTRY_BYTES)
+    newest = lone.back_up(12)
+    lone.leave_spare(-30 * ENTRY_BYTES)
     lone.cluster.run_for(2)
-    assert (lone.past, lone.has_reported, lone.node.running.status().retains_past) == (newest, True, False)
-    lone.leave_free(2 * FREE_BYTES_MIN)
+    assert 0 < lone.past < newest - 30
+    assert (lone.causes, lone.limit) == (["disk"], "disk")
+
+    lone.leave_spare(-PAST_MARGIN_BYTES // 2)
+    lone.cluster.run_for(2)
+    fs = lone.node.fs
+    assert not is_low(fs.room_bytes(), fs.capacity_bytes)
+    assert (lone.past, lone.causes, lone.node.running.status().retains_past) == (newest, ["disk"], False)
+
+    lone.leave_spare(PAST_MARGIN_BYTES)
     lone.back_up(3)
-    assert lone.past == newest
+    assert (lone.past, lone.node.running.status().retains_past) == (newest, True)
 
 
 @pytest.mark.parametrize("crashes", [False, True])
@@ -114,22 +221,42 @@ def test_a_disk_that_is_too_full_to_record_the_compaction_is_freed(crashes: bool
     lone.cluster.run_for(2)
     assert isinstance(lone.client.ask(1, put(lone.client, b"next")), wire.Written)
     assert local_value(lone.cluster, 1, b"k")
+    assert set(lone.causes) == {"disk"}
+    assert "damaged" not in str(lone.reports)
 
 
-@pytest.mark.parametrize("is_running", [False, True])
-def test_damage_in_the_past_costs_only_the_past(is_running: bool) -> None:
+@pytest.mark.parametrize("found_by", ["the start", "a scrub", "a reader"])
+def test_damage_in_the_past_costs_only_the_past_before_it(found_by: str) -> None:
     lone = Lone()
-    lone.back_up(3)
+    lone.back_up()
+    second = lone.back_up(pause=RETAIN / STEPS)
+    lone.back_up(2)
     lone.client.ask(1, put(lone.client, b"last"))
-    for number in (1, 3):
-        lone.node.fs.flip_bit(segment_path(f"{DATA}/wal", number), 8 * 900)
-    if is_running:
+    lone.cluster.run_for(2)
+    for number in (1, 5):
+        lone.node.fs.flip_bit(segment_path(f"{DATA}/wal", number), 8 * (20 if found_by == "the start" else 900))
+    lone.restart()
+    if found_by == "a scrub":
         lone.node.running.configure(lone.node.settings)
-        lone.cluster.run_for(5)
-    for is_first in (True, False):
-        lone.restart()
-        assert (lone.past > 0, local_value(lone.cluster, 1, b"last")) == (True, b"v")
-        assert not is_first or lone.has_reported != is_running
+    elif found_by == "a reader":
+        answer = lone.client.ask(1, wire.GetLog(lone.client.next_id(), 1, 5))
+        assert (answer.reason_code, lone.node.running.status().damaged_files) == ("damaged", {})
+    lone.cluster.run_for(5)
+    for _ in range(2):
+        assert (lone.past, local_value(lone.cluster, 1, b"last"), lone.causes) == (second, b"v", ["damage"])
+        assert min(lone.node.storage.segment_numbers()) > 5
+        lone.restart(loses_power=False)
+
+
+def test_a_deleted_segment_of_the_past_does_not_stop_the_node() -> None:
+    lone = Lone()
+    lone.back_up(4)
+    lone.node.fs.remove(segment_path(f"{DATA}/wal", 2))
+    assert lone.node.storage.lost_file() == ""
+    lone.cluster.run_for(2)
+    assert (min(lone.node.storage.segment_numbers()), lone.causes) == (3, ["damage"])
+    lone.node.fs.remove(needed := segment_path(f"{DATA}/wal", lone.node.storage.segment_numbers()[-1]))
+    assert lone.node.storage.lost_file() == needed
 
 
 def test_damage_in_a_segment_that_the_snapshot_does_not_cover_stops_the_start_and_removes_nothing() -> None:

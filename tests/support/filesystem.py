@@ -88,7 +88,9 @@ class SimulatedFile:
 
     def pread(self, size: int, offset: int) -> bytes:
         self._enter("pread", "read")
-        return bytes(self._inode.content[offset : offset + size])
+        data = bytes(self._inode.content[offset : offset + size])
+        self._fs.read_bytes += len(data)
+        return data
 
     def pwrite(self, data: bytes, offset: int) -> None:
         with_error = self._enter_write()
@@ -181,6 +183,7 @@ class SimulatedFilesystem:
     def __init__(self, seed: int = 0, *, capacity_bytes: int | None = None) -> None:
         self.rng = random.Random(seed)
         self.capacity_bytes = capacity_bytes
+        self.read_bytes = 0
         self.faults: list[Fault] = []
         self.fired: list[tuple[str, str]] = []
         """Which faults really happened: (call, path)."""
@@ -360,6 +363,9 @@ class SimulatedFilesystem:
 
     def free_bytes(self, path: str) -> int | None:
         return self.room_bytes()
+
+    def disk_bytes(self, path: str) -> int | None:
+        return self.capacity_bytes
 
     def room_bytes(self) -> int | None:
         """Return how many more bytes fit, or None without a limit."""

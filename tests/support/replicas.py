@@ -291,6 +291,7 @@ class Node:
             self.cluster.segment_bytes,
             self.cluster.room_bytes,
             covered=snapshots.verified_index,
+            archived=max(snapshots.newest_index() - self.settings.snapshot_trailing, 0),
         )
         data_dir.admit_snapshot(wal, snapshots)
         replica = Replica(

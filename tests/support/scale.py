@@ -160,3 +160,6 @@ Clients without a pause take both cores for as long as a test waits for anything
 
 SECONDS_MAX = scaled(900, 3600 * max(1, round(FACTOR)))
 """The time limit of a test that runs seeds. Every other test has the limit in pyproject.toml."""
+
+ARCHIVE_SEEDS = counted(60, 3000)
+"""Random lives of a log with an archive (tests/storage/test_archive.py)."""

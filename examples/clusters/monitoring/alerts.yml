@@ -59,7 +59,7 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} cannot take snapshots, so its log grows and backups fail."
       - alert: RaftDiskNearlyFull
-        expr: raftnode_disk_free_bytes / raftnode_disk_bytes < 0.1
+        expr: raftnode_disk_free_bytes / raftnode_disk_bytes < 0.1 and raftnode_disk_free_bytes < 10 * 2 ^ 30
         for: 5m
         labels: {severity: warning}
         annotations:

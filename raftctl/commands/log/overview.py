@@ -72,6 +72,7 @@ def _show_directory(ctx: CommandContext, data_dir: str) -> None:
             "snapshot_term": log.snapshot_term,
             "known_committed_index": log.known_committed,
             "damage": list(log.damage),
+            "past_damage": list(log.past_damage),
             "past_index": past_index,
             "past_at": past_at or None,
         }
@@ -222,7 +223,7 @@ def verify(
     If there is damage, the exit code is 3. An incomplete last entry is not damage, because it was never acknowledged.
 
     Do not restart a running node that has damage, but follow the advice. In JSON, `damage` is a list of file, offset,
-    index, reason and advice.
+    index, reason and advice. `only_past` is true if the damage costs only the retained past: the node can then start.
 
     Example: raftctl log verify --data-dir demo/data/n1
     """
@@ -235,8 +236,9 @@ def verify(
             for position, each in enumerate(damage):
                 healing = advise_healing(data_dir, [each.file], is_embedded=is_embedded)
                 damage[position] = structs.replace(each, advice=f"{KEEP_RUNNING}; {healing}")
+        damage += found.past_damage
         record = {
-            "ok": not found.damage,
+            "ok": not damage,
             "data_dir": data_dir,
             "identity": found.identity and {name: getattr(found.identity, name) for name in IDENTITY_FIELDS},
             "boots": found.boots,
@@ -265,7 +267,12 @@ def verify(
         }
     first = damage[0] if damage else None
     later = None if first is None or not first.is_newer_format else of_later_version(data_dir, first.reason)
-    verdict = "whole" if first is None else "DAMAGED" if later is None else "OF A LATER VERSION"
+    if first is None:
+        verdict = "whole"
+    elif later is not None:
+        verdict = "OF A LATER VERSION"
+    else:
+        verdict = "ONLY ITS PAST IS DAMAGED" if first.only_past else "DAMAGED"
     ctx.output.emit(
         Report(
             "log.verify",
@@ -280,7 +287,7 @@ def verify(
         raise later or ConditionFalse(
             f"{first.file} is damaged at byte {first.offset}"
             + (f" (log index {first.index})" if first.index else "")
-            + (f", and {len(found.damage) - 1} more" if len(found.damage) > 1 else ""),
+            + (f", and {len(damage) - 1} more" if len(damage) > 1 else ""),
             first.reason,
             first.advice,
             code="E_DAMAGED",

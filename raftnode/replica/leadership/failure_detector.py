@@ -225,9 +225,9 @@ class FailureDetector(Component):
                 f"{_log_text(peer, status)}",
             )
         if peer.peer in status.configuration.voter_union():
-            if peer.progress == "snapshot":
+            if peer.progress == "snapshot" and self._sent_to(peer.peer)[0]:
                 return MemberHealth(MemberState.CATCHING_UP, f"{name} is catching up: it needs a snapshot")
-            if peer.match_index < self._overdue():
+            if peer.progress == "snapshot" or peer.match_index < self._overdue():
                 return MemberHealth(MemberState.CATCHING_UP, f"{name} is catching up: {_log_text(peer, status)}")
         return UP
 

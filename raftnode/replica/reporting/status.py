@@ -8,6 +8,7 @@ from raftnode.config.values import rfc3339
 from raftnode.core.types import NodeId
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.connectivity import Connectivity
@@ -35,6 +36,7 @@ class StatusReport(Component):
         machine: SessionMachine,
         process: Process,
         durability: Durability,
+        log: CommittedLog,
         snapshots: Snapshots,
         healer: Healer,
         quota: Quota,
@@ -47,6 +49,7 @@ class StatusReport(Component):
         self._machine = machine
         self._process = process
         self._durability = durability
+        self._log = log
         self._snapshots = snapshots
         self._healer = healer
         self._quota = quota
@@ -66,7 +69,7 @@ class StatusReport(Component):
         if member_health is not None:
             # Only here, because without a standing, clients take a recent contact as a sign that the member is up.
             members = [_with_health(self._with_calls(member), member_health.get(member.id)) for member in members]
-        oldest = self._snapshots.retention.oldest
+        oldest, limit = self._snapshots.retention.oldest, self._snapshots.retention.limit
         return NodeStatus(
             cluster_id=identity.cluster_id,
             cluster_name=identity.cluster_name,
@@ -81,7 +84,7 @@ class StatusReport(Component):
             leader_address=self._address_book.address_of(core.leader_id),
             commit_index=core.commit_index,
             applied_index=core.applied_index,
-            first_log_index=core.first_log_index,
+            first_log_index=self._log.first_index,
             last_log_index=core.last_log_index,
             snapshot_index=0 if newest is None else newest.index,
             snapshot_term=0 if newest is None else newest.term,
@@ -108,7 +111,8 @@ class StatusReport(Component):
             quota=self._quota.status(),
             past_index=None if oldest is None else oldest.index,
             past_at="" if oldest is None else oldest.created_at,
-            retains_past=self._snapshots.retention.is_active,
+            retains_past=self._snapshots.survives_next,
+            past_limit="" if limit is None else limit.value,
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

@@ -12,9 +12,9 @@ from hashlib import sha256
 from typing import Final
 
 from raftnode.core.errors import LogCompacted
-from raftnode.core.node import RaftNode
 from raftnode.machine.errors import StateNotSaved
 from raftnode.machine.protocol import DigestedMachine, StateMachine
+from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import ReplicaContext
 from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies, compacted
@@ -45,9 +45,10 @@ class _KeysDigest(PendingRequest):
 class Digests(PendingRequests[_KeysDigest]):
     """The digests that clients ask for. Only one digest of the keys runs at a time: it keeps replaced records."""
 
-    def __init__(self, context: ReplicaContext, *, machine: StateMachine, replies: Replies) -> None:
+    def __init__(self, context: ReplicaContext, *, machine: StateMachine, log: CommittedLog, replies: Replies) -> None:
         super().__init__(context, replies)
         self._machine = machine
+        self._log = log
         self._current: _KeysDigest | None = None
 
     @property
@@ -64,7 +65,7 @@ class Digests(PendingRequests[_KeysDigest]):
         """Answer with the digest when all entries are read. This may take many turns."""
         committed = self._node.commit_index
         if 1 <= request.first <= request.last <= committed:
-            work = _digest_log(request, self._node)
+            work = _digest_log(request, self._log)
             self._replies.answer_when_writable(
                 client, request.id, partial(self._go_on_with_log, client, request.id, work)
             )
@@ -130,12 +131,14 @@ def _step(work: Work) -> Answer | None:
     return None
 
 
-def _digest_log(request: GetLogDigest, node: RaftNode) -> Work:
+def _digest_log(request: GetLogDigest, log: CommittedLog) -> Work:
     digest, position = sha256(), request.first
     while position <= request.last:
         last = min(request.last, position + ENTRIES_AT_ONCE - 1)
+        while not log.prepare(position):
+            yield
         try:
-            entries = node.log_entries_within(position, last, BYTES_AT_ONCE)
+            entries = log.read(position, last, BYTES_AT_ONCE)
         except LogCompacted as error:
             return compacted(request.id, error)
         digest.update(log_digest_input(entries))

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -10,6 +11,7 @@ from raftnode.core.errors import LogCompacted
 from raftnode.core.types import EntryKind
 from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import ReplicaContext
 from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies, compacted, refusal
@@ -47,12 +49,14 @@ class Polls(PendingRequests[Poll]):
         context: ReplicaContext,
         *,
         machine: SessionMachine,
+        log: CommittedLog,
         replies: Replies,
         shown: Callable[[Hashable, list[EventRecord]], list[EventRecord]],
     ) -> None:
         """`shown` returns events without data that a client may not see."""
         super().__init__(context, replies)
         self._machine = machine
+        self._log = log
         self._shown = shown
         self._seen = (-1, "")
         self._polled: dict[Poll, None] = {}
@@ -92,7 +96,17 @@ class Polls(PendingRequests[Poll]):
 
     def log(self, client: Hashable, request: wire.GetLog) -> None:
         """Answer when an entry of the range is committed."""
-        self._poll(client, request, lambda: self._entries(request), lambda: self._no_entries(request))
+        if self._log.is_archived(request.first):
+            self._replies.answer_when_writable(client, request.id, partial(self._archived_entries, client, request))
+        else:
+            self._poll(client, request, lambda: self._entries(request), lambda: self._no_entries(request))
+
+    def _archived_entries(self, client: Hashable, request: wire.GetLog) -> Answer | None:
+        """Return the answer, or index a part of the archive and go on in a later turn."""
+        if self._log.prepare(request.first):
+            return self._entries(request)
+        self._replies.answer_next_turn(client, request.id, partial(self._archived_entries, client, request))
+        return None
 
     def events(self, client: Hashable, request: wire.GetEvents) -> None:
         """Answer when there is an event after the cursor."""
@@ -192,18 +206,17 @@ class Polls(PendingRequests[Poll]):
             return None
         last = min(request.last, request.first + min(request.entries_max, LOG_ENTRIES_MAX) - 1)
         try:
-            entries = node.log_entries_within(request.first, last, min(request.bytes_max, LOG_BYTES_MAX))
+            entries = self._log.read(request.first, last, min(request.bytes_max, LOG_BYTES_MAX))
         except LogCompacted as error:
             return compacted(request.id, error)
         describe = self._machine.describe if request.summaries else None
-        views = list(describe_entries(entries, describe, node.configuration_before))
+        views = list(describe_entries(entries, describe, self._log.members_before))
         if request.level <= 1:
             views = [_without_level(view) if view.entry.kind is EntryKind.LEVEL else view for view in views]
-        return wire.LogResult(request.id, views, node.commit_index, node.log_snapshot_index + 1)
+        return wire.LogResult(request.id, views, node.commit_index, self._log.first_index)
 
     def _no_entries(self, request: wire.GetLog) -> Answer:
-        node = self._node
-        return wire.LogResult(request.id, [], node.commit_index, node.log_snapshot_index + 1)
+        return wire.LogResult(request.id, [], self._node.commit_index, self._log.first_index)
 
     def _events_after(self, client: Hashable, request: wire.GetEvents) -> wire.EventsResult | Failed:
         try:

@@ -10,6 +10,7 @@ from raftnode.config.values import rfc3339
 from raftnode.core.types import NodeRole
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.access import Access
+from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.failure_detector import FailureDetector
@@ -55,6 +56,7 @@ class Router(Component):
         machine: SessionMachine,
         process: Process,
         durability: Durability,
+        log: CommittedLog,
         levels: Levels,
         quota: Quota,
         status: StatusReport,
@@ -77,7 +79,7 @@ class Router(Component):
         )
         self.expiry = Expiry(context, machine=machine, durability=durability)
         self.reads = Reads(context, machine=machine, expiry=self.expiry, replies=replies)
-        self.polls = Polls(context, machine=machine, replies=replies, shown=self._access.shown)
+        self.polls = Polls(context, machine=machine, log=log, replies=replies, shown=self._access.shown)
         self.locks = LockQueues(context, machine=machine, replies=replies)
         self._admin_requests = admin_requests = PendingAdminRequests(
             context, failure_detector=failure_detector, replies=replies
@@ -88,7 +90,7 @@ class Router(Component):
         self._leadership = LeadershipRequests(
             context, admin_requests=admin_requests, replies=replies, transferees=transferees, transfers=transfers
         )
-        self.digests = Digests(context, machine=machine.inner, replies=replies)
+        self.digests = Digests(context, machine=machine.inner, log=log, replies=replies)
         self.snapshots = SnapshotRequests(
             context,
             snapshots=snapshots,

@@ -13,7 +13,9 @@ The last entries of the segment may not be committed yet, and a commit may need 
 entries. So the log is also compacted to an earlier entry, if that is the last applied one: the follower then gets the
 snapshot. The segment stays until a snapshot covers all of its entries.
 
-A crash before the last step loses nothing, but leaves the damaged file, so the node refuses to start. An orderly stop
+A segment of the archive needs only the last two steps, and costs only the past before it.
+
+A crash before the second step loses nothing, but leaves the damaged file, so the node refuses to start. An orderly stop
 waits for the healing. Damaged entries that are neither applied nor in memory cannot be healed: the node stops when it
 needs them.
 """
@@ -68,12 +70,13 @@ class Healer(Component):
     @property
     def damaged_files(self) -> dict[str, str]:
         """The reason for each damaged file that the next start would need, by path."""
+        return {path: damage.reason for path, damage in self.damage.items() if self._is_needed(path, damage)}
+
+    def _is_needed(self, path: str, damage: Damage) -> bool:
+        if damage.kind == LOG:
+            return not self._wal.is_archived(path)
         newest = self._snapshots.newest
-        return {
-            path: damage.reason
-            for path, damage in self.damage.items()
-            if damage.kind == LOG or (newest is not None and path == newest.path)
-        }
+        return newest is not None and path == newest.path
 
     def read_failed(self, error: StorageError) -> None:
         """Look for the damage that made a client's request fail. The log has already reported its own."""
@@ -106,6 +109,7 @@ class Healer(Component):
         else:
             # The next turn writes this, and removes the segments.
             snapshots.compact(at_least=index)
+            snapshots.retention.discard_damaged()
             self._finish(now)
         if self.damage:
             self._timer.set(now if is_reading else now + self._settings.heartbeat_interval)

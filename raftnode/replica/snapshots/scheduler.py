@@ -85,7 +85,6 @@ class Snapshots(Component):
         self._store = store
         self._wal = wal
         self.retention = retention
-        retention.on_released = self._compact_if_allowed
         self._listener = listener
         self.on_damaged: Callable[[str, StorageError], None] = lambda path, error: None
         """Called with the path of a snapshot that cannot be read, and the error."""
@@ -215,6 +214,24 @@ class Snapshots(Component):
                 period *= 2
         return 2 * period if period > least and self._clock() < self._costly_until else period
 
+    @property
+    def survives_next(self) -> bool:
+        """Whether the present state is expected to stay replayable after the next automatic snapshot."""
+        entries = self._node.last_applied - (0 if self.newest is None else self.newest.index)
+        progress = 0.0
+        if self.period:
+            progress = entries / self.period
+        if self._bytes_due:
+            progress = max(progress, self.bytes_since / self._bytes_due)
+        return self.retention.survives_next_snapshot(progress)
+
+    @property
+    def _bytes_due(self) -> int:
+        """A snapshot is taken after this many bytes of commands; 0: never."""
+        if not self._settings.snapshot_bytes or self.newest is None:
+            return self._settings.snapshot_bytes
+        return max(self._settings.snapshot_bytes, 2 * self.newest.size_bytes)
+
     def take_at(self, index: int) -> None:
         """Begin the snapshot that every node takes after entry `index`, which is applied.
 
@@ -246,7 +263,6 @@ class Snapshots(Component):
         if self._taking is None and (not self._is_due() or not self.begin_taking()):
             return False
         assert self._taking is not None
-        node = self._node
         began = self._clock()
         self._taking.due_bytes = PACE * (self.bytes_since - self._bytes_covered)
         if began < self._rests_until and not self._taking.is_behind:
@@ -263,20 +279,17 @@ class Snapshots(Component):
         self._not_before = 0.0
         self.bytes_since -= self._bytes_covered
         self.newest, self._newest_damaged, self.failure = stored, False, ""
+        if self.may_compact:
+            self.compact()
         self.retention.add(stored)
-        self._compact_if_allowed()
-        begins = node.log_snapshot_index + 1
+        begins = self._wal.archive.first_index
         self._emit("snapshot.taken", index=stored.index, size_bytes=stored.size_bytes, log_begins=begins)
         self._listener.snapshot_taken(stored)
         return True
 
-    def _compact_if_allowed(self) -> None:
-        if self.may_compact:
-            self.compact()
-
     def compact(self, at_least: int = 0) -> None:
-        """Discard the entries that the newest snapshot covers, but keep the past and trailing ones after `at_least`."""
-        covered = 0 if self.newest is None else min(self.newest.index, self.retention.needed_after)
+        """Compact the entries that the newest snapshot covers, except the trailing ones after `at_least`."""
+        covered = 0 if self.newest is None else self.newest.index
         index = max(covered - self._settings.snapshot_trailing, at_least)
         if index > self._node.log_snapshot_index:
             self._node.compact(index)
@@ -324,11 +337,9 @@ class Snapshots(Component):
 
         `take_at` misses a snapshot while another is being taken. After a failure, the next try waits for no index.
         """
-        period, bytes_max = self.period, self._settings.snapshot_bytes
-        covered, size = (0, 0) if self.newest is None else (self.newest.index, self.newest.size_bytes)
-        entries = self._node.last_applied - covered
+        entries = self._node.last_applied - (0 if self.newest is None else self.newest.index)
         periods = 1 if self._not_before else 2
-        has_grown = 0 < periods * period <= entries or (bytes_max > 0 and self.bytes_since >= max(bytes_max, 2 * size))
+        has_grown = 0 < periods * self.period <= entries or 0 < self._bytes_due <= self.bytes_since
         return (has_grown or self._newest_damaged or bool(self.failure)) and self._may_take()
 
     def stop_taking(self) -> None:
@@ -376,7 +387,7 @@ class Snapshots(Component):
         self.stop_taking()
         self.newest, self._newest_damaged, self.failure = stored, False, ""
         self.bytes_since = 0
-        self.retention.add(stored)
+        self.retention.add(stored, is_received=True)
         self._members.load(stored.configuration)
         self._listener.snapshot_installed(stored.index)
         self._emit("snapshot.installed", index=stored.index, size_bytes=stored.size_bytes)

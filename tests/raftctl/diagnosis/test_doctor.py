@@ -45,6 +45,7 @@ from raftnode.storage.filesystem import RealFilesystem
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, Failed
 from raftnode.wire.details import Durations, NodeDetails, Place
+from raftnode.wire.past import PastLimit
 from raftnode.wire.tls import Credentials
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import make_data_dir, tree
@@ -1394,3 +1395,16 @@ def test_settings_outside_raft_are_compared(key: str, usual: str, own: str, seve
     }
     found = [(each.code, each.subject, each.severity) for each in diagnose(replace(facts, nodes=nodes))]
     assert found == [("settings.differ", "n2", severity) for severity in severities]
+
+
+@pytest.mark.parametrize("limit", [*PastLimit, "of a later version"])
+def test_a_short_past_is_a_note_that_names_the_setting(limit: str) -> None:
+    view = make_view(past_limit=limit, past_at=rfc3339(NOW - 60))
+    found = [(f.severity, f.code, f.subject, limit.setting in f.text) for f in diagnose(replace(healthy(), view=view))]
+    assert found == [("note", "past.short", "n3", True)] * isinstance(limit, PastLimit)
+
+
+def test_the_past_does_not_make_a_disk_look_nearly_full() -> None:
+    disk = {"disk_bytes": 10_000, "disk_free_bytes": 2000, "log_bytes": 3000, "snapshot_bytes": 0}
+    assert [finding.code for finding in diagnose(with_n2(**disk))] == ["disk.nearly-full"]
+    assert diagnose(with_n2(**disk, past_bytes=2500)) == []

@@ -56,6 +56,7 @@ def test_tail_and_info_read_a_directory(data_dir: Path, cli: Cli) -> None:
         "snapshot_term": 1,
         "known_committed_index": 6,
         "damage": [],
+        "past_damage": [],
     }
     assert cli(f"log info --data-dir {data_dir}").out.splitlines()[1].split() == [
         "n1",

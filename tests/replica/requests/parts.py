@@ -11,6 +11,7 @@ from raftnode.core.membership import make_configuration
 from raftnode.core.types import EntryKind, NodeId
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import Applied, SessionMachine
+from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.connectivity import Connectivity
@@ -28,9 +29,11 @@ from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.replies import Replies
 from raftnode.replica.timers import Timers
 from raftnode.storage.data_dir import NodeIdentity
+from raftnode.storage.wal import Wal
 from raftnode.wire.client import Answer, MemberAction, MemberOperation
 from raftnode.wire.details import COUNTERS
 from raftnode.wire.peer import PeerRequest, PeerResponse, encode_member_context
+from tests.support.filesystem import SimulatedFilesystem
 
 SETTINGS = NodeSettings(request_timeout=10.0, no_leader_timeout=3.0, election_timeout_max=2.0)
 
@@ -120,6 +123,8 @@ class Parts:
             node.restore()
         self.node = node
         self.machine = SessionMachine(KvMachine())
+        self.log = CommittedLog(node, Wal.open("/wal", SimulatedFilesystem()))
+        """Its archive is empty."""
         self.desk = Desk()
         self.disk = Disk()
         self.context = home_of(self.node, self.clock, self.desk, cluster_name)
@@ -155,6 +160,7 @@ class Parts:
         """Return the home and these other arguments for a part."""
         own = (
             "machine",
+            "log",
             "levels",
             "quota",
             "expiry",

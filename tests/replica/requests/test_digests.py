@@ -24,7 +24,7 @@ class Stage:
         self.machine = KvMachine()
         for index in range(1, 1001):
             self.machine.apply(index, encode(Put(b"%06d" % index, bytes(1000))))
-        self.digests = Digests(machine=self.machine, **parts.handed_in("replies"))
+        self.digests = Digests(machine=self.machine, **parts.handed_in("log", "replies"))
         self.commit(3 - parts.node.commit_index)
 
     def commit(self, entries: int) -> None:
@@ -130,7 +130,7 @@ def test_few_keys_too_are_read_for_one_client_at_a_time() -> None:
     stage = Stage()
     stage.machine = KvMachine()
     stage.machine.apply(1, encode(Put(b"k", bytes(1000))))
-    stage.digests = Digests(machine=stage.machine, **stage.parts.handed_in("replies"))
+    stage.digests = Digests(machine=stage.machine, **stage.parts.handed_in("log", "replies"))
     for client in "cde":
         stage.digests.of_keys(client, wire.GetKeysDigest(1, 3))
     assert stage.codes() == [("d", ErrorCode.BUSY), ("e", ErrorCode.BUSY)]

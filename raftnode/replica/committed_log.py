@@ -1,0 +1,51 @@
+"""The committed entries as clients read them: those of the archive, and then those of the core."""
+
+from raftnode.core.errors import LogCompacted
+from raftnode.core.membership import Configuration
+from raftnode.core.node import RaftNode
+from raftnode.core.types import LogEntry
+from raftnode.storage.wal import Wal
+
+
+class CommittedLog:
+    """Reads a node's committed entries. A read may raise StorageError, which need not stop the node."""
+
+    def __init__(self, node: RaftNode, wal: Wal) -> None:
+        self._node = node
+        self._wal = wal
+        self._members_before: dict[int, Configuration] = {}
+        """For each change of members that this process has applied. The core forgets them with a compaction."""
+
+    @property
+    def first_index(self) -> int:
+        """The lowest index that can be read."""
+        return self._wal.archive.first_index
+
+    def is_archived(self, index: int) -> bool:
+        """Return whether an entry is in the archive, so that a reader must `prepare()` it."""
+        return self._wal.archive.has(index)
+
+    def prepare(self, index: int) -> bool:
+        """Do a bounded step of indexing. Return whether a read from `index` on would be short."""
+        return self._wal.archive.prepare(index)
+
+    def read(self, first: int, last: int, bytes_max: int) -> list[LogEntry]:
+        """Return entries from `first` on: at least one, at most to `last` or about `bytes_max`. Raises LogCompacted."""
+        if first < self.first_index:
+            raise LogCompacted(first, self.first_index)
+        if self.is_archived(first):
+            return self._wal.archive.read(first, last, bytes_max)
+        return self._node.log_entries_within(first, last, bytes_max)
+
+    def note_change(self, index: int) -> None:
+        """Remember what the CONFIGURATION entry at `index` has changed."""
+        known = {at: members for at, members in self._members_before.items() if at >= self.first_index}
+        if (members := self._node.configuration_before(index)) is not None:
+            known[index] = members
+        self._members_before = known
+
+    def members_before(self, index: int) -> Configuration | None:
+        """Return the members in force before a CONFIGURATION entry; None: they are not known."""
+        if self.is_archived(index):
+            return self._members_before.get(index)
+        return self._node.configuration_before(index)

@@ -1,0 +1,135 @@
+"""A member that lacks compacted entries gets them from the archive, unless a snapshot is the better choice."""
+
+from dataclasses import replace
+
+import pytest
+
+from raftnode.replica.snapshots import catch_up
+from raftnode.storage.wal_open import segment_path
+from raftnode.wire import client as wire
+from tests.support.replicas import DATA, SETTINGS, Cluster, local_value, put
+
+VALUE = b"v" * 500
+
+
+class Trio:
+    """Three voters with a past, of which one stays behind."""
+
+    def __init__(self, seed=0):
+        self.cluster = Cluster(3, seed=seed, settings=replace(SETTINGS, snapshot_retain=3600.0), segment_bytes=4096)
+        self.client = self.cluster.client()
+        self.behind = self.cluster.followers(self.cluster.leader())[0]
+        self.write(3)
+        self.cluster.settle()
+
+    @property
+    def leader(self):
+        return self.cluster.leader(but=[self.behind])
+
+    @property
+    def others(self):
+        return [node for node in (1, 2, 3) if node != self.behind]
+
+    def write(self, count, keys=1):
+        for number in range(count):
+            request = put(self.client, b"k%d" % (number % keys), VALUE)
+            assert isinstance(self.client.ask(self.leader, request), wire.Written)
+
+    def go_on_without_it(self, count=60, keys=1):
+        self.cluster.kill(self.behind)
+        self.write(count, keys)
+        self.compact()
+
+    def compact(self):
+        self.cluster.run_for(0.5)
+        for node in self.others:
+            self.client.ask(node, wire.TriggerSnapshot(self.client.next_id()))
+        self.cluster.run_for(1.5)
+
+    def gets_a_snapshot(self):
+        """Let the member return, and check that it catches up."""
+        if self.cluster.nodes[self.behind].replica is None:
+            self.cluster.restart(self.behind)
+        self.cluster.settle()
+        assert local_value(self.cluster, self.behind, b"k0") == VALUE
+        has_snapshot = "snapshot.installed" in self.cluster.nodes[self.behind].event_types()
+        assert has_snapshot == (self.cluster.replica(self.behind).status().past_index > 0)
+        return has_snapshot
+
+
+@pytest.mark.parametrize("others_restart", [False, True])
+def test_a_returning_member_keeps_its_past(others_restart):
+    trio = Trio()
+    trio.go_on_without_it()
+    for node in trio.others if others_restart else ():
+        trio.cluster.kill(node)
+        trio.cluster.restart(node)
+    assert trio.cluster.replica(trio.leader).node.log_snapshot_index > 50
+    assert not trio.gets_a_snapshot()
+
+
+def test_a_new_member_gets_a_snapshot():
+    trio = Trio()
+    trio.write(20)
+    trio.compact()
+    trio.cluster.take_in(trio.client, trio.leader, 4)
+    assert "snapshot.installed" in trio.cluster.nodes[4].event_types()
+
+
+@pytest.mark.parametrize(
+    ("limit", "keys", "expected"), [(10_000, 1, True), (50_000, 1, False), (10_000, 100, False)], ids=str
+)
+def test_a_member_gets_a_snapshot_if_it_lacks_more_than_the_limit_and_the_snapshot(limit, keys, expected, monkeypatch):
+    monkeypatch.setattr(catch_up, "LACKING_BYTES_MAX", limit)
+    trio = Trio()
+    trio.write(keys, keys)
+    trio.cluster.settle()
+    trio.go_on_without_it()
+    assert trio.gets_a_snapshot() == expected
+
+
+def test_a_member_that_lacks_more_than_the_archive_has_gets_a_snapshot():
+    trio = Trio()
+    trio.go_on_without_it()
+    for node in trio.others:
+        assert any(trio.cluster.nodes[node].storage.discard_archive(20) for _ in range(10))
+    assert trio.gets_a_snapshot()
+
+
+def test_a_member_gets_a_snapshot_instead_of_damaged_entries():
+    trio = Trio()
+    trio.go_on_without_it()
+    trio.cluster.nodes[trio.leader].fs.flip_bit(segment_path(f"{DATA}/wal", 3), 8 * 900)
+    assert trio.gets_a_snapshot()
+
+
+def test_a_deposed_leader_loses_its_long_tail_and_keeps_its_past():
+    trio = Trio()
+    trio.behind = old = trio.cluster.leader()
+    for node in trio.others:
+        trio.cluster.kill(node)
+    for _ in range(40):
+        trio.client.send(old, put(trio.client, b"lost"))
+    trio.cluster.run_for(0.5)
+    assert trio.cluster.replica(old).node.last_log_index > 40
+    trio.cluster.kill(old)
+    for node in trio.others:
+        trio.cluster.restart(node)
+    trio.write(60)
+    trio.compact()
+    assert not trio.gets_a_snapshot()
+    assert local_value(trio.cluster, old, b"lost") is None
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_lost_requests_are_sent_again_while_the_archive_grows(seed, monkeypatch):
+    monkeypatch.setattr(catch_up, "ENTRIES_AT_ONCE", 2)
+    trio = Trio(seed)
+    trio.go_on_without_it()
+    send, rng = trio.cluster.replica(trio.leader)._catch_up._send, trio.cluster.rng
+    trio.cluster.replica(trio.leader)._catch_up._send = lambda *request: rng.random() < 0.3 or send(*request)
+    trio.cluster.restart(trio.behind)
+    for _ in range(3):
+        trio.write(10)
+        trio.client.ask(trio.leader, wire.TriggerSnapshot(trio.client.next_id()))
+    assert not trio.gets_a_snapshot()
