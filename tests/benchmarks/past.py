@@ -1,19 +1,25 @@
-"""What the past costs: `python -m tests.benchmarks.past [CLONE]`.
+"""What the past costs: `python -m tests.benchmarks.past [CLONE...]`.
 
-Most figures are the least CPU time of some rounds, of the command and the node together. CLONE is a checkout of another
-version with its own `.venv`, with which the cost of a put is compared.
+Most figures are the least CPU time of some rounds, of the command and the node together. Each CLONE is a checkout of
+another version with its own `.venv`. It runs each part of this file right after this version has. A version without a
+past runs only the part about a new member.
 """
 
+import os
 import resource
 import subprocess
 import sys
 import tempfile
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
+from unittest.mock import patch
 
-from raftnode.client import Client
+from raftnode import __version__
+from raftnode.client import Client, Put
+from raftnode.config.settings import NodeSettings
 from raftnode.config.values import rfc3339
 from raftnode.core.types import HardState, LogEntry
 from raftnode.machine.sessions.machine import encode_open_session, encode_write
@@ -23,7 +29,7 @@ from raftnode.wire.client import GetDetails
 from raftnode.wire.details import decode_details
 from raftnode.wire.leases import Revoke
 from tests.support.paths import ROOT
-from tests.support.processes import ProcessCluster
+from tests.support.processes import ProcessCluster, running_cluster
 
 ENTRIES = 500_000
 KEYS = 10_000
@@ -62,10 +68,12 @@ def node_with_log(entries: int, per_fsync: int, snapshot: dict[str, int]) -> Ite
         cluster = ProcessCluster(Path(folder), 1, {"snapshot": snapshot})
         wal = Wal.open(cluster.data_dir("n1") / "wal")
         wal.save_hard_state(HardState(1, 1))
-        for first in range(1, entries + 1, per_fsync):
-            wal.append([entry(index) for index in range(first, first + per_fsync)])
-            wal.note_commit(wal.last_index)
-            wal.sync()
+        # Millions of real fsyncs would take longer than all measurements.
+        with patch("os.fdatasync", int):
+            for first in range(1, entries + 1, per_fsync):
+                wal.append([entry(index) for index in range(first, first + per_fsync)])
+                wal.note_commit(wal.last_index)
+                wal.sync()
         wal.close()
         try:
             start(cluster)
@@ -85,7 +93,6 @@ def start(cluster: ProcessCluster) -> float:
     if cluster.running:
         cluster.stop("n1")
     cluster.start()
-    cluster.wait_started()
     return node_seconds(cluster)
 
 
@@ -117,33 +124,67 @@ def measure_reading() -> None:
         print(f"{name}: {seconds:.2f} s, {seconds / least[0]:.2f} of the offline replay", flush=True)
 
 
-def add_member(cluster: ProcessCluster) -> float:
-    began = time.monotonic()
-    cluster.add_voter("n2")
-    return time.monotonic() - began
-
-
-def measure_start(entries: int, per_fsync: int) -> None:
+def measure_full_budget(entries: int, per_fsync: int) -> None:
     with node_with_log(entries, per_fsync, {}) as full, node_with_log(entries, per_fsync, {"retain": 0}) as plain:
         with_past, without = map(min, *([start(full), start(plain)] for _ in range(ROUNDS)))
-        kept = entries - full.statuses()["n1"].first_log_index + 1
-        added = [add_member(cluster) for cluster in (full, plain)]
-    print(f"start with {kept:,} entries, {per_fsync} per fsync: {with_past:.2f} s; without a past: {without:.2f} s")
-    print(f"a new voter, in real time: {added[0]:.1f} s; without a past: {added[1]:.1f} s", flush=True)
+        status = full.statuses()["n1"]
+        kept = entries - status.first_log_index + 1
+        size = sum(path.stat().st_size for path in (full.data_dir("n1") / "wal").iterdir()) >> 20
+        print(f"{per_fsync} per fsync, {kept:,} entries in {size} MiB")
+        print(f"  start: {with_past:.2f} s, {with_past / without:.2f} times as long as without a past")
+
+        oldest = status.first_log_index
+        search = f"log range {oldest} {oldest + 200_000} --key none"
+        first, again = (command_seconds(full, search) / 200_000 * 1e6 for _ in range(2))
+        print(f"  a search of the oldest entries: {first:.1f} us for each after the start, and then {again:.1f} us")
+        full.raftctl("kv", "delete", "key/2")
+        print(f"  kv restore: {command_seconds(full, 'kv restore key/2 --dry-run'):.2f} s")
+        at = f"snapshot save {full.path}/s --at {rfc3339(time.time())}"
+        print(f"  snapshot save --at: {command_seconds(full, at):.2f} s", flush=True)
 
 
-def measure_put(clone: Path) -> None:
-    def seconds(root: Path) -> float:
-        return float(subprocess.check_output([root / ".venv/bin/python", "-B", "-c", PUTS], cwd=root))
+def measure_start() -> None:
+    # Both logs fill most of the default budget, and end halfway between two snapshots.
+    measure_full_budget(3_350_000, 100)
+    measure_full_budget(2_950_000, 1)
 
-    here, there = map(min, *([seconds(ROOT), seconds(clone)] for _ in range(4 * ROUNDS)))
-    print(f"put: {here * 1e6:.2f} us, {here / there:.3f} of the clone's")
+
+def measure_new_member() -> None:
+    """Add a voter to a store of 4 MiB, after 750 MiB of writes."""
+    value = os.urandom(8192)
+    with tempfile.TemporaryDirectory() as folder, running_cluster(Path(folder), 1) as cluster:
+        with Client(cluster.endpoints, timeout=120) as client, ThreadPoolExecutor(32) as pool:
+            writes = ([Put(f"key/{(2 * number + i) % 500}", value) for i in range(2)] for number in range(48_000))
+            list(pool.map(lambda puts: client.txn(then=puts), writes))
+        began = time.monotonic()
+        cluster.add_voter("n2")
+        cluster.wait_caught_up()
+        seconds = time.monotonic() - began
+        written = int(Path(f"/proc/{cluster.pid('n2')}/io").read_text().partition("wchar:")[2].split()[0])
+        print(
+            f"a new voter: {seconds:.1f} s, {written >> 20} MiB written, {cluster.peak_bytes('n2') >> 20} MiB of memory"
+        )
+
+
+def measure_put() -> None:
+    least = min(float(subprocess.check_output([sys.executable, "-B", "-c", PUTS])) for _ in range(ROUNDS))
+    print(f"put: {least * 1e6:.2f} us")
+
+
+PARTS = {"reading": measure_reading, "start": measure_start, "member": measure_new_member, "put": measure_put}
+
+
+def main(arguments: list[str]) -> None:
+    if arguments[:1] == ["--part"]:
+        if arguments[1] == "member" or hasattr(NodeSettings(), "snapshot_retain"):
+            print(f"== {__version__}", flush=True)
+            PARTS[arguments[1]]()
+        return
+    for part in PARTS:
+        for root in (ROOT, *(Path(clone).absolute() for clone in arguments)):
+            command = [root / ".venv/bin/python", "-P", __file__, "--part", part]
+            subprocess.run(command, cwd=root, env=os.environ | {"PYTHONPATH": str(root)}, check=True)
 
 
 if __name__ == "__main__":
-    measure_reading()
-    # Both logs fill the default budget, and end halfway between two snapshots.
-    measure_start(1_050_000, 100)
-    measure_start(350_000, 1)
-    if sys.argv[1:]:
-        measure_put(Path(sys.argv[1]).absolute())
+    main(sys.argv[1:])

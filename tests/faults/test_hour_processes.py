@@ -1,7 +1,8 @@
 """An hour under a steady load loses no put, and does not make a cluster larger.
 
 The cluster has default settings, a gateway, and the leases, watches and backups of routine.py. Its retained log reaches
-the budget in the first five minutes. From the next five on, memory, open files and disk use must stay level.
+the budget in the first quarter of an hour. From the next five minutes on, memory, open files and disk use must stay
+level.
 
 Speed is printed, and never asserted. A shared machine's speed changes in an hour, so the last five minutes are compared
 with those of a new cluster that runs at the same time and under the same load. Two such clusters saturate two cores,
@@ -32,6 +33,8 @@ from tests.support.scale import DEEP
 
 PERIODS: Final = 12
 PERIOD_SECONDS: Final = 300
+FILLING_PERIODS: Final = 3
+"""The load writes about 450 MB in a period, and the past may take 1 GiB."""
 PUTS_PER_SECOND: Final = 5000
 LOAD: Final = Load("put", connections=20, depth=25, keys=10_000, value=costs.VALUE)
 """The connections take turns. Each sends `depth` puts at once, whether or not the earlier ones are answered."""
@@ -186,5 +189,6 @@ def test_an_hour_of_5000_puts_a_second_does_not_make_a_cluster_larger() -> None:
                 print(len(periods), last, "and beside it a new cluster:", control, flush=True)
     print(f"p99 of the old cluster: {last.p99_ms / control.p99_ms:.2f} times the new one's")
     print(f"CPU time of the old cluster: {last.cpu_us / control.cpu_us:.2f} times the new one's")
-    for name, _filling, settled, *later in zip(Usage._fields, *(period.usage for period in periods), strict=True):
+    usages = [period.usage for period in periods[FILLING_PERIODS:]]
+    for name, settled, *later in zip(Usage._fields, *usages, strict=True):
         assert max(later) <= (settled + SEGMENTS_MB if name == "disk_mb" else GROWTH_MAX * settled), name
