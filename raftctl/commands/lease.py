@@ -84,6 +84,7 @@ def revoke(
     *,
     owner: Annotated[str | None, OWNER] = None,
     empty: Annotated[bool, EMPTY] = False,
+    all_: Annotated[bool, Opt("--all", "Allow an empty --owner, which selects all leases without an owner.")] = False,
     if_exists: Annotated[bool, Opt("--if-exists", "Succeed even if a lease does not exist.")] = False,
     yes: Annotated[bool, YES] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
@@ -99,6 +100,14 @@ def revoke(
     if bool(ids) == (owner is not None or empty):
         given = "both were given" if ids else "neither was given"
         raise UsageError("name the leases by id, or select them with --owner or --empty", given, SEE_LEASES)
+    if owner == "" and not all_:
+        raise UsageError(
+            "--owner is empty, so every lease without an owner would be selected",
+            "a shell variable may be unset, and without TLS no lease has an owner; nothing was changed",
+            "if you mean all these leases, add --all",
+        )
+    if all_ and owner is None:
+        raise UsageError("--all needs --owner", "it allows an empty owner", "add --owner, or omit --all")
     asks = not (ids or yes or dry_run)
     require_yes(not asks, "revoking selected leases needs --yes", "see how many: " + ctx.command_line(dry_run=True))
     with ctx.cluster() as cluster:

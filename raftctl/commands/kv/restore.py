@@ -26,7 +26,7 @@ from raftctl.store.requests import DRY_RUN
 from raftctl.store.search import may_read_log, readable_prefixes
 from raftctl.store.values import decode_key
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import CommandError, ConditionFalse, NotAllowedError, NotFound
+from raftnode.cli_common.errors import CommandError, ConditionFalse, NotAllowedError, NotFound, UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire.client import GetCaller
@@ -58,6 +58,7 @@ def restore(
     revision: Annotated[int | None, REVISION] = None,
     snapshot: Annotated[str | None, SNAPSHOT] = None,
     overwrite: Annotated[bool, Opt("--overwrite", "Also replace the values of existing keys.")] = False,
+    all_: Annotated[bool, Opt("--all", "Allow --overwrite with an empty prefix.")] = False,
     hex_: Annotated[bool, Opt("--hex", "The prefix is given in hexadecimal.")] = False,
     yes: Annotated[bool, YES] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
@@ -76,6 +77,12 @@ def restore(
     Example: raftctl kv restore greeting --dry-run
     """
     require_one(deletion=deletion, at=at, revision=revision, snapshot=snapshot)
+    if overwrite and not prefix and not all_:
+        raise UsageError(
+            "the prefix is empty, so any key could be overwritten",
+            "a shell variable may be unset; nothing was changed",
+            "if you mean every key, add --all",
+        )
     time = None if at is None else chosen_moment(ctx, at)
     wanted = decode_key(prefix, hex_=hex_) if prefix else b""
     require_yes(yes or dry_run, "restoring needs --yes", "see what it would do: " + ctx.command_line(dry_run=True))

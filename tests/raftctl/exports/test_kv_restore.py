@@ -137,3 +137,12 @@ def test_a_restore_asks(
     monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
     assert f"alice deleted 5 keys at {at(0)}" in cli("kv restore a/").err
     assert contents(filled, b"a/") == restored
+
+
+@pytest.mark.parametrize("source", ["", "--deletion 7", f"--at {at(0)}", "--revision 6", "--snapshot {}"])
+def test_an_empty_prefix_overwrites_only_with_all(filled: LoggedCluster, cli: Cli, source: str) -> None:
+    line, filled.second = "kv restore '' --yes " + source.format(filled.take_snapshot()), 1
+    filled.write(kv.DeletePrefix(b""), kv.Put(b"a/0", b"new"))
+    assert (cli(line, "--overwrite").code, contents(filled)) == (2, {b"a/0": b"new"})
+    assert (cli(line).code, contents(filled, b"a/")) == (0, {**KEYS, b"0": b"new"})
+    assert (cli(line, "--overwrite", "--all").code, contents(filled, b"a/")) == (0, KEYS)

@@ -85,6 +85,9 @@ def test_leases_and_keys_name_each_other(cli: Cli) -> None:
         ("f" * 16, 2),
         ("1a 19", 3),
         ("0", 3),
+        ("--owner '' --yes", 2),
+        ("--owner '' --empty --yes", 2),
+        ("--empty --all --yes", 2),
         ("1a --dry-run", 0),
     ],
 )
@@ -97,6 +100,7 @@ def test_only_the_selected_leases_are_revoked(cluster: FakeCluster, cli: Cli) ->
     assert (ids(cli), len(contents(cluster))) == (ALL[:2], 5)
     assert cli("lease revoke 1a 1b --if-exists -o json").json["key_count"] == 3
     assert (ids(cli), len(contents(cluster))) == (ALL[:1], 2)
+    assert cli("lease revoke --owner '' --all --yes -o name").out.split() == ALL[:1]
 
 
 def test_a_lease_that_gets_a_key_during_the_question_stays(
