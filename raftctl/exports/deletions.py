@@ -1,18 +1,24 @@
-"""Finds what clients have deleted under a prefix, with the values.
+"""Finds what clients have deleted under a prefix in a part of the log, with the values.
 
 The log has commands but no results. So this replays it, and compares the keys before and after each command that asks
 for a deletion. A deletion counts only if it removed a key that may come back: the release of a lock does not.
+
+A *deletion* is what the log proves to be one: a single entry, or the batches of one command for a range. The result of
+such a batch says that keys are left, and the next batch repeats the command in the same session. Neither the size of a
+transaction nor the time between two entries proves anything.
 """
 
-from collections.abc import Hashable, Iterator
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 from itertools import islice, takewhile
-from typing import Final
+from typing import NamedTuple
+
+import msgspec
 
 from raftctl.cli.context import CommandContext
 from raftctl.exports.export_file import Item
 from raftctl.exports.export_sources import read_marks
-from raftctl.log.batches import unfinished_deletion
+from raftctl.log.batches import is_for_range
 from raftctl.log.key_ranges import KeyRange, deleted_ranges
 from raftctl.log.reach import Past
 from raftctl.log.replay import Replay, lister
@@ -28,84 +34,168 @@ from raftnode.wire.gateway import OWN
 from raftnode.wire.leases import LEASE_LEVEL
 from raftnode.wire.txn import DELETED_KEYS_MAX
 
-RESUME_MS: Final = 3_600_000
-"""A client that repeats an unfinished deletion within this time continues it."""
 
-TRANSACT_BATCH_KEYS: Final = kv.OPERATIONS_MAX // 2
-"""A transaction that only deletes, and at least this many keys, is a batch that another one may follow."""
+class RangeCall(NamedTuple):
+    """What the batches of one deletion have in common. The clients of a gateway share its session."""
+
+    session: int
+    author: str
+    command: kv.KvCommand
 
 
-@dataclass
-class Deletion:
-    """What one deletion has removed under the prefix."""
+def range_call(view: LogEntryView, command: kv.KvCommand | None) -> RangeCall | None:
+    """Return the call of which an entry is a batch; None if its command always takes a single entry."""
+    if command is None or not is_for_range(command):
+        return None
+    return RangeCall(session_of(view), stamp(view).author, command)
 
+
+class Batch(msgspec.Struct, gc=False):
+    """What one entry has removed under the prefix."""
+
+    revision: int
     stamp: Stamp
-    """That of its last batch."""
-    revisions: list[int] = field(default_factory=list)
-    items: dict[bytes, Item] = field(default_factory=dict)
+    call: RangeCall | None
+    has_more: bool
+    """Whether keys were left in the range of the call."""
+    items: list[Item]
     skipped: int = 0
     """How many locks and leased keys it has also removed."""
-    is_complete: bool = True
-    """False if its first batches lie before the oldest base."""
+    is_empty: bool = False
+    """Whether it found no key in its range. It only ends its call."""
+    is_lone_ttl_key: bool = False
+    """Whether it deleted only one key in the whole store, which had a TTL. A `keep()` ends in this way."""
+
+
+@dataclass(slots=True)
+class Deletion:
+    """The batches of one deletion, oldest first. There is at least one."""
+
+    batches: list[Batch]
+    may_begin_earlier: bool
+    """Whether it is for a range, and the entries that were read do not show that it began here."""
+    is_finished: bool = True
+
+    @property
+    def first_revision(self) -> int:
+        return self.batches[0].revision
+
+    @property
+    def last_revision(self) -> int:
+        return self.batches[-1].revision
+
+    @property
+    def key_count(self) -> int:
+        """How many keys it has removed that may come back."""
+        return sum(len(batch.items) for batch in self.batches)
+
+
+def group_batches(batches: Iterable[Batch]) -> list[Deletion]:
+    """Return the deletions that consecutive batches form, by their first revision. Some may have no keys."""
+    deletions = []
+    unfinished: dict[RangeCall, Deletion] = {}
+    seen: set[RangeCall] = set()
+    for batch in batches:
+        call = batch.call
+        if call is None:
+            deletions.append(Deletion([batch], may_begin_earlier=False))
+            continue
+        deletion = unfinished.pop(call, None)
+        if deletion is None:
+            deletion = Deletion([], may_begin_earlier=call not in seen)
+        seen.add(call)
+        deletion.is_finished = not batch.has_more
+        if batch.has_more:
+            unfinished[call] = deletion
+        if batch.is_empty:
+            continue
+        if not deletion.batches:
+            deletions.append(deletion)
+        deletion.batches.append(batch)
+    return deletions
+
+
+class Removed:
+    """What some deletions have removed together. A key has the value that it had when it was last deleted."""
+
+    def __init__(self, deletions: list[Deletion]) -> None:
+        batches = [batch for deletion in deletions for batch in deletion.batches]
+        batches.sort(key=lambda batch: batch.revision)
+        self.deletion_count = len(deletions)
+        self.first_revision, self.last_revision = batches[0].revision, batches[-1].revision
+        self.items = {item.key: item for batch in batches for item in batch.items}
+        self.skipped = sum(batch.skipped for batch in batches)
+        self.stamp = batches[-1].stamp
+        """That of the last batch. It names no author if there are several."""
+        if any(batch.stamp.author != self.stamp.author for batch in batches):
+            self.stamp = Stamp(time_ms=self.stamp.time_ms)
 
     def __str__(self) -> str:
-        first, last, ts = self.revisions[0], self.revisions[-1], timestamp(self.stamp.time_ms)
-        when = f" at {shown_time(ts)}" if ts else ""
-        where = f"revision {first}" if first == last else f"revisions {first} to {last}"
-        who = escape_text(self.stamp.author) or "a client"
-        return f"{who} deleted {counted(len(self.items) + self.skipped, 'key')}{when} ({where})"
+        keys = counted(len(self.items) + self.skipped, "key")
+        if self.deletion_count == 1:
+            text, when = f"{escape_text(self.stamp.author) or 'a client'} deleted {keys}", "at"
+        else:
+            text, when = f"{self.deletion_count} deletions removed {keys}", "until"
+        if ts := timestamp(self.stamp.time_ms):
+            text += f" {when} {shown_time(ts)}"
+        if self.first_revision == self.last_revision:
+            return f"{text} (revision {self.first_revision})"
+        return f"{text} (revisions {self.first_revision} to {self.last_revision})"
 
 
-class DeletionFinder:
-    """Replays a member's whole past. Any call may raise CommandError."""
+def asks_to_delete(command: kv.KvCommand, keys: KeyRange) -> bool:
+    """Return whether any branch of a command deletes one of these keys if it exists."""
+    return type(command) is not kv.Put and any(map(keys.overlaps, deleted_ranges(command)))
 
-    def __init__(self, ctx: CommandContext, past: Past, prefix: bytes) -> None:
+
+class BatchFinder:
+    """Replays a log from a base. Any call may raise CommandError."""
+
+    def __init__(self, ctx: CommandContext, past: Past, prefix: bytes, base: int) -> None:
         self._prefix, self._wanted = prefix, KeyRange.of_prefix(prefix)
-        self._replay = Replay(ctx, past, past.oldest)
+        self._replay = Replay(ctx, past, base)
         self._list = lister(self._replay.store)
         self._marks: dict[tuple[bytes, int], int] = {}
-        self._unfinished: dict[Hashable, Deletion] = {}
-        if first := unfinished_deletion(past.source, self._list, prefix, past.oldest):
-            view = next(past.source.read(first, first))
-            self._unfinished[_identity(view, command_of(view))] = Deletion(stamp(view), is_complete=False)
 
-    def deletions(self) -> Iterator[Deletion]:
-        """Give a deletion after each of its batches that removed a key. Later batches add to the same object."""
+    def batches(self, to: int) -> Iterator[Batch]:
+        """Replay the next entries up to `to`, and give those that belong to a deletion."""
         replay = self._replay
-        for view in replay.entries(replay.source.committed_to):
+        for view in replay.entries(to):
             command = command_of(view)
-            if (
-                command is None
-                or type(command) is kv.Put
-                or not any(map(self._wanted.overlaps, deleted_ranges(command)))
-            ):
+            if command is None or type(command) is kv.Put or not asks_to_delete(command, self._wanted):
                 replay.apply(view)
-            elif deletion := self._apply(view, command):
-                yield deletion
+            elif batch := self._apply(view, command):
+                yield batch
 
-    def _apply(self, view: LogEntryView, command: kv.KvCommand) -> Deletion | None:
-        store, written, identity = self._replay.store, stamp(view), _identity(view, command)
+    def _apply(self, view: LogEntryView, command: kv.KvCommand) -> Batch | None:
+        store, index, call = self._replay.store, view.entry.index, range_call(view, command)
         if store.level < LEASE_LEVEL:
             self._marks |= read_marks(self._list)
         before = {key.record.key: key for key in self._keys_at_risk(command)}
+        key_count = len(store)
         outcome = self._replay.apply(view)
-        if store.revision != view.entry.index:
+        result = None
+        if call is not None and isinstance(outcome, Result):
+            result = kv.decode_result(outcome.result)
+        if isinstance(result, kv.Deleted) and not result.count:
+            return Batch(index, stamp(view), call, has_more=False, items=[], is_empty=True)
+        if store.revision != index:
             # The entry changed nothing. It may be the retry of a batch.
             return None
-        deletion = self._unfinished.pop(identity, None)
-        if deletion is None or 0 < deletion.stamp.time_ms < written.time_ms - RESUME_MS:
-            deletion = Deletion(written)
-        if _has_more(command, outcome):
-            self._unfinished[identity] = deletion
-        deletion.stamp = written
-        deletion.revisions.append(view.entry.index)
-        gone = {name: key for name, key in before.items() if not store.revisions(name)[0]}
-        for name, key in gone.items():
+        batch = Batch(index, stamp(view), call, has_more=isinstance(result, kv.Deleted) and result.more, items=[])
+        for name, key in before.items():
+            if store.revisions(name)[0]:
+                continue
             if key.lease or key.may_be_lock or (name, key.record.mod_revision) in self._marks:
-                deletion.skipped += 1
+                batch.skipped += 1
             else:
-                deletion.items[name] = Item(name, key.record.value, key.ttl_ms)
-        return deletion if gone and deletion.items else None
+                batch.items.append(Item(name, key.record.value, key.ttl_ms))
+        if call is None and not batch.items:
+            return None
+        if len(batch.items) == 1 and batch.items[0].ttl_ms:
+            created = {key for key in kv.written_keys(command) if store.revisions(key)[0] == index}
+            batch.is_lone_ttl_key = key_count + len(created) - len(store) == 1
+        return batch
 
     def _keys_at_risk(self, command: kv.KvCommand) -> Iterator[TimedKey]:
         """Give the keys under the prefix that one entry with this command can delete."""
@@ -119,16 +209,3 @@ class DeletionFinder:
             lambda key: keys.has(key.record.key), all_keys(self._list, kv.List(self._prefix, keys.start, limit))
         )
         return (key for key in found if not key.record.key.startswith(OWN))
-
-
-def _identity(view: LogEntryView, command: kv.KvCommand | None) -> Hashable:
-    """Return what the batches of one deletion have in common."""
-    return stamp(view).author, session_of(view) if isinstance(command, kv.Transact) else command and kv.encode(command)
-
-
-def _has_more(command: kv.KvCommand, outcome: object) -> bool:
-    if isinstance(command, kv.Transact):
-        return len(command.then) >= TRANSACT_BATCH_KEYS and all(type(each) is kv.Delete for each in command.then)
-    return (
-        isinstance(outcome, Result) and isinstance(done := kv.decode_result(outcome.result), kv.Deleted) and done.more
-    )

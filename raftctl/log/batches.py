@@ -15,7 +15,19 @@ from raftnode.wire.gateway import GATEWAYS_MAX, OWN
 from raftnode.wire.txn import DeleteRange
 
 GAP_MAX: Final = 2000
-"""How many entries may lie between two batches, if the log is read backward."""
+"""How many entries are read beside a revision or a snapshot, to see whether it lies inside a deletion."""
+
+
+def is_for_range(command: kv.KvCommand) -> bool:
+    """Return whether a command deletes a range, and so may take several batches."""
+    return type(command) is kv.DeletePrefix or (type(command) is DeleteRange and command.end is not None)
+
+
+def oldest_creation(list_keys: Lister, prefix: bytes, keys: KeyRange) -> int:
+    """Return the lowest create_revision of a range's first keys under a prefix; 0: it has no key."""
+    left = list_keys(kv.List(prefix, keys.start, 2 * GATEWAYS_MAX, keys_only=True)).result.items
+    created = (each.create_revision for each in left if keys.has(each.key) and not each.key.startswith(OWN))
+    return min(created, default=0)
 
 
 def unfinished_deletion(source: LogSource, list_keys: Lister, prefix: bytes, revision: int) -> int:
@@ -29,12 +41,9 @@ def unfinished_deletion(source: LogSource, list_keys: Lister, prefix: bytes, rev
         if (index := view.entry.index) < (first or revision) - GAP_MAX:
             break
         command = command_of(view)
-        is_batch = type(command) is kv.DeletePrefix or (type(command) is DeleteRange and command.end is not None)
-        if command is not None and is_batch and wanted.overlaps(keys := deleted_ranges(command)[0]):
+        if command is not None and is_for_range(command) and wanted.overlaps(keys := deleted_ranges(command)[0]):
             if keys not in oldest:
-                left = list_keys(kv.List(prefix, keys.start, 2 * GATEWAYS_MAX, keys_only=True)).result.items
-                created = (each.create_revision for each in left if keys.has(each.key) and not each.key.startswith(OWN))
-                oldest[keys] = min(created, default=revision)
+                oldest[keys] = oldest_creation(list_keys, prefix, keys) or revision
             if oldest[keys] < index:
                 first = index
     return first

@@ -49,6 +49,10 @@ class Past:
             raise self.gone(f"revision {revision}")
         return max(index for index in self.bases if index <= revision)
 
+    def interval_end(self, revision: int) -> int:
+        """Return the first base at or after a revision; without one, the last committed entry."""
+        return min((index for index in self.bases if index >= revision), default=self.source.committed_to)
+
 
 def from_any_member(ctx: CommandContext, cluster: Cluster, read: Callable[[Past], T], only: str | None = None) -> T:
     """Return the result of `read` for the member that reaches back furthest, or for another one if that fails.

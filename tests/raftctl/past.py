@@ -1,6 +1,7 @@
 """Scripted nodes with a real log: it has sessions, times and authors, and their snapshots are real files."""
 
 import zlib
+from collections import Counter
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -31,6 +32,9 @@ class LoggedCluster(FakeCluster):
         super().__init__()
         self.second: int | None = 0
         self.quota_bytes, self.retains_past = 1 << 30, True
+        self.entries_read = self.snapshots_read = 0
+        """How many entries and snapshots the nodes have sent."""
+        self._sequences: Counter[int] = Counter()
         self.state = SessionMachine(self.machine)
         self._store = SnapshotStore(path, keep=99, wall_clock=lambda: BEGIN + self.second, cluster_id=self.cluster_id)
 
@@ -52,6 +56,23 @@ class LoggedCluster(FakeCluster):
         for command in commands:
             self._apply(encode_write(0, 0, 0, kv.encode(command), by, self._time_ms, client))
         return len(self.log)
+
+    def open_session(self) -> int:
+        """Open a session for `write_in()`."""
+        self._apply(encode_open_session("", self._time_ms))
+        return len(self.log)
+
+    def write_in(self, session: int, *commands: kv.KvCommand, by: str = "", client: str = "") -> int:
+        """Write as a client with a session does, and return the last index."""
+        for command in commands:
+            self._sequences[session] += 1
+            numbers = session, self._sequences[session], self._sequences[session] - 1
+            self._apply(encode_write(*numbers, kv.encode(command), by, self._time_ms, client))
+        return len(self.log)
+
+    def repeat_last_write(self) -> None:
+        """Append the last entry again, as a client's retry does."""
+        self._apply(self.log[-1].entry.data)
 
     def write_at(self, *seconds: int | None) -> None:
         """At each of these times, set the key k to the index of the entry."""
@@ -85,15 +106,21 @@ class LoggedCluster(FakeCluster):
     def _answer(self, node_id: int, request: wire.AnyRequest) -> Reply:
         if not isinstance(request, wire.ReadSnapshot):
             return super()._answer(node_id, request)
+        self.snapshots_read += request.offset == 0
         stored = self._store.find(request.index, request.term)
         data = self._store.read_raw(stored, request.offset, request.bytes_max)
         return wire.SnapshotPiece(0, snapshot_info(stored), request.offset, data, zlib.crc32(data))
 
+    def _read_log(self, request: wire.GetLog) -> Reply:
+        found = super()._read_log(request)
+        if isinstance(found, wire.LogResult):
+            self.entries_read += len(found.entries)
+        return found
+
     def _lead(self, request: wire.AnyRequest) -> Reply:
         if not isinstance(request, wire.OpenSession):
             return super()._lead(request)
-        self._apply(encode_open_session("", self._time_ms))
-        return wire.SessionOpened(0, len(self.log))
+        return wire.SessionOpened(0, self.open_session())
 
     def _write(self, request: wire.Write) -> wire.Written:
         numbers = request.session, request.sequence, request.acknowledged

@@ -50,6 +50,7 @@ TARGETS = {
         modules=[
             "raftnode/storage/replay.py",
             "raftctl/exports/deletions.py",
+            "raftctl/exports/deletion_search.py",
             *(f"raftctl/log/{name}.py" for name in ("batches", "moment", "reach", "replay")),
         ],
         tests=[

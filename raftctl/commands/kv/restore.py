@@ -8,7 +8,8 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, confirm, require_yes
 from raftctl.cli.time_range import chosen_moment
 from raftctl.cluster.connection import Cluster
-from raftctl.exports.deletions import Deletion, DeletionFinder
+from raftctl.exports.deletion_search import DeletionSearch, Found
+from raftctl.exports.deletions import Removed
 from raftctl.exports.export_file import ExportReader
 from raftctl.exports.export_past import PastExport
 from raftctl.exports.export_sources import Exporter, snapshot_file
@@ -18,7 +19,7 @@ from raftctl.exports.input_file import Copy, open_input
 from raftctl.log.moment import AT, require_one
 from raftctl.log.reach import Past, from_any_member
 from raftctl.offline.log_entries import stamp_record
-from raftctl.output.output import wipe_progress
+from raftctl.output.output import note, wipe_progress
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key, escape_text, key_shown_as
 from raftctl.store.pipeline import Pipeline
@@ -34,6 +35,7 @@ from raftnode.wire.counted import counted
 from raftnode.wire.identity import parse_identity
 
 DELETION = Opt("--deletion", "Undo the deletion that has this revision.", "N", bounds=(1, WHOLE_MAX))
+THROUGH = Opt("--through", "With --deletion: also undo the deletions up to this revision.", "N", bounds=(1, WHOLE_MAX))
 REVISION = Opt("--revision", "Use the state of this revision.", "N", bounds=(1, WHOLE_MAX))
 SNAPSHOT = Opt("--snapshot", "Use the state in this backup; - is standard input.", "SNAPSHOT")
 
@@ -44,6 +46,8 @@ class _Source(NamedTuple):
     text: str
     record: dict[str, Any]
     options: dict[str, object]
+    warning: tuple[str, ...] = ()
+    """The lines about deletions that it leaves out."""
     failure: CommandError | None = None
     """Why it lacks some of the keys."""
 
@@ -54,6 +58,7 @@ def restore(
     prefix: Annotated[str, Arg("PREFIX", "The key prefix.")],
     *,
     deletion: Annotated[int | None, DELETION] = None,
+    through: Annotated[int | None, THROUGH] = None,
     at: Annotated[str | None, AT] = None,
     revision: Annotated[int | None, REVISION] = None,
     snapshot: Annotated[str | None, SNAPSHOT] = None,
@@ -65,9 +70,16 @@ def restore(
 ) -> None:
     """Bring back the keys of the latest deletion under a prefix.
 
-    It shows who deleted how many keys and when, and needs confirmation. The deletion may be that of any client, and
-    includes all its batches. Expired keys and released locks do not count. To find it, raftctl replays the log, which
-    needs the role admin, or backup and writer. If there is none, the exit code is 3.
+    It shows who deleted how many keys and when, and needs confirmation. A deletion is one log entry of any client, or
+    all batches of one command for a prefix or a range. Expired keys and released locks do not count. An entry that
+    deletes only one key with a TTL needs --deletion. If there is no deletion, the exit code is 3.
+
+    raftctl reads the log backward until it finds the deletion, which needs the role admin, or backup and writer. If it
+    sees other deletions under the prefix, a warning has the command that undoes them all. With --through, each key gets
+    the value that it had when it was last deleted. The JSON has these fields:
+
+    - searched: The first and the last revision in which raftctl looked for deletions.
+    - other_deletions: Their count and key_count, and in undo the command, which does not ask; null if there are none.
 
     With --at, --revision or --snapshot, it restores all keys that had the prefix then. It never deletes a key.
 
@@ -77,6 +89,9 @@ def restore(
     Example: raftctl kv restore greeting --dry-run
     """
     require_one(deletion=deletion, at=at, revision=revision, snapshot=snapshot)
+    if through is not None and (deletion is None or through < deletion):
+        what, why = f"--through needs a --deletion up to {through}", "the two are the ends of a range of revisions"
+        raise UsageError(what, why, "pass such a revision, or omit --through")
     if overwrite and not prefix and not all_:
         raise UsageError(
             "the prefix is empty, so any key could be overwritten",
@@ -85,7 +100,8 @@ def restore(
         )
     time = None if at is None else chosen_moment(ctx, at)
     wanted = decode_key(prefix, hex_=hex_) if prefix else b""
-    require_yes(yes or dry_run, "restoring needs --yes", "see what it would do: " + ctx.command_line(dry_run=True))
+    asks = not (yes or dry_run)
+    require_yes(not asks, "restoring needs --yes", "see what it would do: " + ctx.command_line(dry_run=True))
     with ctx.cluster() as cluster, closing(Copy()) as copy:
         exporter = Exporter(ctx, copy.append, skip_leased=True, skip_locks=True)
         if snapshot is not None:
@@ -98,7 +114,8 @@ def restore(
             moment = past.write(revision, revision)
             source = _Source(f"the keys are those of {moment}", {"ts": moment.ts}, {"at": None, "revision": revision})
         else:
-            source = _export_deletion(ctx, cluster, exporter, wanted, deletion, hex_=hex_)
+            revisions = None if deletion is None else (deletion, through or deletion)
+            source = _export_deletion(ctx, cluster, exporter, wanted, revisions, hex_=hex_)
         if not exporter.writer.keys:
             what = f"there is no key to restore with the prefix '{escape_key(wanted)}'"
             raise NotFound(
@@ -107,35 +124,108 @@ def restore(
         with open_input(f"/proc/self/fd/{copy.descriptor}") as exported:
             chosen = Selection(ExportReader(exported), None, None, "keep")
             chosen.check(ctx)
-            if not yes and not dry_run:
+            if asks:
                 _ask(ctx, cluster, chosen, source, overwrite=overwrite)
             run = _import(ctx, cluster, chosen, source, overwrite=overwrite, dry_run=dry_run)
     _report(ctx, chosen, source, run, exporter.skipped, dry_run=dry_run)
+    # With -o json, an error is the only text on standard error. The report also has the other deletions.
+    if source.warning and not asks and not (source.failure and ctx.output.structured):
+        note(*map(ctx.render, source.warning))
     if source.failure is not None:
         raise source.failure
 
 
 def _export_deletion(
-    ctx: CommandContext, cluster: Cluster, exporter: Exporter, prefix: bytes, revision: int | None, *, hex_: bool
+    ctx: CommandContext,
+    cluster: Cluster,
+    exporter: Exporter,
+    prefix: bytes,
+    revisions: tuple[int, int] | None,
+    *,
+    hex_: bool,
 ) -> _Source:
-    """Export the keys of the latest deletion, or of the one with this revision. Raises CommandError."""
+    """Export the keys of the latest deletion, or of those from one revision to another. Raises CommandError."""
     _check_rights(cluster)
     names = [prefix] if hex_ or (shown := key_shown_as(prefix)) is None else [prefix, shown]
-    found, reach = from_any_member(ctx, cluster, lambda past: (_find(ctx, past, names, revision), str(past)))
-    from_backup = "take the keys from a backup: " + ctx.command_line(deletion=None, snapshot="SNAPSHOT", yes=False)
-    if found is None:
-        what = f"found no deletion under '{escape_key(prefix)}'" + (f" at revision {revision}" if revision else "")
-        raise NotFound(what, f"{reach}; expired keys, locks and leased keys do not count", from_backup)
-    first = found.revisions[0]
-    exporter.skipped = found.skipped
+    found, past = from_any_member(ctx, cluster, lambda past: (_find(ctx, past, names, revisions), past))
+    if not found.chosen:
+        raise _no_deletion(ctx, prefix, revisions, found, past)
+    removed = Removed(found.chosen)
+    first, last = removed.first_revision, removed.last_revision
+    exporter.skipped = removed.skipped
     exporter.writer.begin(cluster.cluster_id, prefix)
-    exporter.writer.add(found.items.values())
+    exporter.writer.add(removed.items.values())
     exporter.writer.end(first - 1)
-    record = {**stamp_record(found.stamp), "first_revision": first, "last_revision": found.revisions[-1]}
-    lost = ConditionFalse(
-        "the first keys of this deletion are no longer available", reach, from_backup, code="E_INCOMPLETE"
+    if found.first_read > past.oldest + 1 or found.last_read < past.source.committed_to:
+        ctx.note(f"looked for deletions only in the revisions {found.first_read} to {found.last_read}; {past}")
+    others, warning = _other_deletions(ctx, found)
+    record = {
+        "deletion": {**stamp_record(removed.stamp), "first_revision": first, "last_revision": last},
+        "other_deletions": others,
+        "searched": {"first_revision": found.first_read, "last_revision": found.last_read},
+    }
+    failure = None
+    if not found.is_complete:
+        what = "the first keys of this deletion are no longer available"
+        failure = ConditionFalse(what, str(past), _from_backup(ctx), code="E_INCOMPLETE")
+    again: dict[str, object] = {}
+    if revisions is None:
+        again["deletion"] = first
+    return _Source(str(removed), record, again, warning, failure)
+
+
+def _from_backup(ctx: CommandContext) -> str:
+    return "take the keys from a backup: " + ctx.command_line(
+        deletion=None, through=None, snapshot="SNAPSHOT", yes=False
     )
-    return _Source(str(found), {"deletion": record}, {"deletion": first}, None if found.is_complete else lost)
+
+
+def _no_deletion(
+    ctx: CommandContext, prefix: bytes, revisions: tuple[int, int] | None, found: Found, past: Past
+) -> NotFound:
+    what = f"found no deletion under '{escape_key(prefix)}'"
+    if revisions is None and found.others:
+        latest = Removed(found.others[-1:])
+        why = f"an entry that deletes only one key with a TTL is not chosen by default; the latest: {latest}"
+        advice = "to undo that: " + ctx.command_line(deletion=latest.first_revision, yes=False)
+        if len(found.others) > 1:
+            advice += f"; to undo all {len(found.others)}: " + _undo_all(ctx, found, yes=False)
+        return NotFound(what, why, advice)
+    if revisions is not None:
+        first, last = revisions
+        what += f" at revision {first}" if first == last else f" in the revisions {first} to {last}"
+    advice = _from_backup(ctx)
+    if found.others:
+        nearby = counted(len(found.others), "deletion")
+        advice = f"to undo {nearby} nearby: " + _undo_all(ctx, found, yes=False) + "; or " + advice
+    return NotFound(what, f"{past}; expired keys, locks and leased keys do not count", advice)
+
+
+def _other_deletions(ctx: CommandContext, found: Found) -> tuple[dict[str, Any] | None, tuple[str, ...]]:
+    """Return the deletions that were seen but not chosen, as JSON and as the lines of a warning."""
+    if not found.others:
+        return None, ()
+    others = Removed(found.others)
+    record = {
+        "count": others.deletion_count,
+        "key_count": len(others.items),
+        "first_revision": others.first_revision,
+        "last_revision": others.last_revision,
+        # Scripts run the line in JSON, so that one must not ask.
+        "undo": ctx.render(_undo_all(ctx, found, yes=True)),
+    }
+    return record, (
+        f"warning: this leaves out {counted(others.deletion_count, 'other deletion')} under the prefix",
+        str(others),
+        "to undo them all: " + _undo_all(ctx, found, yes=False),
+    )
+
+
+def _undo_all(ctx: CommandContext, found: Found, *, yes: bool) -> str:
+    """Return the command for all deletions that were seen. No single revision need have had all their keys."""
+    seen = found.chosen + found.others
+    first, last = min(each.first_revision for each in seen), max(each.last_revision for each in seen)
+    return ctx.command_line(deletion=first, through=last, yes=yes, dry_run=False)
 
 
 def _check_rights(cluster: Cluster) -> None:
@@ -152,23 +242,16 @@ def _check_rights(cluster: Cluster) -> None:
     )
 
 
-def _find(ctx: CommandContext, past: Past, prefixes: list[bytes], revision: int | None) -> Deletion | None:
-    """Return the deletion under the first prefix that has one. Mention earlier ones, which the user may mean."""
+def _find(ctx: CommandContext, past: Past, prefixes: list[bytes], revisions: tuple[int, int] | None) -> Found:
+    """Return the deletions under the first prefix that has a fitting one."""
+    results = []
     for prefix in prefixes:
-        found = largest = None
-        firsts = set()
-        for each in DeletionFinder(ctx, past, prefix).deletions():
-            if revision is None or revision in each.revisions:
-                found = each
-                firsts.add(each.revisions[0])
-                largest = each if largest is None or len(each.items) >= len(largest.items) else largest
-        if largest is not None and largest is not found:
-            ctx.note(f"earlier, {largest}; to undo that: " + ctx.command_line(deletion=largest.revisions[0], yes=False))
-        elif len(firsts) > 1:
-            ctx.note(f"this leaves out {counted(len(firsts) - 1, 'earlier deletion')}; to go further back, pass --at")
-        if found is not None:
+        search = DeletionSearch(ctx, past, prefix)
+        found = search.latest() if revisions is None else search.between(*revisions)
+        if found.chosen:
             return found
-    return None
+        results.append(found)
+    return max(results, key=lambda each: len(each.others))
 
 
 def _ask(ctx: CommandContext, cluster: Cluster, chosen: Selection, source: _Source, *, overwrite: bool) -> None:
@@ -179,6 +262,8 @@ def _ask(ctx: CommandContext, cluster: Cluster, chosen: Selection, source: _Sour
     )
     existing = "Newer values are overwritten." if overwrite else "Existing keys stay as they are."
     wipe_progress()
+    if source.warning:
+        note(*map(ctx.render, source.warning))
     confirm(f"{source.text}; first: '{first}'\nRestore {counted(plan.written, 'key')} in cluster {name}? {existing}")
 
 

@@ -52,13 +52,47 @@ def test_a_range_comes_back_that_is_larger_than_the_batch_of_a_prefix(logged: Lo
     assert len(logged.machine) == kv.CHANGED_KEYS_MAX + 1
 
 
-@pytest.mark.parametrize(("seconds", "restored"), [((0, 3000, 6000), 5), ((None, 0, 1), 5), ((0, 4000, 4001), 3)])
-def test_batches_are_one_deletion_unless_an_hour_lies_between_them(
-    filled: LoggedCluster, cli: Cli, seconds: tuple[int | None, ...], restored: int
+@pytest.mark.parametrize(("sessions", "restored"), [((0, 0, 0), 5), ((0, 1, 1), 3), ((0, 1, 0), 3)])
+def test_the_session_joins_batches_and_the_time_does_not(
+    filled: LoggedCluster, cli: Cli, sessions: tuple[int, ...], restored: int
 ) -> None:
-    for filled.second in seconds:
-        filled.write(BATCH)
+    opened = filled.open_session(), filled.open_session()
+    for hours, session in enumerate(sessions):
+        filled.second = 7200 * hours
+        filled.write_in(opened[session], BATCH)
     assert cli("kv restore a/ --yes -o json").json["written"] == restored
+
+
+def test_a_batch_that_finds_no_key_ends_its_deletion(filled: LoggedCluster, cli: Cli) -> None:
+    filled.write(BATCH, kv.DeletePrefix(b"a"), BATCH, kv.Put(b"a/x", b""), BATCH)
+    cli("kv restore a/ --yes")
+    assert contents(filled) == {b"a/x": b""}
+
+
+@pytest.mark.parametrize("option", ["", "--deletion {}"])
+def test_transactions_are_not_joined_but_reported(logged: LoggedCluster, cli: Cli, option: str) -> None:
+    """0.5.0 printed --deletion with the first of its own transactions. No revision has all of these keys."""
+    logged.raise_level(3)
+    session, revisions = logged.open_session(), []
+    for part in range(3):
+        keys = [b"a/%d/%d" % (part, n) for n in range(100)]
+        logged.write(kv.Transact([], [kv.Put(key, b"") for key in keys]))
+        revisions.append(logged.write_in(session, kv.Transact([], [*map(kv.Delete, keys)])))
+        logged.take_snapshot()
+    done = cli("kv restore a/ --yes -o json " + option.format(revisions[0]))
+    others = done.json["other_deletions"]
+    assert (done.code, done.json["written"], others["count"], others["key_count"]) == (0, 100, 2, 200)
+    assert others["undo"].replace(" --yes", "") in done.err
+    assert (cli(others["undo"].removeprefix("raftctl ")).err, len(contents(logged))) == ("", 300)
+
+
+def test_a_single_key_with_a_ttl_is_restored_only_on_request(filled: LoggedCluster, cli: Cli) -> None:
+    filled.write(kv.PutExpiring(b"a/worker", b"", 9000), kv.Delete(b"a/worker"))
+    refused = cli("kv restore a/ --yes")
+    assert (refused.error, contents(filled, b"a/")) == ("E_NOT_FOUND", KEYS)
+    assert (cli(refused.advice[0], "--yes").code, filled.ttl_ms(b"a/worker")) == (0, 9000)
+    filled.write(kv.Delete(b"a/0"), kv.Delete(b"a/worker"))
+    assert (cli("kv restore a/ --yes").code, contents(filled, b"a/")) == (0, KEYS)
 
 
 def test_only_a_clients_deletion_of_data_is_the_latest(filled: LoggedCluster, cli: Cli) -> None:
@@ -87,11 +121,14 @@ def test_locks_and_leased_keys_never_come_back(filled: LoggedCluster, cli: Cli, 
     assert (contents(filled, b"a/"), filled.ttl_ms(b"a/ttl")) == ({**KEYS, b"ttl": b""}, 9000)
 
 
-def test_a_deletion_whose_beginning_is_gone_is_not_called_undone(filled: LoggedCluster, cli: Cli) -> None:
+@pytest.mark.parametrize(("trailing", "options"), [(2, ""), (2, "-o json"), (0, "--deletion 7 --through 9")])
+def test_a_deletion_whose_beginning_is_gone_is_not_called_undone(
+    filled: LoggedCluster, cli: Cli, trailing: int, options: str
+) -> None:
     filled.write(BATCH)
-    filled.take_snapshot(trailing=2)
+    filled.take_snapshot(trailing=trailing)
     filled.write(BATCH, BATCH)
-    assert (cli("kv restore a/ --yes").error, len(contents(filled))) == ("E_INCOMPLETE", 3)
+    assert (cli(f"kv restore a/ --yes {options}").error, len(contents(filled))) == ("E_INCOMPLETE", 3)
 
 
 def test_a_restore_that_stops_names_the_command_for_the_same_deletion(
@@ -118,8 +155,22 @@ def test_a_deletion_prints_the_command_that_undoes_it(logged: LoggedCluster, cli
     before = contents(logged)
     done = cli("kv delete --prefix --all --yes --hex", prefix.hex())
     assert "warning" not in done.err
+    assert ("--revision" in done.err) == (prefix == b"")
     assert cli(done.err.partition("raftctl ")[2], "--yes").code == 0
     assert contents(logged).keys() == before.keys() - {leased}
+
+
+def test_the_undo_of_transactions_has_what_was_written_between_them(logged: LoggedCluster, cli: Cli) -> None:
+    def write_between(_node: int, request: object) -> None:
+        if isinstance(request, wire.Write) and request.sequence == 2:
+            logged.write(kv.Put(b"z", b"between"))
+
+    logged.raise_level(3)
+    logged.write(kv.Put(member_key(1, 3), b""), *(kv.Put(b"%d" % n, b"") for n in range(150)))
+    before, logged.interfere = contents(logged), write_between
+    undo = cli("kv delete --prefix '' --all --yes").err.partition("raftctl ")[2]
+    logged.interfere = lambda _, request: None
+    assert (cli(undo, "--yes").err, contents(logged)) == ("", {**before, b"z": b"between"})
 
 
 def test_a_deletion_warns_beforehand_if_no_past_is_retained(filled: LoggedCluster, cli: Cli) -> None:
@@ -131,11 +182,13 @@ def test_a_deletion_warns_beforehand_if_no_past_is_retained(filled: LoggedCluste
 def test_a_restore_asks(
     filled: LoggedCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, answer: str, restored: dict[bytes, bytes]
 ) -> None:
+    filled.write(kv.Put(b"a/x", b""), kv.Delete(b"a/x"))
     filled.write(kv.DeletePrefix(b"a/"), by="alice")
     assert cli("kv restore a/").code == 2
     monkeypatch.setattr(sys, "stdin", io.StringIO(answer))
     monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
-    assert f"alice deleted 5 keys at {at(0)}" in cli("kv restore a/").err
+    before, _, question = cli("kv restore a/").err.partition(f"alice deleted 5 keys at {at(0)}")
+    assert ("1 other deletion" in before, "[y/N]" in question) == (True, True)
     assert contents(filled, b"a/") == restored
 
 
@@ -146,3 +199,8 @@ def test_an_empty_prefix_overwrites_only_with_all(filled: LoggedCluster, cli: Cl
     assert (cli(line, "--overwrite").code, contents(filled)) == (2, {b"a/0": b"new"})
     assert (cli(line).code, contents(filled, b"a/")) == (0, {**KEYS, b"0": b"new"})
     assert (cli(line, "--overwrite", "--all").code, contents(filled, b"a/")) == (0, KEYS)
+
+
+@pytest.mark.parametrize("words", ["--through 9", "--deletion 9 --through 8", "--revision 8 --through 9"])
+def test_through_needs_an_earlier_deletion(filled: LoggedCluster, cli: Cli, words: str) -> None:
+    assert cli(f"kv restore a/ --yes {words}").code == 2
