@@ -72,7 +72,10 @@ class _Write(NamedTuple):
 
 
 class Importer:
-    """Writes the keys of one import, and counts them. The flags are the command's options."""
+    """Writes the keys of one import, and counts them. The flags are the command's options.
+
+    `if_absent` needs no values from the cluster. With `counts_kept`, it reads them for the count in `kept`.
+    """
 
     def __init__(
         self,
@@ -84,6 +87,7 @@ class Importer:
         overwrite_expiring: bool,
         permanent: bool,
         dry_run: bool,
+        counts_kept: bool = False,
     ) -> None:
         self._ctx = ctx
         self._cluster = cluster
@@ -92,6 +96,7 @@ class Importer:
         self._overwrite_expiring = overwrite_expiring
         self._permanent = permanent
         self._dry_run = dry_run
+        self._counts_kept = counts_kept
         self._prefixes = readable_prefixes(cluster.call_any, named=ctx.trust is not None)
         self._in_transactions = False
         self._marked: Container[bytes] = ()
@@ -101,6 +106,8 @@ class Importer:
         self.seen = self.written = 0
         self.unchanged_expiring = 0
         """The keys that were not written, and have a time to live in the cluster."""
+        self.kept = KeyCount()
+        """The keys that keep another value than the file's because of `if_absent`."""
         self.held_locks = KeyCount()
         """The locks and slots that were skipped."""
         self.not_shortened = KeyCount()
@@ -251,6 +258,8 @@ class Importer:
             if not (self._overwrite_expiring or self._if_absent) and self._spare(item, present):
                 del writes[item.key]
                 continue
+            if self._if_absent and self._counts_kept and item.value != found.value:
+                self.kept.add(item.key)
             put = self._put_of(item, ttl_ms)
             writes[item.key] = _Write(put, found.create_revision, found.mod_revision, ttl_ms)
             restarts_ttl = item.ttl_ms and not self._permanent
@@ -299,7 +308,7 @@ class Importer:
         prefix = commonprefix([keys[0], keys[-1]]) or b""  # noqa: RUF071
         while keys:
             self._cluster.deadline = Deadline(self._ctx.timeout)
-            query = kv.List(prefix, keys[0], len(keys), self._if_absent)
+            query = kv.List(prefix, keys[0], len(keys), keys_only=self._if_absent and not self._counts_kept)
             part = read_with_ttls(self._cluster, query, kv.ListResult, keys)
             yield from timed_keys(part)
             keys = [key for key in keys if part.result.more and key > part.result.items[-1].key]

@@ -83,6 +83,9 @@ def restore(
 
     With --at, --revision or --snapshot, it restores all keys that had the prefix then. It never deletes a key.
 
+    An existing key is not changed without --overwrite. In JSON, unchanged counts the keys that needed no write, and
+    kept_newer those of them that have another value.
+
     Locks and leased keys are neither restored nor overwritten. Other keys get their full TTL again. Nothing is written
     if the keys do not fit into the quota. They are buffered in TMPDIR. If the command stops, run it again.
 
@@ -273,7 +276,14 @@ def _import(
     cluster.deadline = Deadline(ctx.timeout)
     with closing(Pipeline(ctx, cluster)) as pipeline:
         run = Importer(
-            ctx, cluster, pipeline, if_absent=not overwrite, overwrite_expiring=False, permanent=False, dry_run=dry_run
+            ctx,
+            cluster,
+            pipeline,
+            if_absent=not overwrite,
+            overwrite_expiring=False,
+            permanent=False,
+            dry_run=dry_run,
+            counts_kept=True,
         )
         run.write_all(chosen, **source.options)
     return run
@@ -285,11 +295,22 @@ def _report(
     spared = run.held_locks.count + run.stale.count
     unchanged, skipped = run.seen - run.written - spared, skipped + spared
     text = f"{counted(run.written, 'key')} {'to restore' if dry_run else 'restored'}, {unchanged} unchanged"
-    text += f", {skipped} skipped (locks and leased keys)" if skipped else ""
-    record, line = ctx.changed(run.written > 0, text, written=run.written, unchanged=unchanged, skipped=skipped)
+    if kept := run.kept.count:
+        text += f" ({unchanged - kept} equal, {kept} with a newer value)"
+    if skipped:
+        text += f", {skipped} skipped (locks and leased keys)"
+    record, line = ctx.changed(
+        run.written > 0, text, written=run.written, unchanged=unchanged, kept_newer=kept, skipped=skipped
+    )
     prefix = chosen.reader.prefix
     data = {**bytes_field("prefix", prefix), **record, "revision": chosen.reader.revision, **source.record}
     ctx.output.emit(Report("kv.restore", data, f"{source.text}\n{line}", names=[escape_key(prefix)]))
+    if kept:
+        overwrite = ctx.command_line(**source.options, overwrite=True, all_=not prefix, yes=False, dry_run=False)
+        ctx.note(
+            f"a newer value stays in {counted(kept, 'key')}; first: '{escape_key(run.kept.first)}'",
+            "to overwrite all but locks and leased keys: " + overwrite,
+        )
     if (keys := run.still_expiring).count:
         ctx.note(
             f"warning: {counted(keys.count, 'key')} will still expire by a newer TTL; first: '{escape_key(keys.first)}'"

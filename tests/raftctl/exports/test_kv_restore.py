@@ -204,3 +204,12 @@ def test_an_empty_prefix_overwrites_only_with_all(filled: LoggedCluster, cli: Cl
 @pytest.mark.parametrize("words", ["--through 9", "--deletion 9 --through 8", "--revision 8 --through 9"])
 def test_through_needs_an_earlier_deletion(filled: LoggedCluster, cli: Cli, words: str) -> None:
     assert cli(f"kv restore a/ --yes {words}").code == 2
+
+
+def test_a_newer_value_is_told_from_an_equal_one(filled: LoggedCluster, cli: Cli) -> None:
+    filled.write(kv.DeletePrefix(b"a/"), kv.Put(b"a/0", b"old"), kv.Put(b"a/1", b"new"))
+    plan = cli("kv restore a/ --dry-run -o json").json
+    assert (plan["written"], plan["unchanged"], plan["kept_newer"]) == (3, 2, 1)
+    (overwrite,) = cli("kv restore a/ --yes").advice
+    filled.write(kv.Put(b"a/x", b""), kv.Delete(b"a/x"))
+    assert (cli(overwrite, "--yes").code, contents(filled, b"a/")) == (0, KEYS)
