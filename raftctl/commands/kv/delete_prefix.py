@@ -5,6 +5,7 @@ from collections.abc import Callable
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
 from raftctl.cluster.connection import Cluster
+from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key
 from raftctl.store.paging import count_keys, read_past
@@ -17,6 +18,7 @@ from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
+from raftnode.wire.client import NodeStatus
 from raftnode.wire.counted import counted
 from raftnode.wire.gateway import OWN
 from raftnode.wire.leases import LEASE_LEVEL
@@ -38,6 +40,9 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
         yes or dry_run, "deleting by prefix needs --yes", "see how many keys: " + ctx.command_line(dry_run=True)
     )
     undo = advice = None
+    warnings: list[str] = []
+    # With -o json, an error is the only text on standard error. So a script is warned once the deletion has succeeded.
+    warns_last = ctx.output.structured and yes
     with ctx.cluster() as cluster:
         prefix = resolve_prefix(cluster, prefix, "linearizable", hex_=hex_)
         spared = _count_gateway_keys(ctx, cluster, prefix)
@@ -47,10 +52,11 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
         count = max(count - spared, 0)
         if count:
             status = cluster.leader_status(ctx.timeout)
-            can_restore = status.past_index is not None and may_read_log(cluster.call_any, named=cluster.uses_tls)
-            if not (can_restore and status.retains_past):
-                why = "these credentials cannot read the log" if status.retains_past else "the leader retains no past"
-                ctx.note(f"warning: this can be undone only for a short time or not at all, because {why}")
+            may_replay = may_read_log(cluster.call_any, named=cluster.uses_tls)
+            can_restore = status.past_index is not None and may_replay
+            warnings = _undo_warnings(status, may_replay=may_replay)
+            if not warns_last:
+                _warn(warnings)
         if count and not dry_run:
             if not yes:
                 which = f"with the prefix '{escape_key(prefix)}'" if prefix else "(all keys)"
@@ -67,13 +73,38 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
                 # Scripts run the line in JSON, so that one must not ask.
                 undo, advice = _undo_line(prefix, batches), line(prefix, batches)
     text = f"{counted(count, 'key')} {'to delete' if dry_run else 'deleted'}  revision {revision}"
-    record, title = ctx.changed(count > 0, text, count=count, revision=revision, undo=undo and ctx.render(undo))
+    record, title = ctx.changed(
+        count > 0, text, count=count, revision=revision, undo=undo and ctx.render(undo), warnings=warnings
+    )
     names = [escape_key(prefix)]
     ctx.output.emit(Report("kv.delete.prefix", {**bytes_field("prefix", prefix), **record}, title, names=names))
+    if warns_last:
+        _warn(warnings)
     if advice:
         ctx.note(UNDO + advice)
     elif count and not dry_run:
         ctx.note("warning: this cannot be undone, because the leader's history does not hold the keys", FROM_BACKUP)
+
+
+def _undo_warnings(status: NodeStatus, *, may_replay: bool) -> list[str]:
+    """Return the reasons why an undo may fail, from the leader's status."""
+    warnings = []
+    briefly = "this can be undone only for a short time or not at all, because "
+    if not may_replay:
+        warnings.append(briefly + "these credentials cannot read the log")
+    if status.past_index is None:
+        warnings.append(briefly + "the leader retains no past")
+    elif not status.retains_past:
+        warnings.append(
+            "the undo may not survive the next snapshot, because on the leader snapshot.retain is 0, "
+            "snapshot.retain_bytes is too small, or the disk is low"
+        )
+    return warnings
+
+
+def _warn(warnings: list[str]) -> None:
+    for warning in warnings:
+        note(f"warning: {warning}")
 
 
 def _count_gateway_keys(ctx: CommandContext, cluster: Cluster, prefix: bytes) -> int:

@@ -81,8 +81,9 @@ def delete(
     again. The first use of --prefix raises the feature level, which prevents a downgrade. --locked works only without
     --prefix.
 
-    It prints the command that brings a prefix back, and warns beforehand if that may not be possible. In JSON, `undo`
-    is such a line that does not ask, or null. See UNDO A DELETION in raft-operations(7).
+    It prints the command that brings a prefix back, and warns beforehand if that may not be possible, or may not
+    survive the next snapshot. In JSON, `undo` is such a line that does not ask, or null, and `warnings` lists these
+    warnings. See UNDO A DELETION in raft-operations(7).
 
     Example: raftctl kv delete greeting --if-exists
       raftctl kv delete --prefix tmp/ --yes

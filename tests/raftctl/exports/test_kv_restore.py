@@ -173,9 +173,24 @@ def test_the_undo_of_transactions_has_what_was_written_between_them(logged: Logg
     assert (cli(undo, "--yes").err, contents(logged)) == ("", {**before, b"z": b"between"})
 
 
-def test_a_deletion_warns_beforehand_if_no_past_is_retained(filled: LoggedCluster, cli: Cli) -> None:
+@pytest.mark.parametrize("options", ["", "--dry-run", "-o json", "--yes -o json"])
+def test_a_deletion_warns_beforehand_if_no_past_is_retained(
+    filled: LoggedCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, options: str
+) -> None:
     filled.retains_past = False
-    assert "warning" in cli("kv delete --prefix a/ --dry-run").err
+    monkeypatch.setattr(sys, "stdin", io.StringIO("n"))
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
+    assert "snapshot.retain_bytes" in cli(f"kv delete --prefix a/ {options}").err.partition("[y/N]")[0]
+
+
+def test_a_script_gets_the_warning_in_json_and_an_error_alone(filled: LoggedCluster, cli: Cli) -> None:
+    assert cli("kv delete --prefix a/0 --yes -o json").json["warnings"] == []
+    filled.retains_past = False
+    (warning,) = cli("kv delete --prefix a/1 --yes -o json").json["warnings"]
+    assert "next snapshot" in warning
+    full = wire.Failed(0, wire.ErrorCode.NO_SPACE, "full")
+    filled.interfere = lambda _, request: full if isinstance(request, wire.Write) else None
+    assert cli("kv delete --prefix a/ --yes -o json").err.startswith("{")
 
 
 @pytest.mark.parametrize(("answer", "restored"), [("y", KEYS), ("n", {})])

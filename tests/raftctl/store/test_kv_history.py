@@ -63,6 +63,7 @@ def test_keys_are_counted_and_deleted_by_prefix(cluster: FakeCluster, cli: Cli) 
         "count": 1002,
         "revision": 1005,
         "undo": "raftctl kv export t/ --revision 1003 --skip-leased | raftctl kv import - --if-absent",
+        "warnings": ["this can be undone only for a short time or not at all, because the leader retains no past"],
     }
     assert cli("kv delete --prefix t/ --yes").out.startswith("changed: false  0 keys")
     assert (contents(cluster), len(cluster.log)) == ({b"u": b""}, 1005)
