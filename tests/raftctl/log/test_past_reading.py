@@ -8,7 +8,7 @@ from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
 from tests.raftctl.keys import contents
-from tests.raftctl.past import LoggedCluster
+from tests.raftctl.past import LoggedCluster, at
 from tests.support.fake_node import Reply
 
 INTERVAL = 100
@@ -27,11 +27,12 @@ def keys(logged: LoggedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     logged.write(*(kv.Put(b"a/%d" % n, b"") for n in range(6)))
 
 
-def fill(logged: LoggedCluster, intervals: int) -> None:
-    """Write up to each next snapshot, and take it. The time of each entry is its index."""
+def fill(logged: LoggedCluster, intervals: int, *, skew: int = 0) -> None:
+    """Write up to each next snapshot, and take it. An entry's time is its index, and a snapshot's differs by `skew`."""
     for _ in range(intervals):
         first = len(logged.log) + 1
         logged.write_at(*range(first, first + INTERVAL - len(logged.log) % INTERVAL))
+        logged.second = len(logged.log) + skew
         logged.take_snapshot()
 
 
@@ -84,3 +85,27 @@ def test_a_bad_older_snapshot_does_not_stop_an_undo(logged: LoggedCluster, cli: 
     logged.interfere = fail
     done = cli("kv restore a/ --yes")
     assert (done.code, "warning" in done.err, b"a/1" in contents(logged)) == (0, True, True)
+
+
+@pytest.mark.parametrize("second", [50, 450, 500, 501, 1000, 2000])
+@pytest.mark.parametrize(("skew", "intervals_max"), [(0, 1), (150, 3), (-150, 4)])
+def test_a_time_costs_its_interval_and_the_skew_of_the_members_clock(
+    logged: LoggedCluster, cli: Cli, second: int, skew: int, intervals_max: int
+) -> None:
+    """The leader's history has the keys, so nothing is replayed."""
+    fill(logged, 10, skew=skew)
+    assert cli(f"kv export k --at {at(second)}").lines[1]["value"] == str(min(second, 1000))
+    assert logged.entries_read <= intervals_max * INTERVAL + 3 * GAP
+
+
+@pytest.mark.parametrize("before_snapshot", [[], [300], [300, 150]])
+def test_a_time_that_comes_again_after_a_snapshot_is_ambiguous(
+    logged: LoggedCluster, cli: Cli, before_snapshot: list[int]
+) -> None:
+    fill(logged, 2)
+    logged.write_at(*before_snapshot)
+    logged.take_snapshot()
+    logged.write_at(140)
+    logged.take_snapshot()
+    fill(logged, 2)
+    assert cli(f"kv export k --at {at(160)}").error == "E_AMBIGUOUS"
