@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from raftctl.log.source import LogSource, from_first
+from raftctl.log.source import PART_ENTRIES, LogSource, from_first
 from raftctl.offline.log_entries import command_of
 from raftctl.offline.snapshot_contents import read_records
 from raftctl.output.output import note
@@ -63,7 +63,40 @@ def ended_leases(command: kv.KvCommand) -> list[int]:
 
 
 class LeaseEnds:
-    """Finds the entries that end the lease of one of some keys. It reads the log only if it is asked, and only once.
+    """Finds the entries that end the lease of one of some keys. It reads the log only if it is asked.
+
+    It begins at the snapshot before the first entry that it is asked about. For an earlier entry, it reads the log from
+    its beginning, which costs less than a snapshot for each step backward.
+    """
+
+    def __init__(self, source: LogSource, ranges: Sequence[KeyRange], *, has_snapshots: bool) -> None:
+        self._source = source
+        self._from_beginning = _Attachments(source, ranges, has_snapshots=has_snapshots)
+        self._from_base = _Attachments(source, ranges, has_snapshots=has_snapshots)
+        self._base: int | None = None if has_snapshots else 0
+        """The snapshot that `_from_base` has loaded; 0: none; None: not chosen yet."""
+
+    def __contains__(self, index: int) -> bool:
+        """Raises CommandError."""
+        if self._base is None:
+            self._base = self._load_base(index)
+        if 0 < self._base < index:
+            return self._from_base.is_end(index)
+        return self._from_beginning.is_end(index)
+
+    def _load_base(self, index: int) -> int:
+        try:
+            base = max((each for each in self._source.bases() if each < index), default=0)
+            if base:
+                self._from_base.begin_after(base)
+        except CommandError:
+            # The log has the same facts.
+            return 0
+        return base
+
+
+class _Attachments:
+    """Follows the leases of some keys through a log, and reads each entry once.
 
     The log has no results. So a conditional write may have attached its key, and may have left it attached.
     """
@@ -80,8 +113,15 @@ class LeaseEnds:
         self._found: set[int] = set()
         self._next = 0
 
-    def __contains__(self, index: int) -> bool:
-        """Raises CommandError."""
+    def begin_after(self, base: int) -> None:
+        """Take the leases from a snapshot instead of the entries that it covers. Raises CommandError."""
+        for record in read_records(self._source.snapshot_chunks(base)):
+            if record.lease:
+                self._attach(record.key, record.lease)
+        self._next = base + 1
+
+    def is_end(self, index: int) -> bool:
+        """Return whether an entry ends the lease of one of the keys. Raises CommandError."""
         if index >= self._next:
             from_first([self._source], lambda first: self._read(first, index))
         return index in self._found
@@ -90,7 +130,8 @@ class LeaseEnds:
         source = self._source
         if not self._next and first > 1 and self._has_snapshots:
             self._attach_older_keys(first)
-        for view in source.read(max(first, self._next), max(index, source.last_index)):
+        ahead = min(index + PART_ENTRIES, source.last_index)
+        for view in source.read(max(first, self._next), max(index, ahead)):
             command = command_of(view)
             if command is not None and (type(command) is not kv.Put or command.key in self._leases):
                 self._follow(view.entry.index, command)

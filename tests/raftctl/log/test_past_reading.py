@@ -6,6 +6,8 @@ import pytest
 
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from raftnode.wire.leases import Grant, Revoke
+from raftnode.wire.txn import Assign, Txn
 from tests.raftctl.conftest import Cli
 from tests.raftctl.keys import contents
 from tests.raftctl.past import LoggedCluster, at
@@ -21,7 +23,7 @@ BATCH = kv.DeletePrefix(b"a/", 2)
 def keys(logged: LoggedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftctl.log.batches.GAP_MAX", GAP)
     monkeypatch.setattr("raftctl.exports.deletion_search.GAP_MAX", GAP)
-    for module in ("exports.deletion_search", "log.source"):
+    for module in ("exports.deletion_search", "log.source", "log.key_ranges"):
         monkeypatch.setattr(f"raftctl.{module}.PART_ENTRIES", PAGE)
     logged.raise_level(4)
     logged.write(*(kv.Put(b"a/%d" % n, b"") for n in range(6)))
@@ -109,3 +111,19 @@ def test_a_time_that_comes_again_after_a_snapshot_is_ambiguous(
     logged.take_snapshot()
     fill(logged, 2)
     assert cli(f"kv export k --at {at(160)}").error == "E_AMBIGUOUS"
+
+
+def test_the_end_of_a_lease_costs_the_entries_since_its_snapshot(logged: LoggedCluster, cli: Cli) -> None:
+    def ends(words: str) -> list[int]:
+        logged.entries_read = 0
+        return [line["index"] for line in cli(f"log {words} --prefix leased/ -o jsonl").lines]
+
+    for lease in (1, 2):
+        logged.write(Grant(lease, 9000), Txn([], [Assign(b"leased/%d" % lease, b"", lease)]))
+    fill(logged, 1)
+    first = logged.write(Revoke(1))
+    fill(logged, 9)
+    second = logged.write(Revoke(2))
+    assert (ends("tail -n 1"), logged.entries_read < INTERVAL) == ([second], True)
+    assert (ends(f"range {first} {first}"), logged.entries_read < INTERVAL) == ([first], True)
+    assert ends("tail -n 2") == [first, second]
