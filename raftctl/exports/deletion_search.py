@@ -69,7 +69,7 @@ class DeletionSearch:
             return self._found(0, 0)
         self._begin = self._end = past.base_of(max(first - 1, past.oldest))
         self._read_on(first, last)
-        if not self._found(first, last).chosen:
+        if not self._named(first, last):
             return self._found(0, 0)
         return self._complete(first, last)
 
@@ -83,7 +83,7 @@ class DeletionSearch:
         while True:
             self._batches += finder.batches(self._last_request(self._end, end))
             self._end = end
-            if end == committed or all(each.is_finished for each in self._found(first, last).chosen):
+            if end == committed or all(each.is_finished for each in self._named(first, last)):
                 return
             end = past.interval_end(end + 1)
 
@@ -92,8 +92,7 @@ class DeletionSearch:
         oldest = self._past.oldest
         margin = max(self._begin - GAP_MAX, oldest)
         while True:
-            found = self._found(first, last)
-            limit = max(min(map(self._earliest_begin, found.chosen)), oldest)
+            limit = max(min(map(self._earliest_begin, self._named(first, last))), oldest)
             if limit >= self._begin:
                 break
             self._read_back(limit)
@@ -158,13 +157,17 @@ class DeletionSearch:
                 return found
         return 0
 
+    def _named(self, first: int, last: int) -> list[Deletion]:
+        """Return the deletions with one of these revisions, even without keys: their unread batches may have some."""
+        return [deletion for deletion in group_batches(self._batches) if deletion.has_revision_in(first, last)]
+
     def _found(self, first: int, last: int) -> Found:
         """Return the deletions that were read so far, and choose those with one of the revisions `first`..`last`."""
         found = Found([], [], self._begin + 1, self._end, is_complete=True)
         for deletion in group_batches(self._batches):
             if not deletion.key_count:
                 continue
-            if any(first <= batch.revision <= last for batch in deletion.batches):
+            if deletion.has_revision_in(first, last):
                 found.chosen.append(deletion)
             else:
                 found.others.append(deletion)

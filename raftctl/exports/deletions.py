@@ -89,6 +89,10 @@ class Deletion:
         """How many keys it has removed that may come back."""
         return sum(len(batch.items) for batch in self.batches)
 
+    def has_revision_in(self, first: int, last: int) -> bool:
+        """Return whether one of its batches has one of the revisions `first`..`last`."""
+        return any(first <= batch.revision <= last for batch in self.batches)
+
 
 def group_batches(batches: Iterable[Batch]) -> list[Deletion]:
     """Return the deletions that consecutive batches form, by their first revision. Some may have no keys."""

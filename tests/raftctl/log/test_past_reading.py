@@ -74,6 +74,16 @@ def test_batches_are_found_across_snapshots(logged: LoggedCluster, cli: Cli, nam
     assert cli(f"kv restore a/ {option} --yes -o json").json["written"] == 6
 
 
+@pytest.mark.parametrize(("named", "key"), [(0, "a/5"), (2, "a/0")])
+def test_a_named_batch_need_not_have_a_key_of_the_prefix(logged: LoggedCluster, cli: Cli, named: int, key: str) -> None:
+    revisions = []
+    for _ in range(3):
+        fill(logged, 1)
+        logged.write_at(*range(2 * GAP))
+        revisions.append(logged.write(BATCH))
+    assert cli(f"kv restore {key} --deletion {revisions[named]} --yes -o json").json["written"] == 1
+
+
 def test_a_bad_older_snapshot_does_not_stop_an_undo(logged: LoggedCluster, cli: Cli) -> None:
     def fail(_node: int, request: Any) -> Reply | None:
         if isinstance(request, wire.ReadSnapshot) and request.index == INTERVAL:
