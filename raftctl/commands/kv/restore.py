@@ -190,7 +190,7 @@ def _no_deletion(
     if revisions is None and found.others:
         latest = Removed(found.others[-1:])
         why = f"an entry that deletes only one key with a TTL is not chosen by default; the latest: {latest}"
-        advice = "to undo that: " + ctx.command_line(deletion=latest.first_revision, yes=False)
+        advice: str = "to undo that: " + ctx.command_line(deletion=latest.first_revision, yes=False)
         if len(found.others) > 1:
             advice += f"; to undo all {len(found.others)}: " + _undo_all(ctx, found, yes=False)
         return NotFound(what, why, advice)
