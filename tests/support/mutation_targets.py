@@ -55,6 +55,8 @@ TARGETS = {
         ],
         tests=[
             "tests/storage/test_replay.py",
+            "tests/raftctl/exports/test_kv_restore_random.py",
+            "tests/raftctl/log/test_past_reading.py",
             *(f"tests/raftctl/*/test_{name}.py" for name in ("past", "log_stamps", "kv_restore", "kv_undo", "recover")),
         ],
         mutants=150,

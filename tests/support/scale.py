@@ -86,6 +86,9 @@ NODE_INPUTS = counted(400, 4000)
 MODEL_EXAMPLES = counted(25, 1000)
 """Random histories for each comparison with a model: of the sessions, the keys and the core's log."""
 
+RESTORE_SEEDS = counted(4, 100)
+"""Random writes, deletions and about 50 restores each (tests/raftctl/exports/test_kv_restore_random.py)."""
+
 VALUE_SEEDS = counted(8, 1000)
 """Ten random types each, whose values go through an embedded machine (tests/embedded/test_values.py)."""
 

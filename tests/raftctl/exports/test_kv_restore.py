@@ -1,4 +1,4 @@
-"""raftctl kv restore."""
+"""raftctl kv restore: its messages, and the cases that test_kv_restore_random.py does not make."""
 
 import io
 import sys
@@ -8,7 +8,7 @@ import pytest
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.gateway import MARK, member_key
-from raftnode.wire.leases import Grant, Revoke
+from raftnode.wire.leases import Grant
 from raftnode.wire.txn import Assign, DeleteRange, Txn
 from tests.raftctl.conftest import Cli
 from tests.raftctl.keys import contents
@@ -29,20 +29,12 @@ def filled(logged: LoggedCluster, monkeypatch: pytest.MonkeyPatch) -> LoggedClus
     return logged
 
 
-@pytest.mark.parametrize("batch", [BATCH, kv.DeletePrefix(b"", 2), DeleteRange(b"a", b"c")])
-def test_all_batches_come_back_and_nothing_else(filled: LoggedCluster, cli: Cli, batch: kv.KvCommand) -> None:
-    first = filled.write(kv.Put(b"b", b""), kv.Delete(b"a/0")) + 1
-    filled.write(batch, kv.Put(b"a/4", b"between"), by="n1-gateway", client="billing")
-    filled.take_snapshot()
-    filled.write(batch, batch, batch, kv.Delete(b"b"), kv.Put(b"a/1", b"new"), by="n1-gateway", client="billing")
-    filled.restart()
+def test_the_report_names_the_deletion(filled: LoggedCluster, cli: Cli) -> None:
+    last = filled.write(BATCH, BATCH, BATCH, by="n1-gateway", client="billing")
+    deletion = {"ts": at(0), "by": "n1-gateway", "client": "billing", "first_revision": last - 2, "last_revision": last}
     plan = cli("kv restore a/ --dry-run -o json").json
-    assert (plan["written"], plan["unchanged"], contents(filled)) == (3, 1, {b"a/1": b"new"})
-    assert plan["deletion"].items() >= {"ts": at(0), "client": "billing", "first_revision": first}.items()
-    cli("kv restore a/ --yes")
-    assert contents(filled) == {b"a/1": b"new", b"a/2": b"old", b"a/3": b"old", b"a/4": b"between"}
-    assert not cli("kv restore a/ --yes -o json").json["changed"]
-    assert cli("kv restore a/ --yes --overwrite -o json").json["written"] == 1
+    assert (plan["deletion"], plan["revision"], plan["other_deletions"]) == (deletion, last - 3, None)
+    assert [cli("kv restore a/ --yes -o json").json["changed"] for _ in range(2)] == [True, False]
 
 
 def test_a_range_comes_back_that_is_larger_than_the_batch_of_a_prefix(logged: LoggedCluster, cli: Cli) -> None:
@@ -93,23 +85,6 @@ def test_a_single_key_with_a_ttl_is_restored_only_on_request(filled: LoggedClust
     assert (cli(refused.advice[0], "--yes").code, filled.ttl_ms(b"a/worker")) == (0, 9000)
     filled.write(kv.Delete(b"a/0"), kv.Delete(b"a/worker"))
     assert (cli("kv restore a/ --yes").code, contents(filled, b"a/")) == (0, KEYS)
-
-
-def test_only_a_clients_deletion_of_data_is_the_latest(filled: LoggedCluster, cli: Cli) -> None:
-    assert cli("kv restore a/ --yes").error == "E_NOT_FOUND"
-    filled.write(Txn([], [DeleteRange(b"a/0", b"a/2")]), kv.Delete(b"a/3", 999), LOCK, kv.Delete(b"a/l"))
-    filled.write(Grant(7, 9000), Txn([], [Assign(b"a/leased", b"", 7)]), Revoke(7))
-    filled.write(kv.Expire([(b"a/ttl", filled.write(kv.PutExpiring(b"a/ttl", b"", 9000)))]))
-    cli("kv restore a/ --yes")
-    assert contents(filled, b"a/") == KEYS
-
-
-def test_the_same_command_after_a_finished_deletion_is_another_one(filled: LoggedCluster, cli: Cli) -> None:
-    filled.write(BATCH, BATCH, BATCH, kv.Put(b"a/x", b""), BATCH)
-    (earlier,) = cli("kv restore a/ --yes").advice
-    assert contents(filled) == {b"a/x": b""}
-    cli(f"{earlier} --yes")
-    assert contents(filled, b"a/") == {**KEYS, b"x": b""}
 
 
 @pytest.mark.parametrize("source", ["", f"--at {at(1)}", "--revision 10", "--snapshot {}"])
