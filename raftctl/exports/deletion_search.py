@@ -159,13 +159,14 @@ class DeletionSearch:
 
     def _named(self, first: int, last: int) -> list[Deletion]:
         """Return the deletions with one of these revisions, even without keys: their unread batches may have some."""
-        return [deletion for deletion in group_batches(self._batches) if deletion.has_revision_in(first, last)]
+        candidates = (batch for batch in self._batches if batch.call or first <= batch.revision <= last)
+        return [deletion for deletion in group_batches(candidates) if deletion.has_revision_in(first, last)]
 
     def _found(self, first: int, last: int) -> Found:
         """Return the deletions that were read so far, and choose those with one of the revisions `first`..`last`."""
         found = Found([], [], self._begin + 1, self._end, is_complete=True)
         for deletion in group_batches(self._batches):
-            if not deletion.key_count:
+            if not deletion.has_keys:
                 continue
             if deletion.has_revision_in(first, last):
                 found.chosen.append(deletion)

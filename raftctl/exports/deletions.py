@@ -9,7 +9,6 @@ transaction nor the time between two entries proves anything.
 """
 
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
 from itertools import islice, takewhile
 from typing import NamedTuple
 
@@ -24,7 +23,7 @@ from raftctl.log.reach import Past
 from raftctl.log.replay import Replay, lister
 from raftctl.offline.log_entries import command_of, session_of, stamp, timestamp
 from raftctl.output.text import escape_text, shown_time
-from raftctl.store.paging import TimedKey, all_keys
+from raftctl.store.paging import TimedKey, all_keys, timed_keys
 from raftnode.machine.sessions.machine import Result
 from raftnode.wire import kv
 from raftnode.wire.client import LogEntryView
@@ -67,8 +66,7 @@ class Batch(msgspec.Struct, gc=False):
     """Whether it deleted only one key in the whole store, which had a TTL. A `keep()` ends in this way."""
 
 
-@dataclass(slots=True)
-class Deletion:
+class Deletion(msgspec.Struct, gc=False):
     """The batches of one deletion, oldest first. There is at least one."""
 
     batches: list[Batch]
@@ -85,9 +83,9 @@ class Deletion:
         return self.batches[-1].revision
 
     @property
-    def key_count(self) -> int:
-        """How many keys it has removed that may come back."""
-        return sum(len(batch.items) for batch in self.batches)
+    def has_keys(self) -> bool:
+        """Whether it has removed a key that may come back."""
+        return any(batch.items for batch in self.batches)
 
     def has_revision_in(self, first: int, last: int) -> bool:
         """Return whether one of its batches has one of the revisions `first`..`last`."""
@@ -208,8 +206,9 @@ class BatchFinder:
             yield from islice(self._keys_in(keys), most)
 
     def _keys_in(self, keys: KeyRange) -> Iterator[TimedKey]:
-        limit = 1 if keys == KeyRange.of_key(keys.start) else 100
-        found = takewhile(
-            lambda key: keys.has(key.record.key), all_keys(self._list, kv.List(self._prefix, keys.start, limit))
-        )
+        if keys == KeyRange.of_key(keys.start):
+            listed = timed_keys(self._list(kv.List(self._prefix, keys.start, 1)))
+        else:
+            listed = all_keys(self._list, kv.List(self._prefix, keys.start, 100))
+        found = takewhile(lambda key: keys.has(key.record.key), listed)
         return (key for key in found if not key.record.key.startswith(OWN))
