@@ -42,14 +42,25 @@ class LogState:
         )
 
     def apply(self, path: str, sequence: int, placed: BatchAt) -> None:
-        """Apply a batch of a segment. Raises WalDamaged."""
-        if reason := self._apply(sequence, placed.batch, placed.offset, placed.size):
+        """Apply a batch of a segment. Raises WalDamaged if it does not fit the log so far, or cannot be in any log."""
+        batch, reason = placed.batch, None
+        # Nearly all batches have only entries, and a log may have millions of them.
+        if batch.hard_state is not None or batch.truncate or batch.snapshot is not None:
+            reason = self._apply_changes(batch)
+        if reason := reason or self._check_entries(batch.entries):
             raise WalDamaged(path, placed.offset, self.last_index + 1, reason)
+        if batch.entries:
+            self.index.add(self.last_index + 1, sequence, placed.offset, placed.size)
+            self.last_index += len(batch.entries)
+        if not 0 <= batch.commit <= self.last_index:
+            reason = f"entry {batch.commit} is recorded as committed, but the log ends at {self.last_index}"
+            raise WalDamaged(path, placed.offset, self.last_index + 1, reason)
+        if batch.commit > self.commit_index:
+            self.commit_index = batch.commit
 
-    def _apply(self, sequence: int, batch: Batch, offset: int, size: int) -> str | None:
-        """Apply one batch. Return the reason if it does not fit the log so far, or cannot be in any log."""
-        # The last term is the highest, because terms never fall: see `_check_terms()`.
-        if reason := impossible(batch.hard_state, batch.snapshot, *(entry.term for entry in batch.entries[-1:])):
+    def _apply_changes(self, batch: Batch) -> str | None:
+        """Apply the hard state, the truncation and the compaction. Return the reason if one is impossible."""
+        if reason := impossible(batch.hard_state, batch.snapshot):
             return reason
         if batch.hard_state is not None:
             self.hard_state = batch.hard_state
@@ -73,33 +84,21 @@ class LogState:
             self.commit_index = max(self.commit_index, batch.snapshot.index)
         if self.last_index < self.commit_index:
             return f"a truncation at {batch.truncate} discards committed entries: those up to {self.commit_index}"
-        for expected, entry in enumerate(batch.entries, self.last_index + 1):
-            if entry.index != expected:
-                return f"entry {entry.index} was found where {expected} was expected"
-        if reason := self._check_terms(batch):
-            return reason
-        if batch.entries:
-            self.index.add(self.last_index + 1, sequence, offset, size)
-            self.last_index += len(batch.entries)
-        if not 0 <= batch.commit <= self.last_index:
-            return f"entry {batch.commit} is recorded as committed, but the log ends at {self.last_index}"
-        self.commit_index = max(self.commit_index, batch.commit)
         return None
 
-    def _check_terms(self, batch: Batch) -> str | None:
-        """Return the reason if a term falls: a later entry comes from the same leader or from a later one (§5.3)."""
+    def _check_entries(self, entries: list[LogEntry]) -> str | None:
+        """Note the landmarks among the next entries. Return the reason if an index is wrong or a term falls (§5.3)."""
         term = self.landmarks[-1].term if self.landmarks else self._base_term
-        entries = batch.entries
-        if (
-            len(entries)
-            == [entry.term for entry in entries].count(term)
-            == [entry.kind for entry in entries].count(_COMMAND)
-        ):
-            return None
+        index = self.last_index
         for entry in entries:
-            if entry.term < term:
-                return f"entry {entry.index} has term {entry.term} after an entry of term {term}"
-            if entry.term > term or entry.kind is not _COMMAND:
+            index += 1
+            if entry.index != index:
+                return f"entry {entry.index} was found where {index} was expected"
+            if entry.term != term or entry.kind is not _COMMAND:
+                if reason := impossible(None, None, entry.term):
+                    return reason
+                if entry.term < term:
+                    return f"entry {entry.index} has term {entry.term} after an entry of term {term}"
                 self.landmarks.append(entry)
                 term = entry.term
         return None

@@ -93,6 +93,7 @@ def start(cluster: ProcessCluster) -> float:
     if cluster.running:
         cluster.stop("n1")
     cluster.start()
+    cluster.wait_started()
     return node_seconds(cluster)
 
 
