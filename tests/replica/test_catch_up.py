@@ -133,3 +133,17 @@ def test_lost_requests_are_sent_again_while_the_archive_grows(seed, monkeypatch)
         trio.write(10)
         trio.client.ask(trio.leader, wire.TriggerSnapshot(trio.client.next_id()))
     assert not trio.gets_a_snapshot()
+
+
+def test_a_node_that_stores_entries_and_applies_none_keeps_its_cache_within_the_budget():
+    cluster = Cluster(3, settings=replace(SETTINGS, log_cache_bytes=2000, check_quorum=False))
+    leader, client = cluster.leader(), cluster.client()
+    cluster.settle()
+    for node in cluster.followers(leader):
+        cluster.kill(node)
+    for _ in range(20):
+        client.send(leader, put(client, b"k", VALUE))
+    cluster.run_for(0.1)
+    core = cluster.replica(leader).node
+    assert core.last_log_index >= core.last_applied + 20
+    assert core._state.log.cached_bytes <= 2000
