@@ -100,6 +100,8 @@ class Wal(LogStorage):
         self._staged_truncate = 0
         self._staged_snapshot: SnapshotPoint | None = None
         self._staged_entries: list[LogEntry] = []
+        self._compacts_unwritten = False
+        """Whether the staged compaction covers entries that were never written, as a leader's snapshot does."""
         self._sync_count = 0
         self._written_bytes = 0
         self._end = SegmentEnd(segment_bytes, room_bytes)
@@ -466,6 +468,7 @@ class Wal(LogStorage):
                 self.archive.extend(end, self.position_after(end.index))
         else:
             self._discard(point)
+            self._compacts_unwritten |= index > written
         if index >= written:
             self._index.clear()
             self._staged_entries = self._staged_entries[index - written :]
@@ -545,6 +548,7 @@ class Wal(LogStorage):
             self._written_bytes += len(data)
         compacted = self._staged_snapshot is not None
         self._staged_hard_state = self._staged_snapshot = None
+        self._compacts_unwritten = False
         self._staged_truncate = 0
         self._staged_entries = []
         self._stable = self._last
@@ -647,8 +651,8 @@ class Wal(LogStorage):
         Until the next `sync()` succeeds, the log opens only with `covered`.
         """
         self._check()
-        if len(self._index):
-            # That start needs an entry that is compacted, and one that follows it.
+        if not self._compacts_unwritten:
+            # That start needs a compacted entry, for its term.
             needed = min(self.archive.segment_of(self.archive.start.index), self._first_needed())
             # One at a time: after a crash, a gap between two segments would look like damage.
             for sequence in range(min(self._segments), needed):

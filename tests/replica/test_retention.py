@@ -208,9 +208,10 @@ def test_the_past_shrinks_with_the_free_space_and_is_gone_before_the_disk_is_low
     assert (lone.past, lone.node.running.status().retains_past) == (newest, True)
 
 
+@pytest.mark.parametrize("trailing", [0, 5])
 @pytest.mark.parametrize("crashes", [False, True])
-def test_a_disk_that_is_too_full_to_record_the_compaction_is_freed(crashes: bool) -> None:
-    lone = Lone()
+def test_a_disk_that_is_too_full_to_record_the_compaction_is_freed(crashes: bool, trailing: int) -> None:
+    lone = Lone(snapshot_trailing=trailing)
     lone.back_up(3)
     lone.leave_free(0)
     lone.client.send(1, put(lone.client, b"large", b"v" * 8000))
