@@ -8,6 +8,7 @@ import pytest
 
 from raftnode.config.disk_space import PAST_MARGIN_BYTES, is_low
 from raftnode.config.settings import NodeSettings
+from raftnode.core.errors import StorageError
 from raftnode.replica.snapshots.retention import STEPS
 from raftnode.storage.wal import WalDamaged
 from raftnode.storage.wal_open import segment_path
@@ -111,6 +112,19 @@ def test_a_full_budget_loses_only_the_oldest_part_and_says_so_once() -> None:
     assert [(report["cause"], report["setting"]) for report in lone.reports] == [("budget", "snapshot.retain_bytes")]
     lone.cluster.run_for(RETAIN / 2)
     assert lone.limit == ""
+
+
+def test_a_base_that_exceeds_the_budget_by_a_few_bytes_is_cut_by_the_budget() -> None:
+    """A record without entries follows that base, so its entries alone may still fit."""
+    lone = Lone(snapshot_trailing=0)
+    first = lone.back_up()
+    lone.cluster.run_for(RETAIN + 2)
+    second, archive = lone.back_up(), lone.node.storage.archive
+    budget = archive.place(second).position - archive.place(first).position
+    lone.node.running.configure(replace(lone.node.settings, snapshot_retain_bytes=budget))
+    lone.client.ask(1, put(lone.client, b"k"))
+    lone.client.ask(1, wire.TriggerSnapshot(lone.client.next_id()))
+    assert (lone.past, lone.causes) == (second, ["budget"])
 
 
 def test_old_snapshots_count_for_the_budget() -> None:
@@ -284,3 +298,18 @@ def test_damage_in_a_segment_that_the_snapshot_does_not_cover_stops_the_start_an
 def test_older_settings_for_the_disk_keep_their_effect(chosen: dict[str, int], seconds: int) -> None:
     values = {f"snapshot.{name}": value for name, value in chosen.items()}
     assert NodeSettings.from_values(Path(), values).snapshot_retain == seconds
+
+
+def test_the_base_before_a_damaged_snapshot_stays() -> None:
+    """The damaged file counts for `keep` until its replacement is stored."""
+    lone = Lone(snapshot_trailing=WRITES)
+    first = lone.back_up()
+    lone.back_up()
+    lone.cluster.run_for(RETAIN + 2)
+    lone.client.ask(1, put(lone.client, b"last"))
+    assert lone.past == first
+    lone.node.fs.flip_bit(lone.node.running.snapshots.newest.path, 8 * 400)
+    lone.node.running.healer.read_failed(StorageError("a read failed"))
+    lone.node.running.turn()
+    lone.cluster.run_until(lambda: "storage.healed" in lone.node.event_types())
+    assert (lone.past, lone.causes) == (first, [])

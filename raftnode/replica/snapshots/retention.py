@@ -283,7 +283,8 @@ class Retention(Component):
         start = self._archive_start(chosen, since)
         if start is None or not wal.discard_archive(start):
             return False
-        self._pin([*chosen, self._bases[-1]])
+        # Without a pin, the store could remove a base that `oldest` still names: it counts damaged files for `keep`.
+        self._pin([*chosen, *self._bases[-self._store.keep :]])
 
         if chosen and chosen[0] is wanted[0]:
             self._note_cut(oldest, PastLimit.CLOCK)
