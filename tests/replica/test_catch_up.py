@@ -103,6 +103,24 @@ def test_a_member_gets_a_snapshot_instead_of_damaged_entries():
     assert trio.gets_a_snapshot()
 
 
+def test_a_member_with_a_full_disk_gets_no_entries_until_it_has_space():
+    trio = Trio()
+    trio.go_on_without_it()
+    sender = trio.cluster.replica(trio.leader)._catch_up
+    send, sent = sender._send, []
+    sender._send = lambda peer, request: sent.extend(request.entries) or send(peer, request)
+    trio.cluster.restart(trio.behind)
+    fs = trio.cluster.nodes[trio.behind].fs
+    fs.capacity_bytes = 1 << 40
+    fs.capacity_bytes -= fs.room_bytes()
+    trio.cluster.run_for(2)
+    assert not sent
+
+    fs.capacity_bytes = 1 << 40
+    assert not trio.gets_a_snapshot()
+    assert sent
+
+
 def test_a_deposed_leader_loses_its_long_tail_and_keeps_its_past():
     trio = Trio()
     trio.behind = old = trio.cluster.leader()
