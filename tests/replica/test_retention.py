@@ -222,6 +222,16 @@ def test_the_past_shrinks_with_the_free_space_and_is_gone_before_the_disk_is_low
     assert (lone.past, lone.node.running.status().retains_past) == (newest, True)
 
 
+def test_the_past_leaves_room_for_the_snapshots_of_a_backup() -> None:
+    lone, size = Lone(), 20_000
+    lone.client.ask(1, put(lone.client, b"large", b"v" * size))
+    newest = lone.back_up()
+    assert lone.past == 0
+    lone.leave_spare(-3 * size)
+    lone.cluster.run_for(2)
+    assert (lone.past, lone.causes) == (newest, ["disk"])
+
+
 @pytest.mark.parametrize("trailing", [0, 5])
 @pytest.mark.parametrize("crashes", [False, True])
 def test_a_disk_that_is_too_full_to_record_the_compaction_is_freed(crashes: bool, trailing: int) -> None:
