@@ -58,6 +58,13 @@ def test_segments_that_were_freed_are_no_damage(cli, data_dir):
     assert (verify.code, verify.json["log"]["first_index"] > 1) == (0, True)
 
 
+def test_a_damaged_segment_after_the_snapshot_is_not_damage_of_the_past(cli, tmp_path):
+    data_dir = make_data_dir(tmp_path / "n1", entries=ENTRIES, snapshot=5, commit=ENTRIES, segment_bytes=1024)
+    flip(damaged := segments(data_dir)[1], 600)
+    verify = cli(f"log verify --data-dir {data_dir} -o json")
+    assert [(each["file"], each["only_past"]) for each in verify.json["damage"]] == [(str(damaged), False)]
+
+
 def test_damage_in_the_past_does_not_hide_the_entries_before_other_damage(cli, data_dir):
     last = next(path for path in reversed(segments(data_dir)) if path.stat().st_size > 600)
     flip(segments(data_dir)[1], 600)
