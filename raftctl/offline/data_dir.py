@@ -72,10 +72,12 @@ class OfflineLog:
 
 
 @contextmanager
-def open_log(data_dir: str) -> Iterator[OfflineLog]:
-    """Read a data directory's log. Raises UsageError if it is not a data directory."""
+def open_log(data_dir: str, *, checks_snapshots: bool = False) -> Iterator[OfflineLog]:
+    """Read a data directory's log, and the snapshots' heads. Raises UsageError if it is not a data directory."""
     with storage_errors(), DataDirReader(data_dir) as look:
         look.check_past()
+        if checks_snapshots:
+            look.check_snapshots()
         for damage in look.past_damage:
             note(f"warning: the retained past is damaged: {damage}")
 

@@ -52,8 +52,8 @@ NEW_MEMBER: Final = (
 )
 
 ONLY_THE_PAST: Final = (
-    "the node can start, and keeps all its data; it loses only the retained past up to this file, and removes the "
-    "file in its next scrub; check the disk"
+    "the node can start, and keeps all its data; it loses only its retained past, up to the first snapshot after this "
+    "file, and removes the file in its next scrub; check the disk"
 )
 
 _T = TypeVar("_T")
@@ -183,6 +183,10 @@ class DataDirReader:
                 while not wal.discard_damaged_archive():
                     pass
                 return
+
+    def check_snapshots(self) -> None:
+        """Read all snapshots, and leave only the intact ones in `snapshots`."""
+        self.snapshots = self._verify_snapshots()
 
     def members_before(self, index: int) -> Configuration | None:
         """Return the members that the last CONFIGURATION entry or snapshot before `index` put in force.

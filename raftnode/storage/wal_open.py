@@ -122,10 +122,16 @@ class LogOpening:
 
     def with_loss(self, recovery: Recovery, errors: Sequence[WalDamaged], *, has_lost_entries: bool) -> Recovery:
         """Return `recovery` with the reason why old segments were left out. `errors` ended the earlier attempts."""
-        oldest = min([*self._leftovers, *self.segments])
+        present = [*self._leftovers, *self.segments]
+        oldest = min(present)
         for error in errors:
-            if segment_number(error.file) >= oldest:
-                return replace(recovery, dropped=error.summary, damage=error)
+            sequence = segment_number(error.file)
+            if sequence < oldest:
+                continue
+            if sequence not in present:
+                # The first attempt did not know yet that a snapshot covers the segment.
+                error = WalDamaged(error.file, 0, 0, "the segment is missing")
+            return replace(recovery, dropped=error.summary, damage=error)
         if has_lost_entries:
             # A node frees a full disk in this way: see `Wal.free_compacted()`.
             return replace(recovery, dropped=f"the segments before number {oldest} were removed")

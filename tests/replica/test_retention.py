@@ -273,6 +273,14 @@ def test_damage_in_the_past_costs_only_the_past_before_it(found_by: str) -> None
         lone.restart(loses_power=False)
 
 
+def test_a_deleted_oldest_segment_is_not_blamed_on_a_disk_with_room() -> None:
+    lone = Lone()
+    lone.back_up(4)
+    lone.node.fs.remove(segment_path(f"{DATA}/wal", 1))
+    lone.restart(loses_power=False)
+    assert lone.causes == ["damage"]
+
+
 def test_a_deleted_segment_of_the_past_does_not_stop_the_node() -> None:
     lone = Lone()
     lone.back_up(4)

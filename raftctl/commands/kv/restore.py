@@ -93,8 +93,8 @@ def restore(
     """
     require_one(deletion=deletion, at=at, revision=revision, snapshot=snapshot)
     if through is not None and (deletion is None or through < deletion):
-        what, why = f"--through needs a --deletion up to {through}", "the two are the ends of a range of revisions"
-        raise UsageError(what, why, "pass such a revision, or omit --through")
+        what, why = "--through needs --deletion", "the two are the last and the first revision of a range"
+        raise UsageError(what, why, f"pass --deletion with a revision up to {through}, or omit --through")
     if overwrite and not prefix and not all_:
         raise UsageError(
             "the prefix is empty, so any key could be overwritten",
@@ -196,6 +196,8 @@ def _no_deletion(
         return NotFound(what, why, advice)
     if revisions is not None:
         first, last = revisions
+        if last <= past.oldest:
+            return NotFound(f"revision {last} is no longer available", str(past), _from_backup(ctx))
         what += f" at revision {first}" if first == last else f" in the revisions {first} to {last}"
     advice = _from_backup(ctx)
     if found.others:

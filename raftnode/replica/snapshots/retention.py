@@ -158,7 +158,7 @@ class Retention(Component):
         self._wal.keeps_archive = self._is_replayable and self._settings.snapshot_retain > 0
         self._recall_limit()
         if reason := self._wal.recovery.dropped:
-            self._cut_by = PastLimit.DAMAGE if self._wal.recovery.damage else PastLimit.DISK
+            self._cut_by = PastLimit.DISK if self._may_have_freed() else PastLimit.DAMAGE
             self._report(self._cut_by, reason)
         if self._wal.keeps_archive:
             self._pin(self._bases)
@@ -167,6 +167,13 @@ class Retention(Component):
             self._timer.set(self._clock() + REVIEW_SECONDS)
         elif len(self._wal.archive):
             self._give_up()
+
+    def _may_have_freed(self) -> bool:
+        """Return whether the segments that this start lacks were probably freed on a full disk, and not deleted."""
+        if self._wal.recovery.damage is not None:
+            return False
+        event = self._events.newest(("storage.full", "storage.recovered"))
+        return self._spare_bytes() < 0 or (event is not None and event.type == "storage.full")
 
     def _found(self, index: int, created_at: str, stored: StoredSnapshot | None) -> Base:
         base = Base(index, created_at, stored, self._clock())

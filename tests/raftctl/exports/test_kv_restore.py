@@ -203,3 +203,10 @@ def test_a_newer_value_is_told_from_an_equal_one(filled: LoggedCluster, cli: Cli
     (overwrite,) = cli("kv restore a/ --yes").advice
     filled.write(kv.Put(b"a/x", b""), kv.Delete(b"a/x"))
     assert (cli(overwrite, "--yes").code, contents(filled, b"a/")) == (0, KEYS)
+
+
+def test_an_undo_that_has_expired_says_so(logged: LoggedCluster, cli: Cli) -> None:
+    revision = logged.write(kv.Put(b"gone/1", b""), kv.Delete(b"gone/1"))
+    logged.take_snapshot(trailing=0)
+    done = cli(f"kv restore gone/ --deletion {revision} --yes")
+    assert (done.error, "no longer available" in done.err.splitlines()[0]) == ("E_NOT_FOUND", True)

@@ -49,7 +49,15 @@ def test_a_damaged_old_snapshot_is_too(cli, data_dir):
     flip(old, old.stat().st_size // 2)
     (damage,) = cli(f"log verify --data-dir {data_dir} -o json").json["damage"]
     assert (damage["file"], damage["only_past"]) == (str(old), True)
+    info = cli(f"log info --data-dir {data_dir} -o json")
+    assert (info.code, len(info.json["logs"][0]["past_damage"])) == (0, 1)
     assert cli(f"recover {data_dir} -o json").json["directories"][0]["state"] == "whole"
+
+
+def test_a_missing_old_segment_is_not_said_to_be_needed(cli, data_dir):
+    segments(data_dir)[1].unlink()
+    (damage,) = cli(f"log verify --data-dir {data_dir} -o json").json["damage"]
+    assert (damage["reason"], damage["index"], damage["only_past"]) == ("the segment is missing", 0, True)
 
 
 def test_segments_that_were_freed_are_no_damage(cli, data_dir):
@@ -78,6 +86,7 @@ def test_an_older_snapshot_and_the_archive_stand_in_for_a_damaged_newest_snapsho
     flip(newest, newest.stat().st_size // 2)
     (survivor,) = cli(f"recover {data_dir} -o json").json["directories"]
     assert (survivor["state"], survivor["last_index"]) == ("damaged", ENTRIES)
+    assert cli(f"log info --data-dir {data_dir}").error == "E_DAMAGED"
 
 
 def test_recovery_does_not_read_the_archive(cli, data_dir, tmp_path, monkeypatch):
