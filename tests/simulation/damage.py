@@ -11,8 +11,13 @@ from dataclasses import replace
 from raftnode.storage.snapshot_file import SnapshotDamaged
 from raftnode.storage.wal import WalDamaged
 from tests.simulation.faults import FAULTS
+from tests.simulation.files import parse_segment
 from tests.simulation.trace import Trace
 from tests.simulation.world import EVENTS, World
+from tests.support.replicas import Node
+
+WHOLE_LOG_BYTES = 1_000_000
+"""No run writes this much, so a cache of this size keeps every unapplied entry."""
 
 
 def flip(world: "DamagedWorld") -> bool:
@@ -29,11 +34,23 @@ def flip(world: "DamagedWorld") -> bool:
     path = world.rng.choice(paths)
     # Not in the zeros after the last batch: they are overwritten, and then the bit cannot be flipped back.
     bit = world.rng.randrange(8 * len(node.fs.contents(path).rstrip(b"\0")))
+    if ending == ".wal" and _may_need_from_disk(node, path, bit // 8):
+        return False
     world.checks.keep_uncommitted(node)
     node.fs.flip_bit(path, bit)
     world.bits[node.id][path] = bit
     world.flipped.add(node.id)
     return True
+
+
+def _may_need_from_disk(node: Node, path: str, offset: int) -> bool:
+    """Return whether a byte is in a batch with unapplied entries that the cache may evict. A node cannot heal those."""
+    if node.settings.log_cache_bytes >= WHOLE_LOG_BYTES:
+        return False
+    for placed in parse_segment(node.fs.contents(path)).batches:
+        if placed.offset <= offset < placed.offset + placed.size:
+            return any(entry.index > node.running.node.last_applied for entry in placed.batch.entries)
+    return False
 
 
 def crash_while_healing(world: "DamagedWorld") -> bool:
@@ -47,6 +64,8 @@ def crash_while_healing(world: "DamagedWorld") -> bool:
 
 class DamagedWorld(World):
     """A `World` whose nodes scrub often, with the two faults above instead of the other kinds of bit rot."""
+
+    OPTION = "--damage"
 
     def __init__(self, seed: int, events: int = EVENTS, trace: Trace | None = None) -> None:
         super().__init__(seed, events, trace)

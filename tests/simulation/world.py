@@ -64,6 +64,9 @@ class World:
     `with_maintenance`: the nodes have priorities, and the operator drains voters and takes that back.
     """
 
+    OPTION = ""
+    """The option of `python -m tests.simulation` that selects this class."""
+
     def __init__(
         self,
         seed: int,
@@ -76,25 +79,13 @@ class World:
         self.seed = seed
         self.events = events
         self.rng = random.Random(seed)
-        settings = NodeSettings(
-            election_timeout_min=0.15,
-            election_timeout_max=ELECTION_TIMEOUT_MAX,
-            heartbeat_interval=0.03,
-            snapshot_entries=self.rng.choice([0, 15, 40]),
-            snapshot_bytes=self.rng.choice([0, 2000]),
-            snapshot_trailing=self.rng.choice([0, 3, 20]),
-            snapshot_retain=4.0 if seed % 4 == 3 else 0.0,
-            request_timeout=1.0,
-            no_leader_timeout=0.5,
-            check_quorum=self.rng.random() < 0.8,
-            log_cache_bytes=self.rng.choice([300, 1_000_000, 1_000_000]),
-        )
+        settings = self._choose_settings()
         voters = self.rng.choice([1, 2, 3, 3, 3, 3, 4, 5, 5])
         self.cluster = Cluster(
             voters,
             seed=seed,
             settings=settings,
-            segment_bytes=4096,
+            segment_bytes=self._choose_segment_bytes(),
             # Little: many writes reach over its end, and larger ones get none.
             room_bytes=1500,
             changes_max=self.rng.choice([10, 100, 10_000]),
@@ -131,6 +122,24 @@ class World:
         self._faults = FAULTS | MAINTENANCE if with_maintenance else FAULTS
         self._remove_again_at = 0.0
         self._pause_between_faults = self.rng.choice([0.007, 0.013, 0.025])
+
+    def _choose_settings(self) -> NodeSettings:
+        return NodeSettings(
+            election_timeout_min=0.15,
+            election_timeout_max=ELECTION_TIMEOUT_MAX,
+            heartbeat_interval=0.03,
+            snapshot_entries=self.rng.choice([0, 15, 40]),
+            snapshot_bytes=self.rng.choice([0, 2000]),
+            snapshot_trailing=self.rng.choice([0, 3, 20]),
+            snapshot_retain=4.0 if self.seed % 4 == 3 else 0.0,
+            request_timeout=1.0,
+            no_leader_timeout=0.5,
+            check_quorum=self.rng.random() < 0.8,
+            log_cache_bytes=self.rng.choice([300, 1_000_000, 1_000_000]),
+        )
+
+    def _choose_segment_bytes(self) -> int:
+        return 4096
 
     # What faults and clients look at.
 
