@@ -2,6 +2,7 @@
 
     python -m tests.simulation --seed 7 --trace        one seed, every event a line
     python -m tests.simulation --scale 2000            seeds 0 to 1999 on all cores
+    python -m tests.simulation --scale 200 --past      the same with the checks of the retained past
 
 A seed replays to the byte: the trace's hash is the same each time. On a violation the last events are printed.
 """
@@ -18,6 +19,7 @@ from rich.table import Table
 
 from tests.simulation.damage import DamagedWorld
 from tests.simulation.history import write_history
+from tests.simulation.past import PastWorld
 from tests.simulation.runs import Summary, run_everywhere
 from tests.simulation.trace import Trace
 from tests.simulation.world import EVENTS, World
@@ -25,10 +27,10 @@ from tests.simulation.world import EVENTS, World
 BAR_CHARACTERS = 40
 
 
-def run_one(seed: int, events: int, *, trace: bool, history: Path | None, damage: bool, **kind: bool) -> int:
-    """Run one seed and print what it came to; return the exit code. `kind`: see World."""
+def run_one(seed: int, events: int, *, trace: bool, history: Path | None, kind: type[World], **options: bool) -> int:
+    """Run one seed and print what it came to; return the exit code. `options`: see World."""
     recorded = Trace(print if trace else lambda line: None)
-    world = DamagedWorld(seed, events, recorded) if damage else World(seed, events, recorded, **kind)
+    world = World(seed, events, recorded, **options) if kind is World else kind(seed, events, recorded)
     code = 0
     try:
         world.run()
@@ -43,7 +45,7 @@ def run_one(seed: int, events: int, *, trace: bool, history: Path | None, damage
     return code
 
 
-def run_many(first: int, count: int, events: int) -> int:
+def run_many(first: int, count: int, events: int, kind: type[World]) -> int:
     """Run `count` seeds on all cores with a progress bar, and print a histogram; return the exit code."""
     console = Console()
     total = Summary()
@@ -56,7 +58,7 @@ def run_many(first: int, count: int, events: int) -> int:
     )
     with Progress(*columns, console=console) as progress:
         task = progress.add_task("seeds", total=count, failed=0)
-        for summary in run_everywhere(range(first, first + count), events):
+        for summary in run_everywhere(range(first, first + count), events, kind):
             total.add(summary)
             progress.update(task, completed=total.seeds, failed=len(total.failures))
             for failure in summary.failures:
@@ -94,17 +96,18 @@ def main() -> int:
     parser.add_argument("--history", type=Path, help="write what the clients saw to this file, as JSON lines")
     parser.add_argument("--callers", action="store_true", help="one seed whose clients have certificates")
     parser.add_argument("--maintenance", action="store_true", help="one seed with priorities and drained voters")
-    parser.add_argument("--damage", action="store_true", help="one seed whose running nodes heal damaged files")
+    for kind, text in ((DamagedWorld, "running nodes heal damaged files"), (PastWorld, "check the retained past")):
+        parser.add_argument(kind.OPTION, dest="kind", action="store_const", const=kind, default=World, help=text)
     parser.add_argument("--scale", type=int, metavar="SEEDS", help="run this many seeds on all cores")
     arguments = parser.parse_args()
     if arguments.scale is not None:
-        return run_many(arguments.seed, arguments.scale, arguments.events)
+        return run_many(arguments.seed, arguments.scale, arguments.events, arguments.kind)
     return run_one(
         arguments.seed,
         arguments.events,
         trace=arguments.trace,
         history=arguments.history,
-        damage=arguments.damage,
+        kind=arguments.kind,
         with_callers=arguments.callers,
         with_maintenance=arguments.maintenance,
     )

@@ -49,18 +49,18 @@ cut link or none; writes of which a crash left nothing, or some sectors; calls o
 a flipped bit; processes that ended, began, or missed a turn."""
 
 
-def run_seeds(seeds: Iterable[int], events: int = EVENTS) -> Summary:
+def run_seeds(seeds: Iterable[int], events: int = EVENTS, kind: type[World] = World) -> Summary:
     """Run some seeds in this process."""
     summary = Summary()
     for seed in seeds:
         summary.seeds += 1
-        world = World(seed, events)
+        world = kind(seed, events)
         # A world is small and gone soon: to look for garbage in it takes up to a tenth of the time.
         gc.disable()
         try:
             summary.happened.update(world.run())
         except Exception as error:
-            summary.failures.append(report(seed, events, error))
+            summary.failures.append(report(seed, events, error, kind))
         finally:
             gc.enable()
         summary.events += world.cluster.events
@@ -68,7 +68,7 @@ def run_seeds(seeds: Iterable[int], events: int = EVENTS) -> Summary:
     return summary
 
 
-def report(seed: int, events: int, error: Exception) -> str:
+def report(seed: int, events: int, error: Exception, kind: type[World]) -> str:
     """Return the report of a failed seed: how to reproduce it, the error, and the last events before it.
 
     The events come from a second run of the seed. If that one fails differently, or not at all, the report says so.
@@ -76,7 +76,7 @@ def report(seed: int, events: int, error: Exception) -> str:
     trace = Trace()
     again: Exception | None = None
     try:
-        World(seed, events, trace).run()
+        kind(seed, events, trace).run()
     except Exception as found:
         again = found
     if again is None:
@@ -85,14 +85,14 @@ def report(seed: int, events: int, error: Exception) -> str:
         verdict = f"The replay failed in another way, which does not depend on the seed alone: {again!r}"
     else:
         verdict = "The replay failed in the same way."
-    command = f"python -m tests.simulation --seed {seed} --events {events}"
+    command = f"python -m tests.simulation --seed {seed} --events {events} {kind.OPTION}".strip()
     failure = "".join(traceback.format_exception(error))
     return "\n".join([command, failure, f"{verdict} Its last events:", *trace.last])
 
 
-def run_everywhere(seeds: range, events: int = EVENTS) -> Iterator[Summary]:
+def run_everywhere(seeds: range, events: int = EVENTS, kind: type[World] = World) -> Iterator[Summary]:
     """Run seeds on all cores; give a summary for each few of them as they end."""
     batches = [seeds[at : at + BATCH] for at in range(0, len(seeds), BATCH)]
     with ProcessPoolExecutor(os.cpu_count(), mp_context=get_context("fork")) as pool:
-        for done in as_completed([pool.submit(run_seeds, batch, events) for batch in batches]):
+        for done in as_completed([pool.submit(run_seeds, batch, events, kind) for batch in batches]):
             yield done.result()

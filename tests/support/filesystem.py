@@ -90,6 +90,7 @@ class SimulatedFile:
         self._enter("pread", "read")
         data = bytes(self._inode.content[offset : offset + size])
         self._fs.read_bytes += len(data)
+        self._fs.read_to[self._path] = max(self._fs.read_to[self._path], offset + len(data))
         return data
 
     def pwrite(self, data: bytes, offset: int) -> None:
@@ -184,6 +185,8 @@ class SimulatedFilesystem:
         self.rng = random.Random(seed)
         self.capacity_bytes = capacity_bytes
         self.read_bytes = 0
+        self.read_to: Counter[str] = Counter()
+        """How far each file was read, by path."""
         self.faults: list[Fault] = []
         self.fired: list[tuple[str, str]] = []
         """Which faults really happened: (call, path)."""

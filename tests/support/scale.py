@@ -59,6 +59,9 @@ MAINTENANCE_SEEDS = counted(2, 400)
 DAMAGE_SEEDS = counted(3, 400)
 """The same with damage in the files of running nodes, and crashes while they heal it (tests/simulation/damage.py)."""
 
+PAST_SEEDS = counted(8, 400)
+"""The same with a retained past, and with bounds on disk, memory and bytes sent (tests/simulation/past.py)."""
+
 CORE_SIMULATION_SEEDS = counted(6, 1500)
 """Cores under random faults (tests/core/simulator.py): 8,000 events each."""
 

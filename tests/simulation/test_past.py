@@ -1,0 +1,27 @@
+"""Whole clusters under faults that keep a past, within its bounds on disk, memory and bytes sent."""
+
+import pytest
+
+from tests.simulation.past import PastWorld
+from tests.simulation.runs import run_seeds
+from tests.support.scale import PAST_SEEDS, SECONDS_MAX
+
+pytestmark = pytest.mark.timeout(SECONDS_MAX)
+
+AIMS = (
+    *(f"cut by {cause}" for cause in ("budget", "disk", "clock", "damage")),
+    *(f"snapshot sent, {reason}" for reason in ("empty log", "short archive", "lacks too much")),
+    "entries sent from the archive",
+    "archived entries read",
+    "base loaded",
+    "looked at on a low disk",
+    "segment left unread by a start",
+)
+
+
+def test_the_past_is_true_and_stays_within_its_bounds() -> None:
+    """See past.py and past_checks.py for what is checked. A failure names its seed and how to replay it."""
+    summary = run_seeds(range(PAST_SEEDS), kind=PastWorld)
+    assert not summary.failures, f"{len(summary.failures)} of {PAST_SEEDS} seeds failed; one: {summary.failures[0]}"
+    assert not [aim for aim in AIMS if not summary.happened[f"past: {aim}"]]
+    assert summary.happened["double damage"]
