@@ -512,6 +512,8 @@ class RaftNode:
             state.last_hard_state = ready.hard_state = HardState(state.current_term, state.voted_for)
         if state.delivered_index < state.commit_index:
             self._deliver(ready)
+        # Entries can arrive for a long time in which none is applied.
+        state.log.evict()
         if state.was_member and state.removed is not state.removal_reported:
             ready.removed = state.removal_reported = state.removed
         return ready

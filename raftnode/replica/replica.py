@@ -531,8 +531,6 @@ class Replica:
         # Group commit: one write and one fsync for all staged changes.
         if syncs := durability.wants_sync:
             durability.sync()
-            # This trims the core's cache. Entries can arrive for a long time in which none is applied.
-            self.node.advance_applied(self.node.last_applied)
 
         # Votes and acknowledgements are promises, so they are sent only if the fsync succeeded.
         if requests and not self._storage.has_unsynced:

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftnode.core import replication
+from raftnode.core.log import RaftLog
 from raftnode.core.messages import AppendEntriesResponse
 from raftnode.core.state import RaftState
 from raftnode.replica.snapshots.catch_up import CatchUp
@@ -55,6 +56,7 @@ def the_cache_evicts_only_applied_entries(patch: Patch) -> None:
             state.log._evict(min(state.applied_index, state.log.stable_index))
 
     patch.setattr(replication, "trim_cache", trim_cache)
+    patch.setattr(RaftLog, "evict", lambda log: None)
 
 
 # Bytes sent and read.

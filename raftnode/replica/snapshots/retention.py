@@ -31,7 +31,8 @@ from raftnode.wire.past import PastLimit
 
 REVIEW_SECONDS: Final = 1.0
 INDEXING_REST_SECONDS: Final = 0.02
-"""The pause between two steps of indexing, if a review needs a place in the archive."""
+URGENT_REST_SECONDS: Final = 0.002
+"""The pause between two steps of indexing, if a review needs a place in the archive; the second on a low disk."""
 
 STEPS: Final = 4
 """Bases are apart by at least this fraction of the time, or of the budget."""
@@ -249,7 +250,7 @@ class Retention(Component):
             return now + REVIEW_SECONDS
         # The next snapshot must not remove a base that may be needed.
         self._pin([*self._pinned, self._bases[-1]])
-        return now if self._spare_bytes() < 0 else now + INDEXING_REST_SECONDS
+        return now + (URGENT_REST_SECONDS if self._spare_bytes() < 0 else INDEXING_REST_SECONDS)
 
     def _position(self, index: int) -> int | None:
         """Return where the log continues after an entry; None: the archive needs more steps of indexing."""
