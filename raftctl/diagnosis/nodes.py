@@ -74,7 +74,7 @@ def find_short_pasts(facts: Facts) -> Iterator[Finding]:
             evidence.append("raise snapshot.retain_bytes, or lower snapshot.retain")
             step = facts.change_settings(name)
         elif limit is PastLimit.DISK:
-            evidence.append("snapshot.retain in node.toml(5) says how much space the past leaves free")
+            evidence.append("for how much space the past leaves free, see SNAPSHOT.RETAIN in node.toml(5)")
             step = Step(find_large_files(facts.data_dir(name)), facts.machine_of(name))
         else:
             evidence.append("the past grows again from now on")
