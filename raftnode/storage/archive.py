@@ -66,7 +66,7 @@ class Archive:
         self._scans: dict[int, _Scan] = {}
         """By the segment in which each began."""
         self._places: dict[int, Place] = {}
-        """By index: those that were asked for, and each former `end`."""
+        """By index: the results of `place()`, and each former `end`."""
         self._row: BatchPosition | None = None
         self._row_batches: list[BatchAt] = []
         self._row_entries: list[LogEntry] = []

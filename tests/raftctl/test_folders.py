@@ -1,4 +1,4 @@
-"""The folders of raftctl have the order that docs/architecture.md shows, and commands/ is nobody's library."""
+"""The folders of raftctl have the order that docs/architecture.md shows, and no module uses commands/ as a library."""
 
 import ast
 import re

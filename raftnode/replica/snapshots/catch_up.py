@@ -92,7 +92,7 @@ class CatchUp(Component):
             self._send_snapshot(peer)
         elif response.rejected_index < progress.next_index:
             hint = min(response.conflict_index + 1, response.rejected_index + 1 - member.step)
-            # The archive's start gets a probe of its own, because a step may go further back than necessary.
+            # A step may go back too far, so it stops at the archive's start once.
             hint = max(hint, min(self._wal.archive.first_index, response.conflict_index + 1, response.rejected_index))
             if progress.rejected(response.rejected_index, hint):
                 member.step *= 2
