@@ -10,6 +10,8 @@ class PastLimit(StrEnum):
     DISK = "disk"
     CLOCK = "clock"
     DAMAGE = "damage"
+    REMOVED = "removed"
+    """A start missed the oldest segments. A node that frees them on a full disk cannot record that it did."""
 
     @property
     def setting(self) -> str:
@@ -28,3 +30,5 @@ class PastLimit(StrEnum):
                 return "the clock was ahead, so the past looked older than snapshot.retain"
             case PastLimit.DAMAGE:
                 return "a file within the time of snapshot.retain was damaged or deleted"
+            case PastLimit.REMOVED:
+                return "log segments within the time of snapshot.retain were removed, on a full disk or by hand"

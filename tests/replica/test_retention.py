@@ -246,7 +246,7 @@ def test_a_disk_that_is_too_full_to_record_the_compaction_is_freed(crashes: bool
     lone.cluster.run_for(2)
     assert isinstance(lone.client.ask(1, put(lone.client, b"next")), wire.Written)
     assert local_value(lone.cluster, 1, b"k")
-    assert set(lone.causes) == {"disk"}
+    assert lone.causes[-1] == ("removed" if crashes else "disk")
     assert "damaged" not in str(lone.reports)
 
 
@@ -278,7 +278,7 @@ def test_a_deleted_oldest_segment_is_not_blamed_on_a_disk_with_room() -> None:
     lone.back_up(4)
     lone.node.fs.remove(segment_path(f"{DATA}/wal", 1))
     lone.restart(loses_power=False)
-    assert lone.causes == ["damage"]
+    assert lone.causes == ["removed"]
 
 
 def test_a_deleted_segment_of_the_past_does_not_stop_the_node() -> None:

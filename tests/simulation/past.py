@@ -153,7 +153,7 @@ class PastWorld(DamagedWorld):
             if node.id in self.flipped:
                 past.causes[node.id].add(PastLimit.DAMAGE)
             if node.fs.capacity_bytes is not None:
-                past.causes[node.id].add(PastLimit.DISK)
+                past.causes[node.id] |= {PastLimit.DISK, PastLimit.REMOVED}
 
     def boot(self, node: int, *, power: bool = True) -> None:
         found = self.cluster.nodes[node]

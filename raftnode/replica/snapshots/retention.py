@@ -159,7 +159,7 @@ class Retention(Component):
         self._wal.keeps_archive = self._is_replayable and self._settings.snapshot_retain > 0
         self._recall_limit()
         if reason := self._wal.recovery.dropped:
-            self._cut_by = PastLimit.DISK if self._may_have_freed() else PastLimit.DAMAGE
+            self._cut_by = PastLimit.REMOVED if self._wal.recovery.damage is None else PastLimit.DAMAGE
             self._report(self._cut_by, reason)
         if self._wal.keeps_archive:
             self._pin(self._bases)
@@ -168,13 +168,6 @@ class Retention(Component):
             self._timer.set(self._clock() + REVIEW_SECONDS)
         elif len(self._wal.archive):
             self._give_up()
-
-    def _may_have_freed(self) -> bool:
-        """Return whether the segments that this start lacks were probably freed on a full disk, and not deleted."""
-        if self._wal.recovery.damage is not None:
-            return False
-        event = self._events.newest(("storage.full", "storage.recovered"))
-        return self._spare_bytes() < 0 or (event is not None and event.type == "storage.full")
 
     def _found(self, index: int, created_at: str, stored: StoredSnapshot | None) -> Base:
         base = Base(index, created_at, stored, self._clock())
