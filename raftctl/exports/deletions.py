@@ -147,7 +147,7 @@ class Removed:
 
 def asks_to_delete(command: kv.KvCommand, keys: KeyRange) -> bool:
     """Return whether any branch of a command deletes one of these keys if it exists."""
-    return type(command) is not kv.Put and any(map(keys.overlaps, deleted_ranges(command)))
+    return any(map(keys.overlaps, deleted_ranges(command)))
 
 
 class BatchFinder:
@@ -160,7 +160,7 @@ class BatchFinder:
         self._marks: dict[tuple[bytes, int], int] = {}
 
     def batches(self, to: int) -> Iterator[Batch]:
-        """Replay the next entries up to `to`, and give those that belong to a deletion."""
+        """Replay the next entries up to `to`, and yield the batch of each entry that belongs to a deletion."""
         replay = self._replay
         for view in replay.entries(to):
             command = command_of(view)

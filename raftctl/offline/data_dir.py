@@ -158,7 +158,7 @@ def chunks_of(stored: StoredSnapshot) -> Iterator[bytes]:
 
 
 def damaged(file: str, offset: int, reason: str, advice: str, *, is_newer_format: bool) -> ConditionFalse:
-    """Return the error for a damaged file, or for one that a later version wrote (`is_newer_format`)."""
+    """Return the error for a damaged file. If `is_newer_format` is true, it says that a later version wrote it."""
     if is_newer_format:
         return of_later_version(file, reason)
     return ConditionFalse(f"{file} is damaged at byte {offset}", reason, advice, code="E_DAMAGED")

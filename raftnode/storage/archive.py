@@ -7,8 +7,8 @@
 Only `start` is recorded on the disk, as a compaction. So the files are those of one long log, and any version can read
 them. `end` is in memory: a start derives it from the newest snapshot, and does not read the segments before it.
 
-The archive is indexed on demand, from the head of the segment that has the wanted entry. A later batch may replace an
-entry, so a scan goes on until a batch records that entry as committed.
+The archive is indexed on demand, from the head of the segment that has the wanted entry. The scan continues until a
+batch records that entry as committed, because a later batch may replace an uncommitted entry.
 """
 
 from bisect import bisect_right

@@ -145,7 +145,7 @@ class PastChecks(Checks):
 
     def _over_budget(self, node: Node, files: Files) -> str:
         if node.running.durability.full:
-            # The log cannot record what it has discarded. The next bound applies.
+            # A full disk cannot record a compaction, so `_past_on_low_disk()` checks this case.
             return ""
         size, budget = self._past_bytes(node, files), node.settings.snapshot_retain_bytes
         return f"keeps {size} bytes of the past, and its budget is {budget}" if size > budget else ""
@@ -180,7 +180,7 @@ class PastChecks(Checks):
             process.empty.add(frame.source)
 
     def _watch_catch_up(self, node: Node) -> None:
-        """See each request from the archive. On the network it looks like one that the core made before compacting."""
+        """Intercept the requests of `CatchUp`, because on the network they look like those of the core."""
         send = node.running._catch_up._send
 
         def check_and_send(peer: int, message: AppendEntriesRequest) -> None:

@@ -217,13 +217,17 @@ class Snapshots(Component):
     @property
     def survives_next(self) -> bool:
         """Whether the present state is expected to stay replayable after the next automatic snapshot."""
-        entries = self._node.last_applied - (0 if self.newest is None else self.newest.index)
         progress = 0.0
         if self.period:
-            progress = entries / self.period
+            progress = self._entries_since / self.period
         if self._bytes_due:
             progress = max(progress, self.bytes_since / self._bytes_due)
         return self.retention.survives_next_snapshot(progress)
+
+    @property
+    def _entries_since(self) -> int:
+        """How many entries were applied after the newest snapshot."""
+        return self._node.last_applied - (0 if self.newest is None else self.newest.index)
 
     @property
     def _bytes_due(self) -> int:
@@ -337,9 +341,8 @@ class Snapshots(Component):
 
         `take_at` misses a snapshot while another is being taken. After a failure, the next try waits for no index.
         """
-        entries = self._node.last_applied - (0 if self.newest is None else self.newest.index)
         periods = 1 if self._not_before else 2
-        has_grown = 0 < periods * self.period <= entries or 0 < self._bytes_due <= self.bytes_since
+        has_grown = 0 < periods * self.period <= self._entries_since or 0 < self._bytes_due <= self.bytes_since
         return (has_grown or self._newest_damaged or bool(self.failure)) and self._may_take()
 
     def stop_taking(self) -> None:

@@ -63,7 +63,7 @@ def test_a_batch_that_finds_no_key_ends_its_deletion(filled: LoggedCluster, cli:
 
 @pytest.mark.parametrize("option", ["", "--deletion {}"])
 def test_transactions_are_not_joined_but_reported(logged: LoggedCluster, cli: Cli, option: str) -> None:
-    """0.5.0 printed --deletion with the first of its own transactions. No revision has all of these keys."""
+    """The undo that 0.5.0 printed names only the first transaction, and no single revision has all the keys."""
     logged.raise_level(3)
     session, revisions = logged.open_session(), []
     for part in range(3):
