@@ -27,7 +27,21 @@ PROGRAMS = {
     "useradd": "",
     "chown": "",
     "systemd-analyze": 'date -u -d "${NEXT_BACKUP:-12 hours}" "+Next elapse: %a %F %T UTC"',
-    "rclone": 'test -s "$3" && shift 8 && mkdir -p "$2" && cp "$1"/*.snap "$2"',
+    # A remote without hashes or exact times. As in rclone, only an option makes it replace a file of the same size.
+    "rclone": """
+        test -s "$3" && options=$* && shift $(($# - 2)) && mkdir -p "$2" || exit
+        case $options in *--files-from-raw*) files=$(cat) ;; *) files=$(cd "$1" && ls -- *.snap) ;; esac
+        for file in $files; do
+          if [ -e "$2/$file" ]; then
+            case $options in
+              *--immutable*) exit 1 ;;
+              *--ignore-existing*) continue ;;
+              *--ignore-times*) ;;
+              *) [ "$(wc -c <"$1/$file")" != "$(wc -c <"$2/$file")" ] || continue ;;
+            esac
+          fi
+          cp "$1/$file" "$2" || exit
+        done""",
 }
 NODE = '[[node]]\nid = {0}\nname = "n{0}"\naddress = "127.0.0.{0}:{1}"\nkind = "{2}"\n'
 FIRST = "0.5.0+1"

@@ -1,5 +1,9 @@
-"""The settings, the times and the order of scheduled backups."""
+"""The settings, the times, the copies and the order of scheduled backups."""
 
+import hashlib
+import json
+import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -12,7 +16,52 @@ from raftctl.deploy.schedule import read_schedule
 from raftctl.deploy.state import Placement
 from raftnode.config.disk_space import BACKUP_SNAPSHOTS, PAST_MARGIN_BYTES, spare_bytes
 from raftnode.config.settings import SettingsError
+from tests.deployment.loopback import PROGRAMS
 from tests.deployment.world import EMPTY
+
+JOB = {"node": "n1", "remote": "", "schedule": "daily"}
+
+
+def play(program: str, script: str) -> None:
+    Path("bin", program).write_text(f"#!/bin/sh\n{script}\n")
+    Path("bin", program).chmod(0o755)
+
+
+def require(program: str) -> None:
+    if not shutil.which(program):
+        pytest.skip(f"{program} is not installed")
+
+
+@pytest.fixture
+def backups(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return the backups' directory of a job that is installed in the working directory."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(backup, "__file__", str(tmp_path / "backup.py"))
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"), prepend=":")
+    Path("rclone.conf").write_text("[disk]\ntype = local\n")
+    Path("bin").mkdir()
+    Path("backups").mkdir()
+    return tmp_path / "backups"
+
+
+@pytest.fixture(params=["stand-in", "real"])
+def rclone(request: pytest.FixtureRequest, backups: Path) -> None:
+    if request.param == "real":
+        require("rclone")
+    else:
+        play("rclone", PROGRAMS["rclone"])
+
+
+def store(backups: Path, name: str) -> Path:
+    (backups / name).write_bytes(b"intact")
+    (backups / f"{name}.json").write_text(json.dumps({"sha256": hashlib.sha256(b"intact").hexdigest()}))
+    return backups / name
+
+
+def copy(backups: Path) -> dict[str, bytes]:
+    """Copy the backups to remote/n1, and return the files there."""
+    backup.copy({**JOB, "remote": str(Path("remote").absolute())}, backups)
+    return {path.name: path.read_bytes() for path in Path("remote/n1").iterdir()}
 
 
 @pytest.mark.parametrize("schedule", ["off", "hourly", "03:15", "*-*-01", "Mon..Fri *:0/5 Europe/Berlin"])
@@ -64,3 +113,38 @@ def test_the_job_has_the_same_rule_for_a_low_disk_as_the_node(tmp_path: Path, mo
     monkeypatch.setattr("shutil.disk_usage", lambda _: (total, 0, least))
     with pytest.raises(backup.Failure):
         backup.room_for_backup(tmp_path, tmp_path)
+
+
+@pytest.mark.usefixtures("rclone")
+@pytest.mark.parametrize("content", [b"intact", b"int"], ids=["other-time", "interrupted"])
+def test_a_copy_succeeds_whatever_an_earlier_one_has_left(backups: Path, content: bytes) -> None:
+    store(backups, "a.snap")
+    copy(backups)
+    Path("remote/n1/a.snap").write_bytes(content)
+    os.utime("remote/n1/a.snap", (2**31, 2**31))
+    assert copy(backups) == {"a.snap": b"intact"}
+
+
+def test_an_interrupted_copy_of_full_size_is_completed(backups: Path) -> None:
+    require("rclone")
+    store(backups, "a.snap")
+    copy(backups)
+    Path("remote/n1/a.snap").write_bytes(b"int\0\0\0")
+    assert copy(backups) == {"a.snap": b"intact"}
+
+
+@pytest.mark.usefixtures("rclone")
+@pytest.mark.parametrize("content", [b"int", b"intakt"])
+@pytest.mark.parametrize("description", ["", '{"index": 1}'], ids=["with-sha256", "of-0.5.0"])
+def test_a_damaged_backup_neither_replaces_its_copy_nor_holds_up_others(
+    backups: Path, content: bytes, description: str
+) -> None:
+    damaged = store(backups, "a.snap")
+    copy(backups)
+    damaged.write_bytes(content)
+    if description:
+        Path(f"{damaged}.json").write_text(description)
+    store(backups, "b.snap")
+    with pytest.raises(backup.Failure, match=r"a\.snap"):
+        copy(backups)
+    assert [path.read_bytes() for path in Path("remote/n1").iterdir()] == [b"intact"] * 2

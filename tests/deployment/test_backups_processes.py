@@ -69,6 +69,11 @@ def test_the_job_follows_its_settings_and_the_doctor_reports_on_it(
     (kept,) = names(site)
     assert (warnings(site), Path("off site", kept).exists()) == ([], True)
 
+    # The description of 0.5.0 has no SHA-256.
+    stored = site.root(1) / "var/lib/raftnode-backups" / Path(kept).name
+    Path(f"{stored}.json").write_text('{"index": 1}')
+    job.check_intact(stored)
+
     # First the disk is too full. Then only the data is too large, which no snapshot shows yet.
     site.raftctl(f"kv put large {'x' * 100_000}")
     directory = site.root(1) / "var/lib/raftnode-backups"

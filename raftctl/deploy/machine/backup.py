@@ -5,6 +5,7 @@ It uses only the standard library and commands that 0.4.0 has, so a cluster need
 usage: backup.py DATA_DIR BACKUP_DIR        job.json and rclone.conf are beside this file
 """
 
+import hashlib
 import json
 import os
 import re
@@ -16,6 +17,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
+RAFTCTL = (sys.executable, "-P", "-m", "raftctl")
 RESERVE_BYTES_MAX = 10 << 30
 """A tenth of the disk stays free, or this much. With less, `doctor` calls the disk nearly full."""
 COMMAND_SECONDS_MAX = 3600
@@ -27,11 +29,12 @@ class Failure(Exception):
     """The text says why."""
 
 
-def run(*command: object) -> str:
+def run(*command: object, stdin: str = "") -> str:
     """Return the output of a command. Raises Failure."""
+    words = list(map(str, command))
     try:
         done = subprocess.run(
-            list(map(str, command)), capture_output=True, errors="replace", timeout=COMMAND_SECONDS_MAX, check=False
+            words, input=stdin, capture_output=True, errors="replace", timeout=COMMAND_SECONDS_MAX, check=False
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise Failure(f"cannot run {command[0]}: {error}") from error
@@ -71,33 +74,57 @@ def save(job: dict[str, Any], data: Path, backups: Path) -> None:
     """Save a backup, with its description beside it. Raises Failure or OSError."""
     for leftover in backups.glob("*.part"):
         leftover.unlink()
-    raftctl = (sys.executable, "-P", "-m", "raftctl")
     options = ("-e", job["address"], "--credentials", data / "tls", "--timeout", "2m", "-o", "json")
     # A node without a leader would replace the backups with ever more copies of a stale state.
-    run(*raftctl, "wait", "--leader", "--up", job["node"], *options)
+    run(*RAFTCTL, "wait", "--leader", "--up", job["node"], *options)
     # The data may have grown since the last snapshot, so the kernel enforces the limit.
     room, limits = room_for_backup(data, backups), resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (room, limits[1]))
     try:
         words = ("--from", job["node"], "--to", backups, "--keep", job["keep"])
-        saved = json.loads(run(*raftctl, "snapshot", "save", *words, *options))
+        saved = json.loads(run(*RAFTCTL, "snapshot", "save", *words, *options))
     except Failure as error:
         raise Failure(f"{error} (the disk has room for a backup of {room >> 20} MiB)") from error
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limits)
     cluster_id = json.loads((data / "identity.json").read_bytes())["content"]["cluster_id"]
-    write_json(Path(saved["file"] + ".json"), {"cluster_id": cluster_id, "index": saved["index"]})
+    fields = {"cluster_id": cluster_id, "index": saved["index"], "sha256": saved["sha256"]}
+    write_json(Path(saved["file"] + ".json"), fields)
     for description in backups.glob("*.snap.json"):
         if not description.with_suffix("").exists():
             description.unlink()
     print(f"saved {saved['file']}")
 
 
+def check_intact(backup: Path) -> None:
+    """Raise Failure or OSError if a backup is damaged or cannot be read."""
+    try:
+        expected = json.loads(Path(f"{backup}.json").read_bytes())["sha256"]
+    except (OSError, ValueError, KeyError, TypeError):
+        # This is slower, but needs no description.
+        run(*RAFTCTL, "snapshot", "verify", backup, "-o", "json")
+        return
+    with backup.open("rb") as file:
+        if hashlib.file_digest(file, "sha256").hexdigest() != expected:
+            raise Failure("it has changed since it was saved")
+
+
 def copy(job: dict[str, Any], backups: Path) -> None:
-    """Copy the backups that the remote lacks. Raises Failure."""
+    """Copy the intact backups that the remote lacks, or has only in part. Raises Failure."""
     remote = job["remote"] + ("" if job["remote"].endswith((":", "/")) else "/") + job["node"]
-    options = ("--config", Path(__file__).with_name("rclone.conf"), "--quiet", "--immutable", "--include", "/*.snap")
-    run("rclone", "copy", *options, "--", backups, remote)
+    rclone = ("rclone", "copy", "--config", Path(__file__).with_name("rclone.conf"), "--quiet", "--files-from-raw", "-")
+    # rclone replaces a file that differs, so a damaged backup would destroy its good copy.
+    intact, left_out = [], []
+    for backup in sorted(backups.glob("*.snap")):
+        try:
+            check_intact(backup)
+            intact.append(backup.name)
+        except (Failure, OSError) as error:
+            left_out.append(f"{backup} ({error})")
+    # Many remotes round a file's time. If a remote has no hashes, --checksum compares only the sizes.
+    run(*rclone, "--checksum", "--", backups, remote, stdin="\n".join(intact))
+    if left_out:
+        raise Failure(f"only damaged files were left out; delete {', '.join(left_out)}")
 
 
 def overdue_at(schedule: str) -> int:
