@@ -148,3 +148,12 @@ def test_a_damaged_backup_neither_replaces_its_copy_nor_holds_up_others(
     with pytest.raises(backup.Failure, match=r"a\.snap"):
         copy(backups)
     assert [path.read_bytes() for path in Path("remote/n1").iterdir()] == [b"intact"] * 2
+
+
+@pytest.mark.usefixtures("rclone")
+def test_the_record_of_the_deployment_replaces_its_copy(backups: Path) -> None:
+    store(backups, "a.snap")
+    for content in (b"old", b"new"):
+        (backups / "deployment.json").write_bytes(content)
+        os.utime(backups / "deployment.json", (0, 0))
+        assert copy(backups) == {"a.snap": b"intact", "deployment.json": content}

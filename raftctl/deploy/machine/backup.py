@@ -18,6 +18,8 @@ from pathlib import Path
 from typing import Any
 
 RAFTCTL = (sys.executable, "-P", "-m", "raftctl")
+DEPLOYMENT = "deployment.json"
+"""A file beside the backups. It changes, perhaps without a change of its size, so each job copies it."""
 RESERVE_BYTES_MAX = 10 << 30
 """A tenth of the disk stays free, or this much. With less, `doctor` calls the disk nearly full."""
 COMMAND_SECONDS_MAX = 3600
@@ -110,7 +112,7 @@ def check_intact(backup: Path) -> None:
 
 
 def copy(job: dict[str, Any], backups: Path) -> None:
-    """Copy the intact backups that the remote lacks, or has only in part. Raises Failure."""
+    """Copy `DEPLOYMENT`, and the intact backups that the remote lacks or has only in part. Raises Failure."""
     remote = job["remote"] + ("" if job["remote"].endswith((":", "/")) else "/") + job["node"]
     rclone = ("rclone", "copy", "--config", Path(__file__).with_name("rclone.conf"), "--quiet", "--files-from-raw", "-")
     # rclone replaces a file that differs, so a damaged backup would destroy its good copy.
@@ -123,6 +125,8 @@ def copy(job: dict[str, Any], backups: Path) -> None:
             left_out.append(f"{backup} ({error})")
     # Many remotes round a file's time. If a remote has no hashes, --checksum compares only the sizes.
     run(*rclone, "--checksum", "--", backups, remote, stdin="\n".join(intact))
+    if (backups / DEPLOYMENT).exists():
+        run(*rclone, "--ignore-times", "--", backups, remote, stdin=DEPLOYMENT)
     if left_out:
         raise Failure(f"only damaged files were left out; delete {', '.join(left_out)}")
 
