@@ -4,6 +4,8 @@ import hashlib
 import json
 import os
 import shutil
+import time
+from datetime import datetime
 from pathlib import Path
 
 import pytest
@@ -14,8 +16,11 @@ from raftctl.deploy.facts import BackupFile
 from raftctl.deploy.machine import backup
 from raftctl.deploy.schedule import read_schedule
 from raftctl.deploy.state import Placement
+from raftnode.config import data_files
+from raftnode.config.deployed import backup_status
 from raftnode.config.disk_space import BACKUP_SNAPSHOTS, PAST_MARGIN_BYTES, spare_bytes
 from raftnode.config.settings import SettingsError
+from raftnode.wire.details import BackupStatus
 from tests.deployment.loopback import PROGRAMS
 from tests.deployment.world import EMPTY
 
@@ -58,6 +63,17 @@ def store(backups: Path, name: str) -> Path:
     return backups / name
 
 
+def outcome(backups: Path) -> BackupStatus:
+    """Return the job's status as the node reads it."""
+    note = Path(data_files.TLS, data_files.BACKUP_STATUS)
+    note.parent.mkdir(exist_ok=True)
+    note.write_text(str(backups / "status.json"))
+    os.utime(note, (0, 0))
+    status = backup_status(".")
+    assert status is not None
+    return status
+
+
 def copy(backups: Path) -> dict[str, bytes]:
     """Copy the backups to remote/n1, and return the files there."""
     backup.copy({**JOB, "remote": str(Path("remote").absolute())}, backups)
@@ -93,6 +109,55 @@ def test_a_backup_is_overdue_after_an_hour_or_at_the_next_one(
     ]
     monkeypatch.setattr(backup, "run", lambda *_: "\n".join(lines))
     assert backup.overdue_at("any") == expected
+
+
+@pytest.mark.parametrize(
+    "output",
+    [
+        "Next elapse: Thu 1970-01-01 00:01:00 GMT\n Iter. #2: Thu 1970-01-01 00:02:00 GMT",
+        "Next elapse: Thu 1970-01-01 00:01:00 +00\n Iteration #2: Thu 1970-01-01 00:02:00 +00",
+        "Normalized form: Thu 1970-01-01 00:01:00 UTC\n"
+        "Next elapse: Thu 1970-01-01 00:01:00 UTC\n Iter. #2: Thu 1970-01-01 00:02:00 UTC",
+    ],
+    ids=["GMT", "+00", "date-in-schedule"],
+)
+def test_times_without_a_line_in_utc_are_in_utc(monkeypatch: pytest.MonkeyPatch, output: str) -> None:
+    monkeypatch.setattr(backup, "run", lambda *_: output)
+    assert backup.overdue_at("any") == 120
+
+
+@pytest.mark.parametrize(
+    ("zone", "schedule", "expected"),
+    [
+        *(
+            (zone, "2099-01-01 03:00", "2099-01-01 04:00Z")
+            for zone in ("UTC", "GMT", "Africa/Abidjan", "Europe/London")
+        ),
+        ("Europe/London", "2099-07-01 03:00", "2099-07-01 03:00Z"),
+        ("UTC-3", "2099-01-01 03:00", "2099-01-01 01:00Z"),
+        ("GMT", "2099-01-01 12:00 Asia/Tokyo", "2099-01-01 04:00Z"),
+        ("Europe/Berlin", "2099-01-01 03:00 UTC", "2099-01-01 04:00Z"),
+    ],
+)
+def test_the_job_agrees_with_systemd_in_any_zone(
+    monkeypatch: pytest.MonkeyPatch, zone: str, schedule: str, expected: str
+) -> None:
+    require("systemd-analyze")
+    if not Path("/usr/share/zoneinfo/Europe").exists():
+        pytest.skip("tzdata is not installed")
+    monkeypatch.setenv("TZ", zone)
+    assert backup.overdue_at(schedule) == datetime.fromisoformat(expected).timestamp()
+
+
+@pytest.mark.parametrize(("script", "hours"), [("exit 1", 25), ("echo news", 25), ("echo Next elapse: never", 0)])
+def test_the_outcome_is_recorded_without_a_next_time(
+    backups: Path, monkeypatch: pytest.MonkeyPatch, script: str, hours: int
+) -> None:
+    play("systemd-analyze", script)
+    monkeypatch.setattr(backup, "save", lambda *_: None)
+    start = int(time.time())
+    assert backup.main(JOB, Path(), backups) == ""
+    assert start <= outcome(backups).overdue_at - hours * 3600 <= time.time()
 
 
 def test_the_newest_backup_has_the_most_entries_of_the_present_cluster() -> None:

@@ -13,6 +13,7 @@ import resource
 import shutil
 import subprocess
 import sys
+import time
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -25,6 +26,10 @@ RESERVE_BYTES_MAX = 10 << 30
 COMMAND_SECONDS_MAX = 3600
 LATE_SECONDS_MAX = 3600
 """A backup is overdue this long after its time, or at the time of the following one."""
+ASSUMED_INTERVAL_SECONDS = 24 * 3600
+"""The time until the next backup if systemd-analyze fails."""
+TIME = r": .*?(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d)"
+"""What follows a label in the output of systemd-analyze."""
 
 
 class Failure(Exception):
@@ -131,12 +136,28 @@ def copy(job: dict[str, Any], backups: Path) -> None:
         raise Failure(f"only damaged files were left out; delete {', '.join(left_out)}")
 
 
-def overdue_at(schedule: str) -> int:
-    """Return when the next backup is overdue, in seconds since 1970; 0 if the schedule has ended. Raises Failure."""
+def next_times(schedule: str) -> list[int]:
+    """Return the next two times in seconds since 1970; fewer if the schedule ends. Raises Failure."""
     output = run("systemd-analyze", "calendar", "--iterations=2", "--", schedule)
-    found = re.findall(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d) UTC", output)
-    times = [int(datetime.fromisoformat(f"{text}Z").timestamp()) for text in found]
-    return min([times[0] + LATE_SECONDS_MAX, *times[1:]]) if times else 0
+    # systemd leaves out the lines in UTC if the machine's zone equals UTC, whatever its name is.
+    found = re.findall(rf"\(in UTC\){TIME}", output) or re.findall(rf"(?:Next elapse|#\d+){TIME}", output)
+    if not found and "never" not in output:
+        raise Failure(f"systemd-analyze printed {output!r}")
+    return [int(datetime.fromisoformat(f"{text}Z").timestamp()) for text in found]
+
+
+def overdue_at(schedule: str) -> int:
+    """Return when the next backup is overdue, in seconds since 1970. That is now if the schedule has ended."""
+    now = int(time.time())
+    try:
+        times = next_times(schedule)
+    except Failure as error:
+        print(f"the next time is unknown, so a backup is expected within a day: {error}", file=sys.stderr)
+        times = [now + ASSUMED_INTERVAL_SECONDS]
+    if not times:
+        print("the schedule has ended", file=sys.stderr)
+        return now
+    return min([times[0] + LATE_SECONDS_MAX, *times[1:]])
 
 
 def main(job: dict[str, Any], data: Path, backups: Path) -> str:
