@@ -174,8 +174,9 @@ class Runner:
     def _schedule_backups(self, place: Placement) -> None:
         wanted = self.facts.schedule
         files = {f"job/{name}": content for name, content in wanted.files_for(place).items()}
-        if warning := self.site.run(place, "schedule_backups", wanted.schedule, wanted.remote, files=files).strip():
-            self.say(f"warning: {place}: {os.fsdecode(warning)}")
+        output = self.site.run(place, "schedule_backups", wanted.schedule, wanted.remote, files=files)
+        for line in os.fsdecode(output).splitlines():
+            self.say(f"warning: {place}: {line}")
 
     def _tls(self, name: str) -> Files:
         return {f"tls/{file}": data for file, data in certificates.files_of(self.site.pki, name).items()}

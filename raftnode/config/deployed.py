@@ -38,6 +38,8 @@ def backup_status(data_dir: str) -> BackupStatus | None:
         content = read_file(Path(path), missing_ok=True, opener=open_regular)
         if content is None or os.path.getmtime(path) < installed:
             return BackupStatus(int(installed) + FIRST_BACKUP_SECONDS)
+        if not content:
+            return BackupStatus(0, "it could not record its outcome, so its disk is probably full")
         return msgspec.json.decode(content, type=BackupStatus)
     except (SettingsError, OSError, ValueError, msgspec.DecodeError) as error:
         return BackupStatus(0, printable(f"its outcome cannot be read: {error}"))

@@ -1,10 +1,12 @@
 """The settings, the times, the copies and the order of scheduled backups."""
 
+import errno
 import hashlib
 import json
 import os
 import shutil
 import time
+from collections.abc import Callable
 from datetime import datetime
 from pathlib import Path
 
@@ -222,3 +224,31 @@ def test_the_record_of_the_deployment_replaces_its_copy(backups: Path) -> None:
         (backups / "deployment.json").write_bytes(content)
         os.utime(backups / "deployment.json", (0, 0))
         assert copy(backups) == {"a.snap": b"intact", "deployment.json": content}
+
+
+def fail_with(error: Exception) -> Callable[..., None]:
+    def fail(*_: object) -> None:
+        raise error
+
+    return fail
+
+
+@pytest.mark.parametrize("earlier", ["[0]", json.dumps([0, "a longer reason " * 9])], ids=["shorter", "longer"])
+def test_a_failure_is_recorded_without_a_new_file(backups: Path, monkeypatch: pytest.MonkeyPatch, earlier: str) -> None:
+    monkeypatch.setattr(backup, "save", fail_with(backup.Failure("full")))
+    (backups / "status.json").write_text(earlier)
+    (backups / "status.json.part").symlink_to("/dev/full")
+    assert backup.main(JOB, Path(), backups) == outcome(backups).failure == "full"
+    assert os.listdir(backups) == ["status.json"]
+
+
+def test_a_status_that_cannot_be_written_is_a_failure(backups: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(backup, "save", lambda *_: None)
+    monkeypatch.setattr(os, "fsync", fail_with(OSError(errno.ENOSPC, "full")))
+    assert "full" in backup.main(JOB, Path(), backups)
+    assert "disk" in outcome(backups).failure
+
+
+def test_an_unexpected_error_is_recorded(backups: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(backup, "save", fail_with(KeyError("content")))
+    assert backup.main(JOB, Path(), backups) == outcome(backups).failure == "KeyError('content')"

@@ -54,6 +54,8 @@ def test_the_job_follows_its_settings_and_the_doctor_reports_on_it(
     Path("prod/backup.toml").write_text(f'keep = 1\nremote = "{Path("off site").absolute()}"\n')
     site.deploy()
     assert warnings(site) == []
+    # The disk may be full by the time of the first job.
+    assert (site.root(1) / "var/lib/raftnode-backups/status.json").stat().st_size > 0
     with pytest.raises(subprocess.CalledProcessError):
         site.systemctl(1, "start raftnode-backup")
     assert warnings(site) == ["backup.copy-failed"]

@@ -14,6 +14,8 @@ import shutil
 import subprocess
 import sys
 import time
+import traceback
+from collections.abc import Callable
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -64,6 +66,29 @@ def write_json(path: Path, content: object) -> None:
         file.flush()
         os.fsync(file.fileno())
     os.replace(part, path)
+
+
+def overwrite_json(path: Path, content: object) -> None:
+    """Write into a file's present block, which works on most full disks. If that fails, leave the file empty."""
+    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT, 0o600)
+    try:
+        with open(descriptor, "w") as file:
+            file.write(json.dumps(content).ljust(os.fstat(descriptor).st_size))
+            file.flush()
+            os.fsync(descriptor)
+    except OSError:
+        os.truncate(path, 0)
+        raise
+
+
+def write_status(path: Path, status: object) -> None:
+    """Write the file that the node reads as a `BackupStatus`. An empty file counts as a failure. Raises OSError."""
+    try:
+        write_json(path, status)
+    except OSError:
+        # It may hold the disk's last inode.
+        Path(f"{path}.part").unlink(missing_ok=True)
+        overwrite_json(path, status)
 
 
 def room_for_backup(data: Path, backups: Path) -> int:
@@ -160,19 +185,28 @@ def overdue_at(schedule: str) -> int:
     return min([times[0] + LATE_SECONDS_MAX, *times[1:]])
 
 
-def main(job: dict[str, Any], data: Path, backups: Path) -> str:
-    """Write status.json, which the node reads as a `BackupStatus`. Return why the job failed; empty: it did not."""
-    failure = copy_failure = ""
+def failure_of(action: Callable[[], None]) -> str:
+    """Return why an action failed; empty if it succeeded."""
     try:
-        save(job, data, backups)
+        action()
     except (Failure, OSError) as error:
-        failure = str(error)
+        return str(error)
+    except Exception as error:
+        traceback.print_exc()
+        return repr(error)
+    return ""
+
+
+def main(job: dict[str, Any], data: Path, backups: Path) -> str:
+    """Run the job, and record its outcome. Return why it failed; empty if it succeeded."""
+    failure = failure_of(lambda: save(job, data, backups))
+    copy_failure = failure_of(lambda: copy(job, backups)) if job["remote"] else ""
+    status = [overdue_at(job["schedule"]), failure, copy_failure]
     try:
-        if job["remote"]:
-            copy(job, backups)
-    except Failure as error:
-        copy_failure = str(error)
-    write_json(backups / "status.json", [overdue_at(job["schedule"]), failure, copy_failure])
+        write_status(backups / "status.json", status)
+    except OSError as error:
+        print(f"cannot record the outcome: {error}", file=sys.stderr)
+        return failure or copy_failure or str(error)
     return failure or copy_failure
 
 

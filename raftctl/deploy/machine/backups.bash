@@ -50,7 +50,18 @@ WantedBy=timers.target
 UNIT
 }
 
-# Installs the timer, and begins a first backup. Prints a warning if there is one.
+# On a full disk, the job can record its failure only in a file that exists. The node ignores a file this old.
+reserve_backup_status() {
+  local status=$backup_dir/status.json
+  [ ! -s "$status" ] || return 0
+  echo '[0]' >status.json &&
+    touch -d @0 status.json &&
+    install -d -m 700 "$backup_dir" &&
+    install -p -m 600 -T status.json "$status" &&
+    chown --no-dereference --reference="$data" "$backup_dir" "$status"
+}
+
+# Installs the timer, and begins a first backup. Prints its warnings, one a line.
 step_schedule_backups() { # the schedule, and the remote if there is one
   local times
   if ! times=$(systemd-analyze calendar -- "$1" 2>&1) || [[ $times == *never* ]]; then
@@ -61,6 +72,7 @@ step_schedule_backups() { # the schedule, and the remote if there is one
   mkdir -p "$backup_job" "${backup_unit%/*}" tls
   install -m 600 -t "$backup_job" job/*
   chown --reference="$data" "$backup_job"/*
+  reserve_backup_status || echo "cannot write to $backup_dir: check that its disk is not full"
   print_backup_service >"$backup_unit.service"
   print_backup_timer "$1" >"$backup_unit.timer"
   systemctl daemon-reload
