@@ -175,8 +175,14 @@ class Runner:
         wanted = self.facts.schedule
         files = {f"job/{name}": content for name, content in wanted.files_for(place).items()}
         output = self.site.run(place, "schedule_backups", wanted.schedule, wanted.remote, files=files)
+        times = []
         for line in os.fsdecode(output).splitlines():
-            self.say(f"warning: {place}: {line}")
+            if line.startswith("next: "):
+                times.append(line.removeprefix("next: "))
+            else:
+                self.say(f"warning: {place}: {line}")
+        if times and not wanted.has_default_times:
+            self.say(f"next backups on {place.name}: {', '.join(times)}")
 
     def _tls(self, name: str) -> Files:
         return {f"tls/{file}": data for file, data in certificates.files_of(self.site.pki, name).items()}

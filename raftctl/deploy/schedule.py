@@ -33,6 +33,10 @@ class Schedule(NamedTuple):
     rclone_conf: bytes | None = None
     """None: the machines keep theirs. The file has secrets, so a colleague's directory may lack it."""
 
+    @property
+    def has_default_times(self) -> bool:
+        return self.schedule == Schedule().schedule
+
     def files_for(self, place: Placement) -> dict[str, bytes]:
         """Return the files of a machine's job."""
         job = {"node": place.name, "address": place.address, **{key: getattr(self, key) for key in _ALLOWED}}
@@ -46,7 +50,7 @@ class Schedule(NamedTuple):
         return all(digests.get(name) == hashlib.sha256(content).hexdigest() for name, content in files.items())
 
     def __str__(self) -> str:
-        when = "every 12 hours" if self.schedule == Schedule().schedule else self.schedule
+        when = "every 12 hours" if self.has_default_times else self.schedule
         return f"{when}, keep {self.keep}" + (f", copy to {self.remote}" if self.remote else "")
 
 

@@ -248,8 +248,15 @@ class DeploySession:
 
     def _say(self, text: str) -> None:
         with self._printing:
+            if text.startswith("next backups on "):
+                # The first machine's times stand for all. Only a machine with other times is named.
+                for_all = f"next backups: {text.partition(': ')[2]}"
+                if for_all in self.notes:
+                    return
+                if not any(earlier.startswith("next backups: ") for earlier in self.notes):
+                    text = for_all
             self._ctx.note(f"  {text}")
-            if text.startswith("warning: ") and text not in self.notes:
+            if text.startswith(("warning: ", "next backups")) and text not in self.notes:
                 self.notes.append(text)
 
 

@@ -26,7 +26,10 @@ PROGRAMS = {
     "journalctl": 'tail -n 8 "$RAFT_ROOT/journal"',
     "useradd": "",
     "chown": "",
-    "systemd-analyze": 'date -u -d "${NEXT_BACKUP:-12 hours}" "+Next elapse: %a %F %T UTC"',
+    # A test may put the output into a machine's file `calendar`.
+    "systemd-analyze": """
+        cat "$RAFT_ROOT/calendar" 2>/dev/null || date -u -d "${NEXT_BACKUP:-12 hours}" "+Next elapse: %a %F %T UTC"
+    """,
     # A remote without hashes or exact times. As in rclone, only an option makes it replace a file of the same size.
     "rclone": """
         test -s "$3" && options=$* && shift $(($# - 2)) && mkdir -p "$2" || exit

@@ -8,7 +8,7 @@ import pytest
 
 from raftctl.deploy import backups
 from raftctl.deploy.machine import backup as job
-from tests.deployment.loopback import Loopback
+from tests.deployment.loopback import FIRST, Loopback
 
 
 def names(site: Loopback) -> list[str]:
@@ -89,6 +89,26 @@ def test_the_job_follows_its_settings_and_the_doctor_reports_on_it(
     Path("prod/backup.toml").write_text('schedule = "off"\n')
     site.deploy()
     assert (warnings(site), names(site), (site.root(1) / "enabled.timer").exists()) == ([], [kept], False)
+
+
+def test_a_deployment_shows_the_next_times_of_a_new_schedule(site: Loopback) -> None:
+    site.write_file(1, 2)
+    assert "next backups" not in str(site.deploy(f"--package {FIRST}")["notes"])
+    times = ["Thu 2099-01-01 03:00:00", "Thu 2099-01-01 03:15:00", "Fri 2099-01-02 03:00:00"]
+
+    def notes(schedule: str, *zones: str) -> list[str]:
+        for number, zone in enumerate(zones, 1):
+            lines = ["Normalized form: Thu 2099-01-01 00:00:00"]
+            for label, time in zip(("Next elapse", "Iter. #2", "Iteration #3"), times, strict=True):
+                lines += [f"  {label}: {time} {zone}  ", f"  (in UTC): {time} UTC", "  From now: 72 years left"]
+            (site.root(number) / "calendar").write_text("\n".join(lines))
+        Path("prod/backup.toml").write_text(f'schedule = "{schedule}"')
+        return [note for note in site.deploy()["notes"] if "2099" in note]
+
+    assert notes("03:00,15:00", "WET", "WET") == ["next backups: " + ", ".join(f"{time} WET" for time in times)]
+    first, other = notes("3:00,15:00", "WET", "GMT")
+    assert first.startswith("next backups: ")
+    assert other.startswith("next backups on n2: " if "GMT" in other else "next backups on n1: ")
 
 
 def test_a_plan_shows_that_a_machine_or_a_setting_lowers_the_quota(site: Loopback) -> None:

@@ -61,10 +61,10 @@ reserve_backup_status() {
     chown --no-dereference --reference="$data" "$backup_dir" "$status"
 }
 
-# Installs the timer, and begins a first backup. Prints its warnings, one a line.
+# Installs the timer, and begins a first backup. Prints a line "next: TIME" for each next time, and any warnings.
 step_schedule_backups() { # the schedule, and the remote if there is one
   local times
-  if ! times=$(systemd-analyze calendar -- "$1" 2>&1) || [[ $times == *never* ]]; then
+  if ! times=$(SYSTEMD_COLORS=0 systemd-analyze calendar --iterations=3 -- "$1" 2>&1) || [[ $times == *never* ]]; then
     fail "systemd finds no next time for the schedule '$1'" "correct backup.toml: see CALENDAR EVENTS in systemd.time(7)"
   fi
   # The report shows the job only with this file, so the next run repeats an interrupted step.
@@ -82,6 +82,7 @@ step_schedule_backups() { # the schedule, and the remote if there is one
   chmod 600 tls/backup-status
   put_tls "$data"
   systemctl start --no-block raftnode-backup.service
+  sed -nE 's/^ *(Next elapse|Iter.* #[0-9]+): (.*[^ ]) *$/next: \2/p' <<<"$times"
   [ -z "${2:-}" ] || type -P rclone >/dev/null || echo "the backups are not copied until you install rclone there"
 }
 
