@@ -62,6 +62,7 @@ def test_the_job_follows_its_settings_and_the_doctor_reports_on_it(
 
     Path("prod/rclone.conf").write_text("secret")
     site.deploy()
+    assert (site.root(1) / "etc/raftnode-backup/rclone.conf").stat().st_mode & 0o077 == 0
     assert "secret" not in (site.data(1) / "tls/deployment.json").read_text()
     with monkeypatch.context() as patch:
         patch.setenv("NEXT_BACKUP", "2 hours ago")
@@ -89,6 +90,21 @@ def test_the_job_follows_its_settings_and_the_doctor_reports_on_it(
     Path("prod/backup.toml").write_text('schedule = "off"\n')
     site.deploy()
     assert (warnings(site), names(site), (site.root(1) / "enabled.timer").exists()) == ([], [kept], False)
+
+
+def test_a_node_without_a_leader_keeps_its_backups(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
+    site.form(1, 2)
+    site.systemctl(1, "start raftnode-backup")
+    directory = site.root(1) / "var/lib/raftnode-backups"
+    (good,) = directory.glob("*.snap")
+    # After a restart, n1 cannot still take itself or n2 for the leader.
+    site.power_off(2)
+    site.systemctl(1, "restart")
+    monkeypatch.setattr(job, "CLUSTER_TIMEOUT", "5s")
+    settings = {"node": "n1", "address": f"127.0.0.1:{site.port}", "keep": 1, "remote": "", "schedule": "daily"}
+    failure = job.main(settings, site.data(1), directory)
+    assert list(directory.glob("*.snap")) == [good]
+    assert "leader" in failure
 
 
 def test_a_deployment_shows_the_next_times_of_a_new_schedule(site: Loopback) -> None:

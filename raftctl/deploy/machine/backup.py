@@ -26,6 +26,7 @@ DEPLOYMENT = "deployment.json"
 RESERVE_BYTES_MAX = 10 << 30
 """A tenth of the disk stays free, or this much. With less, `doctor` calls the disk nearly full."""
 COMMAND_SECONDS_MAX = 3600
+CLUSTER_TIMEOUT = "2m"
 LATE_SECONDS_MAX = 3600
 """A backup is overdue this long after its time, or at the time of the following one."""
 ASSUMED_INTERVAL_SECONDS = 24 * 3600
@@ -106,7 +107,7 @@ def save(job: dict[str, Any], data: Path, backups: Path) -> None:
     """Save a backup, with its description beside it. Raises Failure or OSError."""
     for leftover in backups.glob("*.part"):
         leftover.unlink()
-    options = ("-e", job["address"], "--credentials", data / "tls", "--timeout", "2m", "-o", "json")
+    options = ("-e", job["address"], "--credentials", data / "tls", "--timeout", CLUSTER_TIMEOUT, "-o", "json")
     # A node without a leader would replace the backups with ever more copies of a stale state.
     run(*RAFTCTL, "wait", "--leader", "--up", job["node"], *options)
     # The data may have grown since the last snapshot, so the kernel enforces the limit.
