@@ -153,13 +153,13 @@ def copy(job: dict[str, Any], backups: Path) -> None:
             check_intact(backup)
             intact.append(backup.name)
         except (Failure, OSError) as error:
-            left_out.append(f"{backup} ({error})")
+            left_out.append(f"{backup.name} ({error})")
     # Many remotes round a file's time. If a remote has no hashes, --checksum compares only the sizes.
     run(*rclone, "--checksum", "--", backups, remote, stdin="\n".join(intact))
     if (backups / DEPLOYMENT).exists():
         run(*rclone, "--ignore-times", "--", backups, remote, stdin=DEPLOYMENT)
     if left_out:
-        raise Failure(f"only damaged files were left out; delete {', '.join(left_out)}")
+        raise Failure(f"only these damaged or unreadable files were left out: {', '.join(left_out)}")
 
 
 def next_times(schedule: str) -> list[int]:
