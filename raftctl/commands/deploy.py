@@ -1,8 +1,7 @@
 """raftctl deploy: make the machines match the directory of a cluster file."""
 
 import os
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Final
@@ -13,11 +12,11 @@ from raftctl.cli.options import YES
 from raftctl.deploy import retrieval
 from raftctl.deploy.adoption import Adoption
 from raftctl.deploy.facts import Wishes
+from raftctl.deploy.locks import Locks
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.records import is_own_context
 from raftctl.deploy.session import DeploySession, confirm_plan, plan_lines
 from raftctl.deploy.site import Site
-from raftctl.deploy.state import only_run
 from raftctl.deploy.steps import Do, Plan
 from raftctl.local.atomic_write import cannot_write
 from raftctl.local.contexts import config_path, load_contexts
@@ -29,8 +28,8 @@ from raftnode.cli_common.text import printable
 
 TASKS: Final = ("remove", "restore", "recover", "upgrade", "restart", "gateway")
 EXCLUSIONS: Final = {
-    "adopt": (*TASKS, "retire", "forget"),
-    "list_backups": (*TASKS, "retire", "forget", "adopt"),
+    "adopt": (*TASKS, "retire", "forget", "stop"),
+    "list_backups": (*TASKS, "retire", "forget", "stop", "adopt"),
     "retire": TASKS,
     "restart": ("no_restart", "restore", "recover"),
 }
@@ -55,7 +54,7 @@ def deploy(
     short_revisions: Annotated[
         bool, Opt("--short-revisions", "State that revisions never had 16 digits.", minor=True)
     ] = False,
-    forget: Annotated[tuple[str, ...], Opt("--forget", "Stop looking for a lost node.", "NODE", minor=True)] = (),
+    forget: Annotated[tuple[str, ...], Opt("--forget", "Stop looking for an old node.", "NODE", minor=True)] = (),
     upgrade: Annotated[bool, Opt("--upgrade", "Install and restart, one machine at a time.")] = False,
     package: Annotated[str | None, Opt("--package", "A result of packaging/build.sh, or a checkout.", "FILE")] = None,
     no_restart: Annotated[bool, Opt("--no-restart", "Restart no running node or gateway.", minor=True)] = False,
@@ -101,14 +100,17 @@ def deploy(
             stop=stop,
             short_revisions=short_revisions,
         )
+        locks = Locks(Path(file), machines)
         if not dry_run:
-            stack.enter_context(_locked(Path(file), machines, creates=bool(adopt)))
-        adopted = _adopt(ctx, Path(file), adopt, machines) if adopt is not None else None
+            if adopt:
+                _make_directory(Path(file))
+            stack.enter_context(locks)
+        adopted = _adopt(ctx, Path(file), adopt, machines, locks) if adopt is not None else None
         if adopted and dry_run:
             ctx.output.emit(_report(ctx, adopted, [p.address for p in adopted.state.members], is_changed=False))
             return
         site = Site(file, machines, package)
-        session = DeploySession(ctx, site, wishes, backup, yes=yes)
+        session = DeploySession(ctx, site, wishes, backup, locks, yes=yes)
         if adopted:
             session.done, session.notes, session.is_changed = adopted.steps, adopted.notes, bool(adopted.steps)
         ctx.note(f"checking {', '.join(node.name for node in site.file.nodes)}")
@@ -120,37 +122,35 @@ def deploy(
     if plan.left:
         kind = UnknownOutcomeError if session.is_changed else RefusedError
         code = session.failure.code if session.failure else "E_INCOMPLETE"
-        error = kind(
-            f"not all machines match {file}", plan.left[0], "correct that; " + _repeat(ctx, session), code=code
-        )
+        advice = "correct that; " + (advise("then", "deploy", file) if adopt else _repeat(ctx, session))
+        error = kind(f"not all machines match {file}", plan.left[0], advice, code=code)
         error.details = plan.left[1:]
+        if session.failure and session.way_back:
+            error.details = (*error.details, session.way_back)
         raise error
 
 
-@contextmanager
-def _locked(path: Path, machines: Machines, *, creates: bool) -> Iterator[None]:
-    """Lock the directory, and the machines as they are asked. `creates`: the directory may be missing."""
-    if creates:
-        try:
-            path.parent.mkdir(0o700, parents=True, exist_ok=True)
-        except OSError as error:
-            raise cannot_write(str(path), error) from error
-    # Without a directory, reading the cluster file gives the better error.
-    with only_run(path) if path.parent.is_dir() else nullcontext(), machines.locking():
-        yield
+def _make_directory(path: Path) -> None:
+    try:
+        path.parent.mkdir(0o700, parents=True, exist_ok=True)
+    except OSError as error:
+        raise cannot_write(str(path), error) from error
 
 
-def _adopt(ctx: CommandContext, path: Path, host: str, machines: Machines) -> Plan:
+def _adopt(ctx: CommandContext, path: Path, host: str, machines: Machines, locks: Locks) -> Plan:
     """Make the directory match the machines, unless this is a dry run. Return that as a plan."""
-    adoption = Adoption(path, host, machines)
+    adoption = Adoption(path, host, machines, yes=ctx.option("yes"))
     plan = adoption.plan()
-    if not ctx.option("dry_run"):
-        ctx.note(*plan_lines(plan))
-        if plan.question and not ctx.option("yes"):
-            confirm_plan(ctx, plan)
-        if plan.steps and (aside := adoption.write()):
-            plan.notes.append(f"your former files are in {aside}; copy any edits from there, and deploy")
-            ctx.note(plan.notes[-1])
+    if ctx.option("dry_run"):
+        return plan
+    ctx.note(*plan_lines(plan))
+    if plan.question and not ctx.option("yes"):
+        confirm_plan(ctx, plan, locks)
+        adoption = Adoption(path, host, machines, yes=True)
+        plan = adoption.plan()
+    if plan.steps and (aside := adoption.write()):
+        plan.notes.append(f"your former files are in {aside}; copy any edits from there, and deploy")
+        ctx.note(plan.notes[-1])
     return plan
 
 
@@ -161,8 +161,6 @@ def _check_options(ctx: CommandContext) -> None:
             if ctx.option(name) and is_given:
                 what = f"--{name.replace('_', '-')} and --{other.replace('_', '-')} cannot be used together"
                 raise UsageError(what, "they are different tasks", "use only one of them")
-    if ctx.option("stop") and not (ctx.option("restore") or ctx.option("retire")):
-        raise UsageError("--stop needs --restore or --retire", "nothing else stops a working cluster", "leave it out")
     given = [f"--{name}" for name in ("remove", "restore", "recover") if ctx.option(name)]
     if len(given) > 1:
         why = "a new cluster has exactly the nodes of the file, and one source"
@@ -197,7 +195,7 @@ def _run(ctx: CommandContext, session: DeploySession) -> Plan:
             raise
         advice = join("; ", filter(None, (error.next_step, _repeat(ctx, session))))
         partial = UnknownOutcomeError(error.what, error.why, advice, code=error.code)
-        partial.details = (*error.details, progress())
+        partial.details = (*error.details, progress(), *filter(None, [session.way_back]))
         raise partial from None
     except OSError as error:
         kind = UnknownOutcomeError if session.is_changed else UsageError

@@ -9,6 +9,8 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from raftctl.deploy.certificates import authorities_except, key_advice
+from raftctl.deploy.clocks import check_signing_clock
 from raftctl.deploy.facts import MachineReport
 from raftctl.deploy.lineage import includes, overruling, revocations_in
 from raftctl.deploy.machines import Machines
@@ -24,7 +26,7 @@ from raftctl.deploy.state import (
     load_state,
     save_state,
     state_path,
-    write_gitignore,
+    update_gitignore,
 )
 from raftctl.deploy.steps import Do, Plan
 from raftctl.local.atomic_write import whole_file
@@ -37,9 +39,12 @@ from raftnode.wire.address import parse_address
 
 
 class Adoption:
-    """The constructor asks the machines, and only `write()` changes anything. Both raise CommandError."""
+    """The constructor asks the machines, and only `write()` changes anything. Both raise CommandError.
 
-    def __init__(self, path: Path, host: str, machines: Machines) -> None:
+    A clone lacks the CA's key by design, so a directory that has a ca.crt gets a new CA only with `yes`.
+    """
+
+    def __init__(self, path: Path, host: str, machines: Machines, *, yes: bool = False) -> None:
         self.notes: list[str] = []
         self._path = path
         self._machines = machines
@@ -47,6 +52,7 @@ class Adoption:
         self._reports: dict[Placement, MachineReport] = {}
         """The answers of the machines that a record names, if they belong to this cluster."""
         self._asked_hosts: set[str] = set()
+        self._host = host
 
         place = _place_at(host)
         reports, failures = machines.reports([place])
@@ -61,13 +67,16 @@ class Adoption:
         record = self._first.deployment
         if record is None:
             record = self._derive_record(place)
-        self.deployment = self._newest(record)
+        self.deployment = self._with_all_losses(self._newest(record))
         self._texts = self._wanted_texts()
 
-        self.is_key_lost = False
-        """Whether the directory lacks the key of every CA that the cluster trusts."""
-        if authorities := self._authorities():
-            self.is_key_lost = self._pki.signer_of(self._pki.key_file, authorities.encode()) is None
+        authorities, lost = self._authorities().encode(), self.deployment.state.lost_authorities
+        signer = self._pki.signer_of(self._pki.key_file, authorities) if authorities else None
+        self._lacks_key = bool(authorities) and (signer is None or signer.certificate.issuer in lost)
+        self.is_key_lost = self._lacks_key and signer is None and (yes or not self._pki.exists)
+        """Whether a new CA is made. A key that is known to be lost shows that a colleague has made one already."""
+        if self.is_key_lost:
+            check_signing_clock(self._reports)
 
     def _check_name(self, host: str) -> None:
         """Refuse a machine without a cluster, and a directory of another cluster."""
@@ -139,6 +148,12 @@ class Adoption:
         state = replace(record.state, stamp=overruling(stamp, diverged.values()))
         return replace(record, state=state)
 
+    def _with_all_losses(self, record: Deployment) -> Deployment:
+        """Return the record with every lost CA that the directory or a machine knows of."""
+        states = [found.state for report in self._reports.values() if (found := report.deployment)]
+        lost = (name for state in (self._own_state(), *states) for name in state.lost_authorities)
+        return replace(record, state=record.state.with_lost_authorities(lost))
+
     def _member_reports(self) -> dict[Placement, MachineReport]:
         members = self.deployment.state.members
         return {place: report for place, report in self._reports.items() if place in members}
@@ -152,9 +167,17 @@ class Adoption:
         return recorded
 
     def _authorities(self) -> str:
-        """Return ca.crt."""
+        """Return ca.crt. If the record has only lost CAs, add the successors that the directory or a machine has."""
         texts = [report.authorities for report in self._member_reports().values()]
-        return self._in_use(texts, self.deployment.authorities)
+        text = self._in_use(texts, self.deployment.authorities)
+        lost = self.deployment.state.lost_authorities
+        if not lost or authorities_except(text, lost):
+            return text
+        others = [
+            _text_of(self._pki.authorities_file) or "",
+            *(report.authorities for report in self._reports.values()),
+        ]
+        return text + "".join(dict.fromkeys(pem for other in others for pem in authorities_except(other, lost)))
 
     def _access(self) -> str:
         """Return access.toml with every revocation that a machine or the directory has."""
@@ -226,6 +249,8 @@ class Adoption:
         if self.is_key_lost:
             plan.notes.append(f"{self._pki.key_file} is missing, or another CA's; if a copy exists, put it there first")
             plan.question = f"make cluster {self.name} trust a new CA beside the one whose key is lost"
+        elif self._lacks_key:
+            plan.notes.append("to issue certificates from here, " + key_advice(self._pki, self._path, self._host))
         return plan
 
     def write(self) -> Path | None:
@@ -236,14 +261,14 @@ class Adoption:
         pki, state = self._pki, self.deployment.state
         changes = self._changes()
         aside = self._keep_aside([path for path in changes if path.exists()])
-        write_gitignore(self._path)
+        update_gitignore(self._path)
         pki.directory.mkdir(0o700, exist_ok=True)
         for path in changes:
             if path in self._texts:
                 _write(path, self._texts[path])
         with pki.changing():
             if self.is_key_lost:
-                state = replace(state, lost_authorities=tuple(pki.authority_names))
+                state = state.with_lost_authorities(pki.authority_names)
                 pki.replace_lost_key()
             if pki.exists:
                 pki.update_copies(pki.authorities_file, pki.authorities_file.name)

@@ -4,7 +4,6 @@ import hashlib
 import json
 import math
 import tempfile
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -16,15 +15,17 @@ from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts
 from raftctl.deploy.revisions import Evidence
 from raftctl.deploy.site import Site, run_quietly
-from raftctl.deploy.state import Placement
+from raftctl.deploy.state import Deployment, Placement, decode_deployment
 from raftctl.offline.data_dir import chunks_of, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import read_ttls
 from raftctl.output.text import human_duration
-from raftctl.recovery.dated_id import LONG, SHORT, index_of, scale_of
+from raftctl.recovery.dated_id import index_of, scale_of
 from raftctl.recovery.survivors import DAMAGED, Survivor, mark_reformatted, rank, read_survivor, remarks
 from raftctl.snapshots.files import level_of, machine_of, opened, sha256_of
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, RefusedError, Unreachable
+from raftnode.config import data_files
+from raftnode.config.settings import read_file
 from raftnode.wire.counted import counted
 from raftnode.wire.kv import SHORT_TTL_MS_MAX
 
@@ -44,6 +45,12 @@ class Backup(NamedTuple):
     keys: int
     created_at: str
 
+    @property
+    def record(self) -> Deployment | None:
+        """The record that the backups' job has left beside the file."""
+        path = self.path.with_name(data_files.DEPLOYMENT)
+        return decode_deployment(read_file(path, missing_ok=True) or b"")
+
 
 def read_backup(path: Path) -> Backup:
     """Verify a whole backup. Raises CommandError."""
@@ -55,18 +62,7 @@ def read_backup(path: Path) -> Backup:
             advice = "see RESTORE A BACKUP in raftnode-embedded(7)"
             raise RefusedError(f"cannot deploy {path}", why, advice, code="E_MACHINE")
         longest = max((ttl for _, ttl in read_ttls(chunks_of(stored)) if ttl <= SHORT_TTL_MS_MAX), default=0)
-    check_clock(stored.index)
     return Backup(path, sha256_of(str(path)), stored.cluster_id, stored.index, longest, level, keys, stored.created_at)
-
-
-def check_clock(index: int) -> None:
-    """Raise RefusedError if a log that begins at the present time would not begin after `index`."""
-    if index >= LONG.index_at(time.time()):
-        raise RefusedError(
-            "the old log is ahead of this machine's clock",
-            f"it reaches index {index}, so the new cluster would repeat revisions and lock tokens",
-            "check the clock: date -u; if it is correct, see RESTORE A BACKUP BY HAND in raft-operations(7)",
-        )
 
 
 def _holders(facts: Facts) -> list[Placement]:
@@ -82,15 +78,17 @@ def examine(site: Site, facts: Facts, backup: Backup) -> tuple[Evidence, int]:
     outputs, _ = site.machines.each(_holders(facts), lambda place: site.run(place, "examine"))
     records = [json.loads(output) for output in outputs.values() if output.strip()]
     reached = max((found["last_index"] or 0 for record in records for found in record["directories"]), default=0)
-    check_clock(reached)
     evidence = Evidence(backup.cluster_id, max(backup.last_index, reached), has_log=reached > 0)
     ttls = [record.get("longest_ttl_ms") or 0 for record in records if record["best"]]
     return evidence, math.ceil(max(backup.longest_ttl_ms, *(ttls or [UNKNOWN_TTL_MS])) / 1000)
 
 
 def restore_options(cluster_id: str, backup: Path) -> list[str]:
-    """Return the options of `snapshot restore`. Without them, a machine before 0.5.0 would ignore a short id's time."""
-    if scale_of(cluster_id) is not SHORT:
+    """Return the options of `snapshot restore`. Without them, a machine would refuse an id ahead of its clock.
+
+    One before 0.5.0 would also ignore a short id's time.
+    """
+    if scale_of(cluster_id) is None:
         return []
     with opened(str(backup)) as (stored, _):
         return [f"--skip-indexes={(index_of(cluster_id) or 0) - stored.index}"]
@@ -123,7 +121,6 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
                 restore_advice(facts),
                 code="E_EMPTY",
             )
-        check_clock(ranked[0].last_index)
         yield ranked
 
 
@@ -149,19 +146,17 @@ def undo_file(site: Site, replaced_id: str, source: str) -> Path:
 
 
 def undo_advice(site: Site, path: Path) -> str:
-    login = ("--user", site.machines.user) if site.machines.user else ()
-    return advise("to return to the data before this restore", "deploy", site.path, *login, "--restore", path)
+    return advise("to return to the data before this restore", "deploy", site.path, *site.login, "--restore", path)
 
 
 def comparison(site: Site, facts: Facts, backup: Backup) -> list[str]:
     """Return lines that show a backup beside the cluster that it would replace."""
-    age = human_duration(max(0.0, time.time() - datetime.fromisoformat(backup.created_at).timestamp()))
+    age = human_duration(max(0.0, facts.now - datetime.fromisoformat(backup.created_at).timestamp()))
     lines = [
         f"backup: cluster {backup.cluster_id or '-'}, {counted(backup.keys, 'key')}, entry {backup.last_index}, "
         f"taken {age} ago at {backup.created_at}"
     ]
     if facts.view:
-        check_clock(facts.view.commit_index)
         lines.append(f"live:   cluster {facts.cluster_id}, {_live_keys(site, facts)}, entry {facts.view.commit_index}")
     elif facts.cluster_id:
         lines.append(f"live:   cluster {facts.cluster_id}, which does not answer")

@@ -10,6 +10,8 @@ from raftnode.cli_common.advice import Advice, advise
 
 _FILE: Final = re.compile(r"(?a)([\w.-]+)-(\d{4})(\d\d)(\d\d)T(\d\d)(\d\d)(\d\d\.\d{3})Z\.snap")
 """The names that `snapshot save --to` gives."""
+STAGED: Final = "unfinished.snap"
+"""The name for the backup that an unfinished restore has left on a machine."""
 
 
 class KeptBackup(NamedTuple):
@@ -28,6 +30,21 @@ class KeptBackup(NamedTuple):
 def is_backup_name(word: str) -> bool:
     """Return whether a word looks like `KeptBackup.name`, with or without the node."""
     return _FILE.fullmatch(word.split("/", 1)[-1]) is not None
+
+
+def is_backup_of(cluster: str, stored: BackupFile) -> bool:
+    named = _FILE.fullmatch(stored.file)
+    return named is not None and named[1] == cluster
+
+
+def staged_holders(facts: Facts, sha256: str) -> list[Placement]:
+    """Return the machines that have kept this backup for an unfinished restore."""
+    return [p for p in facts.places if p.host in facts.reports and facts.reports[p.host].staged_sha256 == sha256]
+
+
+def staged_name(facts: Facts, sha256: str) -> str:
+    """Return the argument of --restore for such a backup; "" if no machine has it."""
+    return next((f"{place.name}/{STAGED}" for place in staged_holders(facts, sha256)), "")
 
 
 def kept_backups(

@@ -3,21 +3,22 @@
 import hashlib
 import os
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from raftctl.deploy.clocks import check_signing_clock
 from raftctl.deploy.facts import Facts, IssuedFiles, MachineReport, place_of
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import State
 from raftctl.deploy.steps import ADMIN
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, is_due, lifetime_days
-from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import UsageError
-from raftnode.config.access_file import render_revoked
+from raftnode.cli_common.advice import Advice, advise, join, raftctl
+from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.cluster_file import ClusterFile
+from raftnode.wire import pem
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import CLIENT, NODE, Identity
 from raftnode.wire.tls import Certificate, TlsError
@@ -33,30 +34,56 @@ def files_of(pki: "Pki", name: str) -> dict[str, bytes]:
 
 def with_certificates(pki: "Pki", facts: Facts) -> Facts:
     """Return the facts with what pki/ has, and how the machines differ from it."""
+    facts = replace(facts, cannot_sign=_signing_obstacle(pki, facts))
     if not pki.exists:
         return facts
     own, reports = _authorities(pki), facts.own_reports
     services = {
         place.name + suffix: (place, service.certificate)
         for place in (*facts.members, *facts.places)
-        if (report := reports.get(place.host)) and report.identity and report.identity.node_name == place.name
+        # An unfinished restore sets the identity aside, and leaves the certificate.
+        if (report := reports.get(place.host)) and (not report.identity or report.identity.node_name == place.name)
         for suffix, service in (("", report.node), (GATEWAY_SUFFIX, report.gateway))
     }
     return replace(
         facts,
         certificates=issued_files(pki, facts.state.lost_authorities),
         revoked=pki.access.revoked_serials,
-        newer={name: place for name, (place, pem) in services.items() if _is_newer(pki, name, pem)},
+        newer={name: place for name, (place, text) in services.items() if _is_newer(pki, name, text)},
         distrusting=tuple(host for host, report in reports.items() if own - _blocks(report.authorities)),
     )
 
 
-def _is_newer(pki: "Pki", name: str, pem: str) -> bool:
+def _signing_obstacle(pki: "Pki", facts: Facts) -> CommandError | None:
+    """Return why no certificate can be issued now, and how to go on."""
+    try:
+        check_signing_clock(facts.listed_reports)
+        if pki.exists:
+            pki.check_can_sign()
+    except UsageError as error:
+        error.next_step = key_advice(pki, facts.file.path, next(iter(facts.deployments or facts.own_reports), ""))
+        return error
+    except CommandError as error:
+        return error
+    return None
+
+
+def key_advice(pki: "Pki", path: Path, host: str) -> Advice:
+    """Return how to get a key that may sign. `host` is a machine to adopt; "": none has the cluster's record."""
+    remove = f"delete {pki.key_file}, and " if os.path.lexists(pki.key_file) else ""
+    reason = f"copy the CA's current key to {pki.key_file}; if no copy is left, {remove}make a new CA"
+    if host:
+        return advise(reason, "deploy", path, "--adopt", host, "--yes")
+    steps = (raftctl("tls init --rotate", step, "-f", path) for step in ("trust", "sign"))
+    return f"{reason}: " + join("; ", steps)
+
+
+def _is_newer(pki: "Pki", name: str, text: str) -> bool:
     """Return whether a machine's certificate comes from another copy of the directory, which has renewed it."""
     from raftctl.pki.certificates import read_certificates
 
     try:
-        found = read_certificates(pem.encode())[0]
+        found = read_certificates(text.encode())[0]
         if found.identity.name != name or pki.is_revoked(found) or found.issuer not in pki.authority_names:
             return False
     except (ValueError, TlsError):
@@ -87,6 +114,8 @@ def rotation_advice(pki: "Pki", state: State, path: Path) -> list[str]:
     if not pki.exists or set(state.lost_authorities).isdisjoint(pki.authority_names):
         return []
     clients = [client for client in pki.absent_clients(state.lost_authorities) if client.name != ADMIN]
+    if not pki.can_sign:
+        return ["warning: the nodes still trust a CA whose key is lost; finish the rotation where the new CA's key is"]
     return [
         "warning: the nodes still trust a CA whose key is lost; to finish the rotation:",
         f"  1. give each client the new {pki.authorities_file}, and a new certificate if it uses one",
@@ -148,12 +177,27 @@ def check_authority(pki: "Pki", file: ClusterFile, reports: Mapping[str, Machine
     raise UsageError(f"{pki.directory} does not belong to cluster {file.name}", why, advice, code="E_TLS_FILES")
 
 
+def shares_authority(pki: "Pki", authorities: str) -> bool:
+    """Return whether the text of a ca.crt has a CA that pki/ trusts."""
+    return not _authorities(pki).isdisjoint(_blocks(authorities))
+
+
+def authorities_except(authorities: str, names: Collection[str]) -> list[str]:
+    """Return the other certificates in the text of a ca.crt; none if it is damaged."""
+    from raftctl.pki.certificates import subjects_of
+
+    try:
+        return [text for text in pem.certificates(authorities) if subjects_of(text.encode())[0] not in names]
+    except ValueError:
+        return []
+
+
 def _authorities(pki: "Pki") -> set[str]:
     return _blocks(pki.read(pki.authorities_file).decode(errors="replace")) if pki.exists else set()
 
 
-def _blocks(pem: str) -> set[str]:
-    return {"".join(part.partition("-----")[0].split()) for part in pem.split("-----BEGIN CERTIFICATE-----")[1:]}
+def _blocks(text: str) -> set[str]:
+    return {"".join(part.partition("-----")[0].split()) for part in text.split("-----BEGIN CERTIFICATE-----")[1:]}
 
 
 def admin_credentials(pki: "Pki") -> str:
@@ -165,6 +209,14 @@ def admin_credentials(pki: "Pki") -> str:
         if pki.is_valid(found) and (found.identity.kind == NODE or "admin" in found.identity.roles)
     ]
     return os.path.abspath(pki.directory / min(able)[-1]) if able else ""
+
+
+def check_names(pki: "Pki", names: Iterable[str]) -> None:
+    """Raise CommandError if a damaged certificate or another file is in the way of a new certificate."""
+    current = pki.current
+    for name in names:
+        if name not in current:
+            pki.check_name(name)
 
 
 def issue(pki: "Pki", file: ClusterFile, names: Collection[str]) -> None:
@@ -186,8 +238,3 @@ def issue(pki: "Pki", file: ClusterFile, names: Collection[str]) -> None:
             else:
                 identity, days = pki.current[name].identity, lifetime_days(pki.current[name])
             pki.issue(identity, days, pki.signer, *dict.fromkeys(own))
-
-
-def revoke(pki: "Pki", serials: Collection[str]) -> None:
-    with pki.changing():
-        pki.add_access("\n".join(render_revoked("serial", serial) for serial in serials))

@@ -9,7 +9,8 @@ import msgspec
 
 from raftctl.cluster.view import View
 from raftctl.deploy.schedule import Schedule
-from raftctl.deploy.state import RESCUE, Deployment, Placement, State
+from raftctl.deploy.state import RESCUE, Deployment, Placement, State, decode_deployment
+from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
 
@@ -31,7 +32,7 @@ class Wishes:
     retire: bool = False
     adopt: bool = False
     stop: tuple[str, ...] = ()
-    """The hosts outside the file whose working cluster may be stopped."""
+    """The hosts of a cluster outside the file that may be stopped: see outsiders.py."""
     short_revisions: bool = False
 
     @property
@@ -117,7 +118,9 @@ class MachineReport(msgspec.Struct, frozen=True):
     gateway: ServiceReport = ServiceReport()
     access: str = ""
     record: str = ""
-    """The text of `deployment`."""
+    """The text of `deployment` in the data directory. Version 0.5.0 reads and writes only this one."""
+    spare_record: str = ""
+    """The copy beside the backups."""
     data_dir: str = ""
     level: int = 1
     """The feature level of the data."""
@@ -129,14 +132,25 @@ class MachineReport(msgspec.Struct, frozen=True):
     memory_bytes: int = 0
     is_restored: bool = False
     """Whether the data directory was made from a backup."""
+    staged_sha256: str = ""
+    """Of the verified backup that an unfinished restore has left; "": there is none."""
+    clock: float = 0.0
+    """Its time in seconds since 1970; 0: unknown."""
+    clock_ahead_s: float = 0.0
+    """How far that was ahead of this computer's when the report arrived."""
 
     @property
     def deployment(self) -> Deployment | None:
-        """None: the record is missing or damaged, so the next run replaces it."""
-        try:
-            return msgspec.json.decode(self.record, type=Deployment)
-        except msgspec.DecodeError:
-            return None
+        """The newer record. None: both are missing or damaged, so the next run replaces them."""
+        own, spare = decode_deployment(self.record), decode_deployment(self.spare_record)
+        if own is None or spare is None:
+            return own or spare
+        return spare if own.state.stamp.id in spare.state.stamp.ancestors else own
+
+    @property
+    def is_wiped(self) -> bool:
+        """Whether nothing of a deployment is left in the data directory."""
+        return not (self.identity or self.record)
 
     @property
     def runs_package(self) -> bool:
@@ -163,6 +177,16 @@ class IssuedFiles(NamedTuple):
     """All certificates of this name that are not revoked."""
     is_due: bool = False
     """Whether it must be renewed."""
+
+
+class Inheritance(NamedTuple):
+    """What the directory must take over from the records of other copies: see inheritance.py."""
+
+    revocations: tuple[tuple[str, str], ...] = ()
+    """The key and the value of each entry for access.toml."""
+    lost_authorities: tuple[str, ...] = ()
+    cluster_ids: tuple[str, ...] = ()
+    """The clusters that they know."""
 
 
 @dataclass(frozen=True)
@@ -199,6 +223,11 @@ class Facts:
     schedule: Schedule = field(default_factory=Schedule)
     gateway_arguments: tuple[str, ...] = ()
     """The options from gateway.toml."""
+    cannot_sign: CommandError | None = None
+    """Why this directory cannot issue a certificate now."""
+    inheritance: Inheritance = field(default_factory=Inheritance)
+    now: float = 0.0
+    """The machines' time at the survey, in seconds since 1970."""
 
     @cached_property
     def own_reports(self) -> dict[str, MachineReport]:
@@ -207,6 +236,9 @@ class Facts:
 
         def is_own(host: str, report: MachineReport) -> bool:
             recorded = found.state if (found := report.deployment) else State()
+            if report.is_wiped and all(place.host != host for place in state.members):
+                # It was wiped for another use, such as after a restore drill, so its record is history.
+                return False
             if found and recorded.stamp.lineage == state.stamp.lineage:
                 return True
             if report.identity:
@@ -218,8 +250,36 @@ class Facts:
 
     @cached_property
     def deployments(self) -> dict[str, Deployment]:
-        """The records on those machines, by host."""
-        return {host: found for host, report in self.own_reports.items() if (found := report.deployment)}
+        """The records on those machines, by host, except on those that were left behind."""
+        reports = {host: report for host, report in self.own_reports.items() if host not in self.left_behind}
+        return {host: found for host, report in reports.items() if (found := report.deployment)}
+
+    @cached_property
+    def left_behind(self) -> set[str]:
+        """The hosts of a cluster that this directory has replaced elsewhere, without reaching them.
+
+        That was a disaster or a drill, and only the operator knows which.
+        """
+        state = self.state
+        members, unstopped = ({place.host for place in places} for places in (state.members, state.unstopped))
+        found = set()
+        for host, report in self.own_reports.items():
+            recorded = record.state if (record := report.deployment) else State(members=state.unstopped)
+            cluster_id = report.cluster_id if report.has_run else recorded.cluster_id
+            is_replaced = cluster_id in state.old_ids or (
+                host in unstopped and cluster_id not in ("", state.cluster_id)
+            )
+            is_told = cluster_id in recorded.old_ids
+            is_reused = not report.node.is_on and any(place.host == host for place in self.places)
+            is_elsewhere = members.isdisjoint({host, *(place.host for place in recorded.members)})
+            if is_replaced and is_elsewhere and not is_told and not is_reused:
+                found.add(host)
+        return found
+
+    @property
+    def is_catching_up(self) -> bool:
+        """Whether the next plan only brings pki/ up to date."""
+        return bool(self.newer or self.inheritance.revocations or self.inheritance.lost_authorities)
 
     @property
     def level(self) -> int:
@@ -231,6 +291,11 @@ class Facts:
     def places(self) -> list[Placement]:
         """The nodes of the file."""
         return [place_of(node) for node in self.file.nodes]
+
+    @property
+    def listed_reports(self) -> dict[Placement, MachineReport]:
+        """The reports of the file's machines that answer."""
+        return {place: self.reports[place.host] for place in self.places if place.host in self.reports}
 
     @property
     def members(self) -> list[Placement]:

@@ -12,6 +12,8 @@ from msgspec.structs import replace
 
 from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, Wishes, place_of
+from raftctl.deploy.outsiders import spared_hosts
+from raftctl.deploy.revisions import is_premature
 from raftctl.deploy.state import Founding, Placement, State
 from raftctl.deploy.steps import Do, Plan, Planner
 from raftctl.deploy.versions import programs_of
@@ -68,14 +70,14 @@ class FoundingPlanner(Planner):
         source = self.wishes.recorded_source
         begun = facts.state.founding if facts.state.founding and facts.state.founding.source == source else None
         kept_id = begun.cluster_id if begun and begun.voters == voters_digest(facts.file) else None
-        if kept_id != facts.file.given_id:
+        if kept_id != facts.file.given_id or is_premature(facts.file.given_id, facts.now):
             kept_id = None
         missing = [place for place in self.founders if self.report(place).cluster_id != kept_id]
         needs_rescue = recovers and not begun
         old = self._old_nodes()
-        if not recovers:
-            self.check_named()
 
+        if recovers and begun:
+            plan.add(Do.FIND_RESCUE)
         self.install(self.founders, self.founders, self._version())
         if not needs_rescue:
             plan.on(missing, Do.SEND_BACKUP)
@@ -121,18 +123,23 @@ class FoundingPlanner(Planner):
         members = facts.members or (facts.places if facts.cluster_id else [])
         old_id = facts.cluster_id or facts.state.cluster_id
         nodes = {place.host: place for place in (*plan.state.unstopped, *members)}
-        unstopped = tuple(place for place in nodes.values() if place.host not in facts.reports)
-        plan.state = replace(plan.state, cluster_id=old_id, members=tuple(members), unstopped=unstopped)
-        if unstopped:
+        silent = [place for place in nodes.values() if place.host not in facts.reports]
+        # A spared member that is on stays in the plan, so that the plan is refused.
+        spared = [nodes.pop(host) for host in sorted(spared_hosts(facts, self.wishes) & nodes.keys())]
+        nodes |= {place.host: place for place in spared if place in members and self.report(place).node.is_on}
+        plan.state = replace(plan.state, cluster_id=old_id, members=tuple(members), unstopped=(*silent, *spared))
+        if silent:
             plan.notes.append(
-                f"warning: cannot stop {', '.join(map(str, unstopped))}. Make sure that these machines stay off: a "
-                "majority of the old voters would work as a second cluster. Each later run tries to stop them"
+                f"warning: cannot stop {', '.join(map(str, silent))}. Unless this is a drill, make sure that these "
+                "machines stay off: a majority of the old voters would work as a second cluster. Each later run looks "
+                "for them"
             )
         nodes |= {place.host: place for place in self.reachable}
         return [place for place in nodes.values() if place in self.reachable or place.host in facts.own_reports]
 
     def _create(self, places: list[Placement], action: Do) -> None:
-        self.issue(self.reachable, self.reachable)
+        # The other nodes can wait for their certificates.
+        self.issue(self.reachable, self.founders if self.facts.cannot_sign else self.reachable)
         self.plan.on((place for place in places if self.report(place).has_data), Do.SET_ASIDE)
         self.send_certificates(self.founders)
         self.send_settings(self.founders)

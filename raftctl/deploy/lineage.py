@@ -64,7 +64,9 @@ def check_current(facts: Facts, access: AccessList) -> None:
         why = f"{host} has {stamps[host]}; the directory has {own if own.lineage else 'no serial'}"
         raise _stale(path, what, why, first, host)
     for host, report in facts.own_reports.items():
-        if dropped := revocations_in(report.access) - access.revocations:
+        record = facts.deployments.get(host)
+        text = record.access if record and report.is_wiped else report.access
+        if host not in facts.left_behind and (dropped := revocations_in(text) - access.revocations):
             why = f"{host} refuses {', '.join(sorted(value for _, value in dropped))}, but pki/{ACCESS_FILE} does not"
             raise _stale(path, "lacks a revocation", why, "pull the changes", host)
 

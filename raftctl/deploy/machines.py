@@ -107,9 +107,10 @@ class Machines:
             files, argument = request(place)
             run = self._run_and_lock if self._run and place.host not in self._locks else self.run
             try:
-                return msgspec.json.decode(run(place, files, "report", argument), type=MachineReport)
+                found = msgspec.json.decode(run(place, files, "report", argument), type=MachineReport)
             except msgspec.DecodeError as error:
                 raise MachineError(f"its report cannot be read: {error}") from error
+            return msgspec.structs.replace(found, clock_ahead_s=found.clock - time.time() if found.clock else 0.0)
 
         places = list({place.host: place for place in places}.values())
         try:

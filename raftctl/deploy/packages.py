@@ -60,11 +60,11 @@ class Packages:
         """Return a package, the checkout to build it from, or the machine that has it; None if there is none."""
         platform, version = wanted
         if not version:
-            kept = None if self._is_given else self._kept_copy(platform, facts.state.package)
+            kept = None if self._is_given else self.kept_copy(platform, facts.state.package)
             return kept or self._fitting_source(platform)
         if version == facts.package:
             return self._fitting_source(platform)
-        if kept := self._kept_copy(platform, version):
+        if kept := self.kept_copy(platform, version):
             return kept
         for host, report in facts.own_reports.items():
             is_same = programs_of(report.package) == version and fits(report.package, platform)
@@ -75,7 +75,7 @@ class Packages:
             return self._fitting_source(platform)
         return None
 
-    def _kept_copy(self, platform: Platform, version: str) -> Path | None:
+    def kept_copy(self, platform: Platform, version: str) -> Path | None:
         found = self._kept.glob(f"{glob.escape(version) or '*'}/*-{platform.python}-{platform.machine}/raftctl*")
         return max((path for path in found if path.is_dir() or platform.format == "deb"), default=None)
 

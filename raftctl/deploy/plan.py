@@ -4,11 +4,13 @@ from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
 
-from raftctl.deploy.catalog import restore_advice
+from raftctl.deploy.catalog import restore_advice, staged_name
+from raftctl.deploy.clocks import check_clocks
 from raftctl.deploy.facts import Facts, MachineReport, Wishes, place_of
 from raftctl.deploy.founding import FoundingPlanner
+from raftctl.deploy.outsiders import check_steps, spared_hosts
 from raftctl.deploy.state import RESCUE, State
-from raftctl.deploy.steps import DeployStep, Do, Plan, Planner
+from raftctl.deploy.steps import DeployStep, Do, Plan, Planner, explained
 from raftctl.deploy.upkeep import UpkeepPlanner
 from raftctl.deploy.versions import check_level
 from raftnode.cli_common.advice import advise
@@ -59,6 +61,12 @@ def _wrong_cluster(file: ClusterFile, why: str, advice: str = "") -> ConflictErr
 
 def make_plan(facts: Facts, wishes: Wishes) -> Plan:
     """Return the steps that are safe now. Raises CommandError if the wishes cannot or must not be met."""
+    plan = _choose_plan(facts, wishes)
+    check_steps(facts, wishes, plan)
+    return plan
+
+
+def _choose_plan(facts: Facts, wishes: Wishes) -> Plan:
     file, state = facts.file, facts.state
     if not facts.reports:
         raise Unreachable(
@@ -70,6 +78,13 @@ def make_plan(facts: Facts, wishes: Wishes) -> Plan:
         # The nodes may not answer until the directory has these.
         return Plan(replace(state, name=file.name), [DeployStep(Do.FETCH, (), tuple(facts.newer))], continues=True)
     _check_names(facts, wishes)
+    revocations, lost_authorities, _ = facts.inheritance
+    if revocations or lost_authorities:
+        names = (
+            *(f"the revocation of {value}" for _, value in revocations),
+            *(f"the loss of {ca}" for ca in lost_authorities),
+        )
+        return Plan(state.with_lost_authorities(lost_authorities), [DeployStep(Do.INHERIT, (), names)], continues=True)
     if wishes.adopt:
         return plan_adoption(facts, wishes)
     if wishes.retire:
@@ -78,15 +93,10 @@ def make_plan(facts: Facts, wishes: Wishes) -> Plan:
     if wishes.upgrade:
         check_level(facts.package, facts.backup_level if restores and facts.backup_level else facts.level)
     if restores:
+        check_clocks(facts.listed_reports)
         return FoundingPlanner(facts, wishes).restore()
-    if state.founding and state.founding.source and state.founding.cluster_id != facts.cluster_id:
-        option = ["--recover"] if state.founding.source == RESCUE else ["--restore", "BACKUP"]
-        raise RefusedError(
-            "a restore was interrupted",
-            "the old cluster is stopped, and the new one is not complete",
-            advise("finish it", "deploy", file.path, *option),
-            code="E_RESTORING",
-        )
+    if unfinished := _unfinished_restore(facts):
+        raise unfinished
     if not facts.cluster_id:
         return FoundingPlanner(facts, wishes).form()
     _check_data_exists(facts)
@@ -100,6 +110,19 @@ def make_plan(facts: Facts, wishes: Wishes) -> Plan:
     if wishes.replaces_cluster:
         plan.notes.append("the cluster was already restored from this backup; to go back to it once more, add --again")
     return plan
+
+
+def _unfinished_restore(facts: Facts) -> RefusedError | None:
+    begun = facts.state.founding
+    if not begun or not begun.source or begun.cluster_id == facts.cluster_id:
+        return None
+    option = ["--recover"] if begun.source == RESCUE else ["--restore", staged_name(facts, begun.source) or "BACKUP"]
+    return RefusedError(
+        "a restore was interrupted",
+        "the old cluster is stopped, and the new one is not complete",
+        advise("finish it", "deploy", facts.file.path, *option),
+        code="E_RESTORING",
+    )
 
 
 def plan_adoption(facts: Facts, wishes: Wishes) -> Plan:
@@ -116,6 +139,8 @@ def plan_adoption(facts: Facts, wishes: Wishes) -> Plan:
         planner.issue((), ())
     if facts.unrecorded:
         plan.add(Do.RECORD, *facts.unrecorded)
+    if unfinished := _unfinished_restore(facts):
+        plan.left.append(explained(unfinished))
     return plan
 
 
@@ -124,7 +149,6 @@ def _plan_retirement(facts: Facts, wishes: Wishes) -> Plan:
     if not facts.cluster_id:
         raise NotFound(f"there is no cluster {facts.file.name}", "it has not been formed", "check the cluster file")
     planner, members = Planner(facts, wishes), tuple(sorted(facts.members or facts.places))
-    planner.check_named()
     plan = planner.plan
     plan.state = replace(plan.state, cluster_id=facts.cluster_id, members=members)
     places = {place.host: place for place in (*plan.state.unstopped, *facts.places, *members)}
@@ -132,7 +156,9 @@ def _plan_retirement(facts: Facts, wishes: Wishes) -> Plan:
     if not facts.state.is_retired:
         plan.add(Do.RETIRE)
         plan.question = f"stop cluster {facts.file.name} on {', '.join(place.host for place in members)} for good"
-    planner.stop(place for host, place in places.items() if host in facts.own_reports)
+    # A cluster that this directory has replaced elsewhere may be production.
+    others = facts.left_behind & spared_hosts(facts, wishes)
+    planner.stop(place for host, place in places.items() if host in facts.own_reports.keys() - others)
     plan.notes.append("the data stays on the machines")
     return plan
 

@@ -8,9 +8,10 @@ from collections.abc import Iterable
 import msgspec
 from msgspec.structs import replace
 
-from raftctl.deploy.facts import Facts
+from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.lineage import successor
 from raftctl.deploy.machines import operator
+from raftctl.deploy.outsiders import spared_hosts
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import Deployment, Placement, Stamp
 from raftnode.cli_common.errors import UnknownOutcomeError
@@ -18,15 +19,24 @@ from raftnode.config.values import rfc3339
 
 
 class Publisher:
-    """Serves the cluster's machines that answered a survey, and `new` ones.
+    """Serves the cluster's machines that answered a survey, and `new` ones, but never those that outsiders.py spares.
 
     With `only_pki`, edits of the cluster file and the settings are left out, because they are not being deployed.
     """
 
-    def __init__(self, site: Site, facts: Facts, new: Iterable[Placement] = (), *, only_pki: bool = False) -> None:
+    def __init__(
+        self, site: Site, facts: Facts, wishes: Wishes, new: Iterable[Placement] = (), *, only_pki: bool = False
+    ) -> None:
         self._site = site
-        self._places = {host: facts.asked[host] for host in facts.own_reports} | {place.host: place for place in new}
-        self._held = {host: found.state.stamp.id for host, found in facts.deployments.items()}
+        places = {host: facts.asked[host] for host in facts.own_reports} | {place.host: place for place in new}
+        spared = spared_hosts(facts, wishes)
+        self._places = {host: place for host, place in places.items() if host not in spared}
+        self._held = {
+            host: found.state.stamp.id
+            for host, found in facts.deployments.items()
+            if facts.reports[host].record == facts.reports[host].spare_record
+        }
+        """By host: the stamp that both its copies have."""
         newest = max(facts.deployments.values(), key=lambda found: found.state.stamp.serial, default=None)
         self._issued = newest.issued if newest else {}
         self._files = (newest.files if newest else {}) if only_pki else None
@@ -62,4 +72,5 @@ class Publisher:
             raise UnknownOutcomeError(
                 "no machine can record the deployment", "; ".join(reasons), "correct the cause", code="E_MACHINE_FAILED"
             )
-        return [f"warning: cannot record the deployment on {reason}" for reason in reasons]
+        warnings = [f"warning: {self._places[host]}: {warning}" for host, warning in done.items() if warning]
+        return [*warnings, *(f"warning: cannot record the deployment on {reason}" for reason in reasons)]

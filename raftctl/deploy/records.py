@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from raftctl.deploy.facts import Facts
 from raftctl.deploy.settings import values_in
+from raftctl.deploy.state import update_gitignore
 from raftctl.deploy.steps import ADMIN
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
@@ -33,6 +34,7 @@ def update_records(facts: Facts, *, dry_run: bool) -> tuple[str, ...]:
     changes = {
         f"the ids in {file.path.name}": has_wrong_ids,
         "the context": update_contexts(facts, dry_run=dry_run),
+        ".gitignore": update_gitignore(file.path, dry_run=dry_run),
         TARGETS: _update_targets(facts, dry_run=dry_run),
     }
     return tuple(name for name, is_changed in changes.items() if is_changed)
@@ -74,13 +76,23 @@ def _may_be_for(context: EndpointSource, file: ClusterFile) -> bool:
     return own.owner is None or own.owner.cluster == file.name
 
 
+def _follows_restore(context: EndpointSource, facts: Facts) -> bool:
+    """Return whether a context belongs to a replaced cluster, and not to production beside a drill."""
+    if context.cluster_id not in facts.state.old_ids or not _may_be_for(context, facts.file):
+        return False
+    hosts = {address.rpartition(":")[0].strip("[]") for address in context.endpoints}
+    return is_own_context(context, facts.file) or any(place.host in hosts for place in facts.members)
+
+
 def update_contexts(facts: Facts, *, dry_run: bool) -> bool:
     """Save a context with the cluster's name, and give the contexts of a replaced cluster the new id."""
     file, endpoints = facts.file, tuple(place.address for place in facts.members)
+    if facts.cannot_sign and ADMIN not in facts.certificates:
+        return False
     with changing_contexts(config_path(), dry_run=dry_run) as contexts:
         before = dict(contexts.saved)
         for name, context in before.items():
-            if context.cluster_id in facts.state.old_ids and _may_be_for(context, file):
+            if _follows_restore(context, facts):
                 contexts.saved[name] = context._replace(cluster_id=facts.cluster_id)
         own = contexts.saved.get(file.name)
         # The credentials may have been lost with their directory.

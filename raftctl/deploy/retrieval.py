@@ -1,7 +1,6 @@
 """Lists and fetches the backups that the machines keep. This needs only ssh: no node, no CA and no lock."""
 
 import os
-import shutil
 import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -10,15 +9,17 @@ from typing import Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.deploy.backups import Backup, read_backup
-from raftctl.deploy.catalog import KeptBackup, is_backup_name, kept_backups
-from raftctl.deploy.facts import place_of
+from raftctl.deploy.catalog import STAGED, KeptBackup, is_backup_name, kept_backups, restore_advice, staged_holders
+from raftctl.deploy.facts import Facts, place_of
 from raftctl.deploy.machines import Machines
+from raftctl.deploy.site import Site
 from raftctl.deploy.ssh import MachineError
-from raftctl.deploy.state import load_state
-from raftctl.local.atomic_write import cannot_write
+from raftctl.deploy.state import Placement, load_state
+from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.report import Column, list_report
 from raftctl.output.text import format_bytes
+from raftctl.snapshots.files import sha256_of
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, Unreachable
 
@@ -34,7 +35,7 @@ COLUMNS: Final = (
 
 def list_backups(ctx: CommandContext, path: Path, machines: Machines) -> None:
     """Print the backups of the machines that answer. Raises CommandError."""
-    found, failures = _ask(path, machines)
+    found, failures = _list(path, machines)
     records = [
         {
             "name": backup.name,
@@ -59,32 +60,73 @@ def list_backups(ctx: CommandContext, path: Path, machines: Machines) -> None:
 @contextmanager
 def backup_named(word: str, path: Path, machines: Machines) -> Iterator[Backup]:
     """Yield the verified backup of --restore: a file, or else a copy from a machine. Raises CommandError."""
-    if os.path.lexists(word) or not is_backup_name(word):
+    is_staged = word.partition("/")[2] == STAGED
+    if os.path.lexists(word) or not (is_staged or is_backup_name(word)):
         yield read_backup(Path(word))
         return
-    found, failures = _ask(path, machines)
+    with tempfile.TemporaryDirectory(prefix="raft-backup.") as folder:
+        copy = Path(folder, Path(word).name)
+        yield (_fetch_staged if is_staged else _fetch_kept)(word, path, machines, copy)
+
+
+def _fetch_kept(word: str, path: Path, machines: Machines, copy: Path) -> Backup:
+    found, failures = _list(path, machines)
     others = advise("choose another one", "deploy", path, "--list-backups")
     kept = next((backup for backup in found if word in (backup.name, backup.stored.file)), None)
     if kept is None:
         why = "; ".join(["it is not a file here, and no machine that answers has it", *failures])
         raise NotFound(f"there is no backup {word}", why, others)
-    with tempfile.TemporaryDirectory(prefix="raft-backup.") as folder:
-        copy = Path(folder, kept.stored.file)
+    try:
+        download(machines, kept.place, copy, "read_backup", copy.name)
+        return read_backup(copy)
+    except MachineError as error:
+        raise Unreachable(f"cannot fetch {kept.name}", f"{kept.place}: {error}", others) from error
+    except CommandError as error:
+        error.next_step += "; or " + others
+        raise
+
+
+def _fetch_staged(word: str, path: Path, machines: Machines, copy: Path) -> Backup:
+    file = load_cluster_file(str(path), data_dirs=False, warn=lambda *_: None)
+    (node,) = file.pick([word.partition("/")[0]])
+    try:
+        download(machines, place_of(node), copy, "read_staged")
+    except MachineError as error:
+        advice = advise("a machine deletes it when its new node starts; to see what is left", "deploy", path)
+        raise NotFound(f"cannot fetch {word}", str(error), advice) from error
+    return read_backup(copy)
+
+
+def find_rescue(site: Site, facts: Facts) -> None:
+    """Make sure that the directory has the backup of the interrupted recovery. Raises CommandError.
+
+    A colleague may have begun it, and the directory may still have the backup of an earlier recovery.
+    """
+    assert facts.state.founding is not None, "the recovery has begun"
+    own = sha256_of(str(site.rescue_file)) if site.rescue_file.exists() else ""
+    staged = (facts.reports[place.host].staged_sha256 for place in facts.places if place.host in facts.reports)
+    wanted = facts.state.founding.sha256 or next(filter(None, staged), own)
+    if wanted and wanted == own:
+        return
+    failures = ["this directory does not have it"]
+    for place in staged_holders(facts, wanted) if wanted else ():
         try:
-            with machines.output_of(kept.place, {}, "read_backup", copy.name) as content, copy.open("wb") as file:
-                shutil.copyfileobj(content, file)
-            backup = read_backup(copy)
+            download(site.machines, place, site.rescue_file, "read_staged")
+            return
         except MachineError as error:
-            raise Unreachable(f"cannot fetch {kept.name}", f"{kept.place}: {error}", others) from error
-        except OSError as error:
-            raise cannot_write(str(copy), error) from error
-        except CommandError as error:
-            error.next_step += "; or " + others
-            raise
-        yield backup
+            failures.append(f"{place}: {error}")
+    advice = f"copy deployed/{site.rescue_file.name} from the directory that began it, or " + restore_advice(facts)
+    raise NotFound("no machine gives the backup of the interrupted recovery", "; ".join(failures), advice)
 
 
-def _ask(path: Path, machines: Machines) -> tuple[list[KeptBackup], list[str]]:
+def download(machines: Machines, place: Placement, target: Path, *words: str) -> None:
+    """Save the output of a step as a private file. Raises MachineError, CommandError."""
+    with machines.output_of(place, {}, *words) as content, whole_file(str(target), replace=True) as write:
+        while chunk := content.read(1 << 20):
+            write(chunk)
+
+
+def _list(path: Path, machines: Machines) -> tuple[list[KeptBackup], list[str]]:
     """Return the backups on the machines of the file and of the members, and why any machine gave none."""
     file, state = load_cluster_file(str(path), data_dirs=False, warn=lambda *_: None), load_state(path)
     places = {place.host: place for place in (*state.members, *map(place_of, file.nodes))}

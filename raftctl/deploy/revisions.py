@@ -1,17 +1,23 @@
-"""Chooses the scale of a restored cluster's revisions, without I/O. See `raftctl.recovery.dated_id`.
+"""Chooses where a restored cluster's revisions begin, without I/O. See `raftctl.recovery.dated_id`.
 
 Clients in Lua need SHORT. But after a cluster on LONG, it would lower the revisions and lock tokens, and a backup does
 not show what came after it. So SHORT needs evidence: the deployment knows the backup's cluster and all later ones, and
 a machine confirms the last of them. --short-revisions replaces missing evidence, but never overrides any.
 """
 
-from collections.abc import Iterator
-from contextlib import suppress
 from typing import Final, NamedTuple
 
+from raftctl.deploy.catalog import is_backup_of
+from raftctl.deploy.clocks import TOLERANCE_S
 from raftctl.deploy.facts import Facts, Wishes
-from raftctl.recovery.dated_id import LONG, SHORT, Scale, index_of, scale_of
+from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id, index_of, scale_of
 from raftctl.recovery.rescue import SKIP_TOKENS
+from raftnode.cli_common.errors import RefusedError
+from raftnode.config.values import rfc3339
+
+MARGIN_S: Final = 600
+"""A cluster that is ahead of the clock may have written more than any record shows. This is 600 million entries."""
+JSON_INTEGER_MAX: Final = 2**53
 
 _WARNING: Final = "warning: revisions will have 16 digits, which clients in Lua such as APISIX cannot send, because "
 
@@ -25,24 +31,64 @@ class Evidence(NamedTuple):
     """False: the directories were examined, and none could be read."""
 
 
+def choose_id(facts: Facts, wishes: Wishes, evidence: Evidence, now: float) -> tuple[str, list[str]]:
+    """Return the id for a restore at this time, and any warnings. Raises RefusedError if no id is high enough."""
+    scale, warnings = choose_scale(facts, wishes, evidence, now)
+    highest = _highest_known(facts, evidence)
+    if highest < scale.index_at(now):
+        return dated_id(now, scale), warnings
+    later = highest // LONG.indexes_per_s + MARGIN_S
+    if LONG.index_at(later) >= JSON_INTEGER_MAX:
+        raise RefusedError(
+            "the old log is too far ahead of the clock",
+            f"it reaches index {highest}, and an id's time cannot give revisions above that",
+            "see RESTORE A BACKUP BY HAND in raft-operations(7)",
+        )
+    warnings.append(
+        f"warning: an earlier cluster is ahead of the clock, with revision {highest}, so the new id has the time "
+        f"{rfc3339(later)}. Until then, restore only from a current copy of this directory"
+    )
+    return dated_id(later, LONG), warnings
+
+
+def is_premature(cluster_id: str, now: float) -> bool:
+    """Return whether the machines would refuse this id, which version 0.5.0 has taken from a fast clock."""
+    return scale_of(cluster_id) is SHORT and _start_of(cluster_id) > SHORT.index_at(now + TOLERANCE_S)
+
+
 def choose_scale(facts: Facts, wishes: Wishes, evidence: Evidence, now: float) -> tuple[Scale, list[str]]:
     """Return the scale for a restore at this time, and any warning."""
-    highest = max(evidence.last_index, facts.view.commit_index if facts.view else 0, *_starts(facts, evidence))
-    if highest >= SHORT.index_at(now):
+    if _highest_known(facts, evidence) >= SHORT.index_at(now):
         return LONG, [f"{_WARNING}they must stay above those of an earlier cluster"]
     if not wishes.short_revisions and (doubt := _doubt(facts, evidence)):
         return LONG, [f"{_WARNING}{doubt}. If no earlier cluster had 16 digits, --short-revisions avoids that"]
     return SHORT, []
 
 
-def _starts(facts: Facts, evidence: Evidence) -> Iterator[int]:
-    """Give the indexes at which the known clusters began."""
-    on_machines = (report.cluster_id for report in facts.reports.values() if report.cluster_name == facts.file.name)
-    recorded = (facts.file.id, facts.state.cluster_id, *facts.state.old_ids)
-    for cluster_id in (evidence.backup_id, facts.cluster_id, *recorded, *on_machines):
+def _highest_known(facts: Facts, evidence: Evidence) -> int:
+    """Return the highest index that the directory, a node, a machine, a record or a backup shows."""
+    state = facts.state
+    indexes = [evidence.last_index, facts.view.commit_index if facts.view else 0]
+    ids = [evidence.backup_id, facts.cluster_id, state.cluster_id, *facts.inheritance.cluster_ids]
+    for report in facts.reports.values():
+        if report.cluster_name == facts.file.name:
+            ids.append(report.cluster_id)
+        kept = [backup for backup in report.backups if is_backup_of(facts.file.name, backup)]
+        indexes += [backup.index for backup in kept]
+    unfinished = state.founding.cluster_id if state.founding else ""
+    for cluster_id in (facts.file.id, unfinished, *state.old_ids):
+        # An unfinished cluster has given out no revision. But if it is long, it has seen a log that is now set aside.
+        if cluster_id != unfinished or scale_of(unfinished) is LONG:
+            ids.append(cluster_id)
+    return max(*indexes, *map(_start_of, ids))
+
+
+def _start_of(cluster_id: str) -> int:
+    try:
+        return index_of(cluster_id) or 0
+    except ValueError:
         # A time that does not exist has never set an index.
-        with suppress(ValueError):
-            yield index_of(cluster_id) or 0
+        return 0
 
 
 def _doubt(facts: Facts, evidence: Evidence) -> str:

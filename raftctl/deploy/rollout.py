@@ -162,7 +162,8 @@ class RolloutPlanner(Planner):
             if self.is_revoked(place.name + GATEWAY_SUFFIX):
                 renew = raftctl("tls gateway", place.name, "-f", self.facts.file.path)
                 self.plan.left.append(f"the certificate of the gateway of {place} is revoked; for a new one: {renew}")
-        return [place for place in places if not self.is_revoked(place.name + GATEWAY_SUFFIX)]
+        names = {place: place.name + GATEWAY_SUFFIX for place in places}
+        return [place for place, name in names.items() if self.has_certificate(name) and not self.is_revoked(name)]
 
     def _restart_gateways_together(self, places: list[Placement]) -> None:
         current = [place for place in self.kept if not self._has_new_node(place)]

@@ -10,19 +10,22 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftctl.deploy import backups, certificates, probation
+from raftctl.deploy.clocks import machines_ahead_s
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.founding import committed, voters_digest
+from raftctl.deploy.inheritance import add_revocations
 from raftctl.deploy.machines import LockedOut
+from raftctl.deploy.outsiders import spared_hosts
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.records import update_records, write_ids
-from raftctl.deploy.revisions import choose_scale
+from raftctl.deploy.retrieval import find_rescue
+from raftctl.deploy.revisions import choose_id
 from raftctl.deploy.site import Site
 from raftctl.deploy.ssh import Files
 from raftctl.deploy.state import Founding, Placement
 from raftctl.deploy.steps import DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
 from raftctl.deploy.upkeep import settled
-from raftctl.recovery.dated_id import dated_id
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted
@@ -37,6 +40,7 @@ PLAIN: Final = {
     Do.STOP_BACKUPS: "stop_backups",
 }
 """The steps of machine/steps.sh that need no files or arguments."""
+NEXT_BACKUPS: Final = "next backups"
 
 
 class StepFailed(UnknownOutcomeError):
@@ -83,7 +87,7 @@ class Runner:
             case DeployStep(Do.ISSUE, _, names):
                 certificates.issue(site.pki, site.file, names)
             case DeployStep(Do.REVOKE, _, serials):
-                certificates.revoke(site.pki, serials)
+                add_revocations(site.pki, (("serial", serial) for serial in serials))
             case DeployStep(Do.RESCUE):
                 backups.rescue(site, self.facts, site.rescue_file)
             case DeployStep(Do.SAVE_LIVE | Do.SAVE_STOPPED):
@@ -91,6 +95,10 @@ class Runner:
             case DeployStep(Do.FETCH):
                 for warning in certificates.fetch(site.pki, site.machines, self.facts):
                     self.say(warning)
+            case DeployStep(Do.INHERIT):
+                add_revocations(site.pki, self.facts.inheritance.revocations)
+            case DeployStep(Do.FIND_RESCUE):
+                find_rescue(site, self.facts)
             case DeployStep(Do.RETIRE):
                 site.save(replace(site.state, is_retired=True))
             case DeployStep(Do.NEW_ID):
@@ -108,6 +116,8 @@ class Runner:
                 site.ask("wait", "--leader")
             case DeployStep(Do.AWAIT_UP):
                 self._await_up(step)
+            case DeployStep(Do.SCHEDULE_BACKUPS):
+                self._schedule_backups(step)
             case DeployStep(Do.PROMOTE, [place]):
                 site.ask("member add", place.name, "--address", place.address)
             case DeployStep(Do.REPLACE, [place], [old]):
@@ -155,9 +165,9 @@ class Runner:
                 reload = "reload" if step.action is Do.RELOAD_SETTINGS else ""
                 site.run(place, "settings", reload, files={"node.toml": settings.text.encode()})
             case Do.SEND_BACKUP:
-                site.run(place, "backup", files={"backup.snap": self.backup})
-            case Do.SCHEDULE_BACKUPS:
-                self._schedule_backups(place)
+                settings = site.settings[place.name]
+                checked = {"node.toml": settings.text.encode()} if settings else {}
+                site.run(place, "backup", files={"backup.snap": self.backup, **checked})
             case Do.RESTORE:
                 site.run(place, "restore", *backups.restore_options(site.file.id, self.backup))
             case Do.START_GATEWAY | Do.RESTART_GATEWAY:
@@ -171,7 +181,20 @@ class Runner:
             case action:
                 site.run(place, PLAIN[action])
 
-    def _schedule_backups(self, place: Placement) -> None:
+    def _schedule_backups(self, step: DeployStep) -> None:
+        """Install the job, and show how systemd reads its schedule. A machine in another zone has other times."""
+        times, failures = self.site.machines.each(step.places, self._install_job)
+        shown = ""
+        for place in () if self.facts.schedule.has_default_times else step.places:
+            if times.get(place.host, "") not in ("", shown):
+                where = f" on {place.name}" if shown else ""
+                self.say(f"{NEXT_BACKUPS}{where}: {times[place.host]}")
+                shown = shown or times[place.host]
+        if failures:
+            raise StepFailed(step, failures)
+
+    def _install_job(self, place: Placement) -> str:
+        """Return the next times of the backups' job."""
         wanted = self.facts.schedule
         files = {f"job/{name}": content for name, content in wanted.files_for(place).items()}
         output = self.site.run(place, "schedule_backups", wanted.schedule, wanted.remote, files=files)
@@ -181,8 +204,7 @@ class Runner:
                 times.append(line.removeprefix("next: "))
             else:
                 self.say(f"warning: {place}: {line}")
-        if times and not wanted.has_default_times:
-            self.say(f"next backups on {place.name}: {', '.join(times)}")
+        return ", ".join(times)
 
     def _tls(self, name: str) -> Files:
         return {f"tls/{file}": data for file, data in certificates.files_of(self.site.pki, name).items()}
@@ -218,14 +240,17 @@ class Runner:
         """Begin the new cluster. The state is saved first, because a new id in the file alone allows an empty one."""
         site, source, begun = self.site, self.wishes.recorded_source, self.site.state.founding
         self._check_stopped()
-        cluster_id, ttl_s = os.urandom(16).hex(), 0
+        cluster_id, ttl_s, sha256 = os.urandom(16).hex(), 0, ""
         if self.wishes.replaces_cluster:
-            evidence, ttl_s = backups.examine(site, self.facts, backups.read_backup(self.backup))
-            scale, warnings = choose_scale(self.facts, self.wishes, evidence, now := time.time())
-            cluster_id = dated_id(now, scale)
+            backup = backups.read_backup(self.backup)
+            evidence, ttl_s = backups.examine(site, self.facts, backup)
+            now = time.time() + machines_ahead_s(self.facts.listed_reports)
+            cluster_id, warnings = choose_id(self.facts, self.wishes, evidence, now)
+            sha256 = backup.sha256
             for warning in warnings:
                 self.say(warning)
-        founding = Founding(cluster_id, source, voters_digest(site.file), max(ttl_s, begun.lock_ttl_s if begun else 0))
+        ttl_s = max(ttl_s, begun.lock_ttl_s if begun else 0)
+        founding = Founding(cluster_id, source, voters_digest(site.file), ttl_s, sha256)
         site.save(site.state.with_founding(founding))
         write_ids(site.file, cluster_id, {})
         site.read_file()
@@ -260,7 +285,7 @@ class Runner:
                 site.ask("member forget-gateway", place.name)
         update_records(facts, dry_run=False)
         site.read_file()
-        site.save(settled(facts, self.facts.reports))
+        site.save(settled(facts, self.facts.reports.keys() - spared_hosts(self.facts, self.wishes)))
         if self.wishes.upgrade and self.packages:
             installed = [report.package for report in (*self.facts.reports.values(), *facts.reports.values())]
             site.packages.keep_only([self.facts.state.package, site.state.package, *installed])

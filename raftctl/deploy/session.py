@@ -1,7 +1,6 @@
 """One run of `raftctl deploy`: survey, plan, confirm and act, until no other plan follows."""
 
 import threading
-import time
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -11,27 +10,30 @@ import msgspec
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
 from raftctl.deploy.backups import Backup, comparison, possible_losses, survivors, undo_advice, undo_file
-from raftctl.deploy.certificates import rotation_advice
+from raftctl.deploy.certificates import admin_credentials, check_names, rotation_advice
 from raftctl.deploy.facts import Facts, Wishes
+from raftctl.deploy.locks import Locks
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.plan import make_plan
 from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.quota import quota_notes
-from raftctl.deploy.revisions import Evidence, choose_scale
-from raftctl.deploy.runner import Runner, StepFailed
+from raftctl.deploy.revisions import Evidence, choose_id
+from raftctl.deploy.runner import NEXT_BACKUPS, Runner, StepFailed
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import RESCUE, Placement
-from raftctl.deploy.steps import DeployStep, Do, Plan
+from raftctl.deploy.steps import ADMIN, DeployStep, Do, Plan
 from raftctl.deploy.survey import survey, with_reports
+from raftctl.deploy.versions import supported_level
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.output import note
 from raftctl.recovery.survivors import count_voters, voters_of
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NoLeaderError, RefusedError
+from raftnode.cli_common.text import quote
 
 IN_TURN: Final = (Do.RELOAD_SETTINGS, Do.RESTART, Do.RESTART_GATEWAY)
 """After a failure, these steps are not tried on other nodes, because the cause may break them too."""
-HARMLESS: Final = (Do.AWAIT_LEADER, Do.AWAIT_UP, Do.FETCH)
+HARMLESS: Final = (Do.AWAIT_LEADER, Do.AWAIT_UP, Do.FETCH, Do.INHERIT, Do.FIND_RESCUE)
 """The steps that change neither a machine nor the deployment."""
 ELECTIONS_MAX: Final = 3
 
@@ -39,12 +41,17 @@ ELECTIONS_MAX: Final = 3
 class DeploySession:
     """The methods raise CommandError. `is_changed` then says whether anything may have been changed."""
 
-    def __init__(self, ctx: CommandContext, site: Site, wishes: Wishes, backup: Backup | None, *, yes: bool) -> None:
+    def __init__(
+        self, ctx: CommandContext, site: Site, wishes: Wishes, backup: Backup | None, locks: Locks, *, yes: bool
+    ) -> None:
         self.done: list[DeployStep] = []
         self.notes: list[str] = []
         self.is_changed = False
+        self.way_back = ""
+        """The advice to undo the last upgrade, if a plan has given it."""
         self.failure: StepFailed | None = None
         self._ctx, self._site, self._wishes, self._backup, self._yes = ctx, site, wishes, backup, yes
+        self._locks = locks
         self._failed: dict[str, str] = {}
         self._printing = threading.Lock()
 
@@ -64,8 +71,10 @@ class DeploySession:
             notes += comparison(site, facts, self._backup)
         if self._wishes.replaces_cluster and plan.has(Do.NEW_ID):
             notes += self._revision_warnings(facts)
-        if site.pki.exists and plan.has(Do.ISSUE):
-            site.pki.check_can_sign()
+        check_names(site.pki, (name for step in plan.steps if step.action is Do.ISSUE for name in step.arguments))
+        if facts.cannot_sign and ADMIN not in facts.certificates and (credentials := admin_credentials(site.pki)):
+            notes.append(f"the CA's key is not here, so other commands need --credentials {quote(credentials)}")
+        notes += self._way_back(facts, plan)
         notes += quota_notes(facts, plan, site.settings)
 
         all_notes = [*site.flaws, *self._package_notes(facts, plan), *notes, *plan.notes]
@@ -76,7 +85,7 @@ class DeploySession:
 
     def _survey(self) -> Facts:
         """Return the facts, without the work that this run has done or must not try again."""
-        facts = survey(self._site, self._wishes, self._failed)
+        facts = survey(self._site, self._wishes, self._failed, self._backup.record if self._backup else None)
         self._failed |= facts.failures
 
         settings = dict(facts.settings)
@@ -105,8 +114,7 @@ class DeploySession:
             # Some directories may be set aside already, so only the interrupted restore can go on.
             self._wishes = self._wishes.without_replacement()
             return facts, []
-        if facts.newer:
-            # The next plan only fetches certificates.
+        if facts.is_catching_up:
             return facts, []
         return self._compare_survivors(facts)
 
@@ -116,8 +124,27 @@ class DeploySession:
             evidence = Evidence(self._backup.cluster_id, self._backup.last_index)
         else:
             evidence = Evidence(facts.cluster_id, 0)
-        _, warnings = choose_scale(facts, self._wishes, evidence, time.time())
+        _, warnings = choose_id(facts, self._wishes, evidence, facts.now)
         return warnings
+
+    def _way_back(self, facts: Facts, plan: Plan) -> list[str]:
+        """Name the package before the last upgrade, if this plan upgrades, or starts a node that may have crashed."""
+        if self._wishes.upgrade:
+            former = plan.state.package if plan.state.package != facts.package and plan.has(Do.INSTALL) else ""
+            reason = f"if the nodes fail later, go back to version {former}"
+        else:
+            crashed = [
+                p for p in plan.places(Do.START) if p in facts.members and not facts.reports[p.host].node.is_running
+            ]
+            former = plan.state.former_package if crashed and not plan.has(Do.COMMIT) else ""
+            reason = f"if the nodes fail since their upgrade to {plan.state.package}, go back to version {former}"
+        if not former or supported_level(former) < facts.level:
+            return []
+        platform = next(iter(facts.own_reports.values() or facts.reports.values())).platform
+        package = self._site.packages.kept_copy(platform, former) or "PACKAGE"
+        options = ("--upgrade", "--package", package)
+        self.way_back = advise(reason, "deploy", self._site.path, *self._site.login, *options)
+        return [self.way_back]
 
     def _origins(self, facts: Facts, plan: Plan) -> dict[Wanted, Path | Placement | None]:
         """Return where the packages of a plan come from. Only a package to go back to may be missing."""
@@ -186,10 +213,7 @@ class DeploySession:
     def run(self) -> Plan:
         """Take all steps that are safe, and return the last plan."""
         while sum(step.action is Do.AWAIT_LEADER for step in self.done) < ELECTIONS_MAX:
-            facts, plan = self.plan()
-            if lines := plan_lines(plan, len(self.done)):
-                self._ctx.note(*lines)
-            self._confirm(plan)
+            facts, plan = self._confirmed_plan()
             try:
                 self._carry_out(facts, plan)
             except StepFailed as error:
@@ -206,15 +230,30 @@ class DeploySession:
             else:
                 if not plan.continues:
                     return plan
-                if facts.state.is_retired and not facts.newer:
+                if facts.state.is_retired and not facts.is_catching_up:
                     # The nodes have just been started.
                     self._wishes = replace(self._wishes, restart=False)
         raise NoLeaderError("the cluster keeps losing its leader", "the steps need one", advise("see why", "doctor"))
 
-    def _confirm(self, plan: Plan) -> None:
-        if plan.question and not self._yes:
-            confirm_plan(self._ctx, plan)
-            self._yes = True
+    def _confirmed_plan(self) -> tuple[Facts, Plan]:
+        """Show the next plan, and ask its question. Colleagues may act until the answer, so then plan again."""
+        earlier_notes, confirmed = list(self.notes), None
+        while True:
+            facts, plan = self.plan()
+            if confirmed == (plan.question, set(plan.steps)):
+                self._yes = True
+                return facts, plan
+            if confirmed:
+                self._ctx.note("the plan has changed while the question was open")
+            if lines := plan_lines(plan, len(self.done)):
+                self._ctx.note(*lines)
+            if self._yes or not plan.question:
+                return facts, plan
+            confirm_plan(self._ctx, plan, self._locks)
+            self._site.load()
+            self.notes, confirmed = list(earlier_notes), (plan.question, set(plan.steps))
+            if not self.failure:
+                self._failed.clear()
 
     def _carry_out(self, facts: Facts, plan: Plan) -> None:
         site = self._site
@@ -225,7 +264,7 @@ class DeploySession:
         packages = {w: site.packages.get(w.platform, origin, site.machines) for w, origin in origins.items() if origin}
         backup = self._backup.path if self._backup else site.rescue_file
         runner = Runner(site, facts, self._wishes, backup, packages, self._say)
-        publisher = Publisher(site, facts, plan.places(Do.SEND_CERTIFICATE))
+        publisher = Publisher(site, facts, self._wishes, plan.places(Do.SEND_CERTIFICATE))
         # A mere refresh must not make the colleagues' directories stale.
         publishes = not self._wishes.adopt or bool(plan.places(Do.SEND_CERTIFICATE))
 
@@ -248,24 +287,18 @@ class DeploySession:
 
     def _say(self, text: str) -> None:
         with self._printing:
-            if text.startswith("next backups on "):
-                # The first machine's times stand for all. Only a machine with other times is named.
-                for_all = f"next backups: {text.partition(': ')[2]}"
-                if for_all in self.notes:
-                    return
-                if not any(earlier.startswith("next backups: ") for earlier in self.notes):
-                    text = for_all
             self._ctx.note(f"  {text}")
-            if text.startswith(("warning: ", "next backups")) and text not in self.notes:
+            if text.startswith(("warning: ", NEXT_BACKUPS)) and text not in self.notes:
                 self.notes.append(text)
 
 
-def confirm_plan(ctx: CommandContext, plan: Plan) -> None:
-    """Ask the question of a plan. Raises UsageError unless the answer is yes."""
+def confirm_plan(ctx: CommandContext, plan: Plan, locks: Locks) -> None:
+    """Ask the question of a plan, and hold no lock until the answer. Raises UsageError unless that is yes."""
     require_yes(False, f"--yes is required to {plan.question}", "see the steps with --dry-run; then pass --yes")
     if ctx.output.structured:
         note(*plan_lines(plan))
-    confirm(f"{plan.question}?")
+    with locks.released():
+        confirm(f"{plan.question}?")
 
 
 def plan_lines(plan: Plan, done: int = 0) -> list[str]:

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from contextlib import redirect_stdout
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import msgspec
 from msgspec.structs import replace
@@ -31,7 +31,7 @@ from raftctl.deploy.state import (
     State,
     load_state,
     save_state,
-    write_gitignore,
+    update_gitignore,
 )
 from raftctl.deploy.steps import ADMIN
 from raftctl.local.cluster_files import load_cluster_file
@@ -43,25 +43,29 @@ from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.settings import read_file
 
-PUT_TLS_FILES: Final = "certificate"
-"""The step of machine/steps.sh that puts any files into a node's directory tls."""
-
 
 class Site:
     """One deployment. The constructor checks its files, and raises CommandError."""
 
     def __init__(self, path: str, machines: Machines, package: str | None = None) -> None:
         self.path, self.machines, self.timeout = Path(path), machines, machines.timeout
+        self.load()
+        self.own_directory = self.path.parent.absolute() / DIRECTORY
+        self.rescue_file = self.own_directory / "rescue.snap"
+        self.packages = Packages(package, self.own_directory / "packages")
+
+    def load(self) -> None:
+        """Read the directory, or read it again after it was unlocked."""
         self.texts = {
             file.name: (read_file(file) or b"").decode(errors="replace") for file in settings_files(self.path.parent)
         }
         """The settings and the cluster file, for the machines' record."""
         self.read_file()
         self.state = load_state(self.path)
-        self.pki = open_pki_beside(path)
-        self.own_directory = self.path.parent.absolute() / DIRECTORY
-        self.rescue_file = self.own_directory / "rescue.snap"
-        self.packages = Packages(package, self.own_directory / "packages")
+        self.pki = open_pki_beside(str(self.path))
+        self.pki.lost_authorities = self.state.lost_authorities
+        for cached in ("settings", "gateway_arguments"):
+            self.__dict__.pop(cached, None)
 
     @cached_property
     def settings(self) -> dict[str, SettingsFile | None]:
@@ -90,9 +94,10 @@ class Site:
         """Save a state with the present stamp, or with a new one."""
         state = replace(state, stamp=stamp or self.state.stamp)
         if state != self.state:
-            write_gitignore(self.path)
+            update_gitignore(self.path)
             save_state(self.path, state)
             self.state = state
+            self.pki.lost_authorities = state.lost_authorities
 
     def files_for(self, place: Placement) -> Files:
         """Return the files that every step on this machine needs."""
@@ -105,16 +110,21 @@ class Site:
     def send_certificate(self, place: Placement, tls_files: Files) -> None:
         """Give a node its TLS files, and the path of the cluster file that they come from. Raises MachineError."""
         origin = {f"tls/{data_files.DEPLOYED_FROM}": os.fsencode(self.path.absolute())}
-        self.run(place, PUT_TLS_FILES, files={**tls_files, **origin})
+        self.run(place, "certificate", files={**tls_files, **origin})
 
-    def send_record(self, place: Placement, deployment: Deployment) -> None:
-        """Give a machine the record of the deployment, and the old nodes that may still run. Raises MachineError."""
+    def send_record(self, place: Placement, deployment: Deployment) -> str:
+        """Give a machine the record, and the old nodes that may still run. Return any warning. Raises MachineError."""
         unstopped = "".join(f"{old.address}\n" for old in deployment.state.unstopped)
         files = {
             f"tls/{data_files.DEPLOYMENT}": msgspec.json.encode(deployment),
             f"tls/{data_files.UNSTOPPED}": unstopped.encode(),
         }
-        self.run(place, PUT_TLS_FILES, files=files)
+        return os.fsdecode(self.run(place, "record", files=files)).strip()
+
+    @property
+    def login(self) -> tuple[str, ...]:
+        """The option that an advised command needs for ssh."""
+        return ("--user", self.machines.user) if self.machines.user else ()
 
     @property
     def endpoints(self) -> list[str]:

@@ -1,17 +1,14 @@
 """deployed/state.json beside the cluster file: the working copy of what the machines know of a deployment."""
 
-import fcntl
-import os
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from raftctl.local.atomic_write import cannot_read, cannot_write, whole_file
+from raftctl.local.atomic_write import cannot_read, whole_file
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import ConflictError, UsageError
+from raftnode.cli_common.errors import UsageError
 from raftnode.wire.address import parse_address
 from raftnode.wire.files import decode_text
 
@@ -57,6 +54,8 @@ class Founding(msgspec.Struct, frozen=True):
     """A digest of the voters in the cluster file. Directories from different voters do not fit together."""
     lock_ttl_s: int = 0
     """The longest time for which the holder of a lock of the old cluster may still work."""
+    sha256: str = ""
+    """Of the backup, also with RESCUE; "": there is none, or version 0.5.0 has begun the cluster."""
 
 
 class Removal(msgspec.Struct, frozen=True):
@@ -104,15 +103,26 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     """The removals in progress."""
     removed: tuple[Placement, ...] = ()
     unstopped: tuple[Placement, ...] = ()
-    """The nodes of a replaced cluster whose machines were off. Every run tries to stop them."""
+    """The nodes of a replaced cluster whose machines were off. Every run looks for them."""
     name: str = ""
     """The cluster's name."""
     package: str = ""
     """The version that all members last ran together."""
+    former_package: str = ""
+    """The version before that."""
     is_retired: bool = False
     lost_authorities: tuple[str, ...] = ()
     """The names of the CAs whose keys are lost."""
     stamp: Stamp = Stamp()
+
+    def with_package(self, version: str) -> "State":
+        """Return the state after all members have run this version."""
+        if version == self.package:
+            return self
+        return msgspec.structs.replace(self, package=version, former_package=self.package)
+
+    def with_lost_authorities(self, names: Iterable[str]) -> "State":
+        return msgspec.structs.replace(self, lost_authorities=tuple(dict.fromkeys((*self.lost_authorities, *names))))
 
     def with_founding(self, founding: Founding) -> "State":
         """Return the state with this new cluster, which replaces an unfinished one."""
@@ -130,6 +140,14 @@ class Deployment(msgspec.Struct, frozen=True):
     access: str
     issued: dict[str, str]
     """The certificates, by serial number."""
+
+
+def decode_deployment(text: str | bytes) -> Deployment | None:
+    """Return a record; None if it is missing or damaged."""
+    try:
+        return msgspec.json.decode(text, type=Deployment)
+    except (ValueError, msgspec.DecodeError):
+        return None
 
 
 def state_path(cluster_file: Path) -> Path:
@@ -158,35 +176,13 @@ def save_state(cluster_file: Path, state: State) -> None:
         write(msgspec.json.format(msgspec.json.encode(state)) + b"\n")
 
 
-def write_gitignore(cluster_file: Path) -> None:
-    """Add GITIGNORE to a directory that has no state yet. Raises CommandError."""
-    if state_path(cluster_file).exists():
-        return
+def update_gitignore(cluster_file: Path, *, dry_run: bool = False) -> bool:
+    """Add GITIGNORE, unless the operator's file has its own rule for pki/. Return whether it was missing."""
     path = cluster_file.with_name(".gitignore")
     before = path.read_bytes() if path.exists() else b""
-    if GITIGNORE.splitlines()[0] not in before:
+    if GITIGNORE.splitlines()[0] in before or (b"pki" in before and state_path(cluster_file).exists()):
+        return False
+    if not dry_run:
         with whole_file(str(path), replace=True, mode=0o644, keep_access=True) as write:
             write(b"\n".join(filter(None, (before, GITIGNORE))))
-
-
-@contextmanager
-def only_run(cluster_file: Path) -> Iterator[None]:
-    """Keep other deployments out of the directory during the block. Raises ConflictError if one is at work."""
-    path = cluster_file.parent / ".deploy.lock"
-    try:
-        lock = path.open("a")
-    except OSError as error:
-        raise cannot_write(str(path), error) from error
-    with lock:
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            # The previous holder may have deleted the file after we opened it.
-            is_ours = os.fstat(lock.fileno()).st_nlink > 0
-        except BlockingIOError:
-            is_ours = False
-        if not is_ours:
-            raise ConflictError(f"another command is deploying {cluster_file}", f"it holds {path}", "wait for it")
-        try:
-            yield
-        finally:
-            path.unlink(missing_ok=True)
+    return True

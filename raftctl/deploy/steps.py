@@ -12,8 +12,7 @@ from raftctl.deploy.facts import Facts, MachineReport, Wishes
 from raftctl.deploy.state import Placement, State
 from raftctl.deploy.versions import fits, programs_of, running_version
 from raftctl.pki.rules import check_no_lockout
-from raftnode.cli_common.errors import RefusedError
-from raftnode.cli_common.text import quote
+from raftnode.cli_common.errors import CommandError
 from raftnode.config.data_files import DEPLOYED_FROM
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
@@ -28,6 +27,8 @@ class Do(enum.Enum):
     INSTALL = "install the package"
     ADOPT = "write {}"
     FETCH = "fetch the certificates of {} from their machines"
+    INHERIT = "take over from the record of another copy: {}"
+    FIND_RESCUE = "find the backup of the interrupted recovery"
     ISSUE = "issue certificates for {}"
     REVOKE = "revoke its certificates"
     SEND_CERTIFICATE = "send the node's TLS files"
@@ -61,6 +62,10 @@ class Do(enum.Enum):
     SCHEDULE_BACKUPS = "schedule backups ({})"
     STOP_BACKUPS = "stop the scheduled backups"
     RECORD = "update {}"
+
+
+LOCAL: Final = (Do.FETCH, Do.INHERIT, Do.REVOKE)
+"""The steps that change only pki/, whichever nodes they name."""
 
 
 class DeployStep(NamedTuple):
@@ -124,9 +129,8 @@ class Planner:
         unstopped = tuple(place for place in facts.state.unstopped if place.name not in wishes.forget)
         self.plan = Plan(
             replace(
-                facts.state,
+                facts.state.with_package(running_version(facts)),
                 name=facts.file.name,
-                package=running_version(facts),
                 has_gateways=gateways,
                 unstopped=unstopped,
             )
@@ -185,23 +189,10 @@ class Planner:
 
     def stop(self, places: Iterable[Placement]) -> None:
         """Stop the services on those of the machines that have any, unless they belong to another cluster."""
-        own = (place for place in places if self.report(place).cluster_name in ("", self.facts.file.name))
+        own = (
+            p for p in places if self.report(p).is_wiped or self.report(p).cluster_name in ("", self.facts.file.name)
+        )
         self.plan.on((p for p in own if self.report(p).node.is_on or self.report(p).gateway.is_on), Do.STOP)
-
-    def check_named(self) -> None:
-        """Refuse to stop a working cluster of which the file has no machine, unless --stop names its machines."""
-        facts = self.facts
-        on = [p for p in facts.members if p.host in facts.own_reports and self.report(p).node.is_on]
-        is_listed = any(place.host == listed.host for place in facts.members for listed in facts.places)
-        is_working = facts.has_leader or 2 * len(on) > len(facts.members)
-        if is_working and not is_listed and not all({p.host, p.address} & {*self.wishes.stop} for p in on):
-            raise RefusedError(
-                f"this would stop a working cluster {facts.file.name} whose machines are not in {facts.file.path}",
-                f"its nodes are {', '.join(map(str, on))}",
-                "for a second cluster, use a new directory and another name; to stop this one, add "
-                + " ".join(f"--stop {quote(place.host)}" for place in on),
-                code="E_STILL_RUNS",
-            )
 
     def serials_of(self, name: str) -> tuple[str, ...]:
         """Return the valid certificates of a node and of its gateway."""
@@ -228,9 +219,26 @@ class Planner:
             found = self.facts.certificates.get(name)
             if found is None or (is_new if self.is_revoked(name) else found.is_due):
                 names.append(name)
-        if names:
+        if names and (obstacle := self.facts.cannot_sign):
+            self._go_without(names, new, obstacle)
+        elif names:
             self.plan.add(Do.ISSUE, *names)
             self._issued.update(names)
+
+    def _go_without(self, names: list[str], new: Collection[Placement], obstacle: CommandError) -> None:
+        """Name the certificates that cannot be issued. Raises the obstacle if a `new` node has none."""
+        if not all(self.has_certificate(place.name) and not self.is_revoked(place.name) for place in new):
+            raise obstacle
+        if ADMIN not in self.facts.certificates:
+            # The run uses a node's certificate instead.
+            names.remove(ADMIN)
+        if names:
+            self.plan.left.append(f"cannot issue certificates for {', '.join(names)}: " + explained(obstacle))
+
+    def has_certificate(self, name: str) -> bool:
+        """Return whether pki/ has the files of a node or gateway, or can issue them."""
+        found = self.facts.certificates.get(name)
+        return self.facts.cannot_sign is None or bool(found and found.files)
 
     def send_certificates(self, places: Iterable[Placement], suffix: str = "") -> None:
         """Send the TLS files that the nodes lack; with GATEWAY_SUFFIX, those that their gateways lack."""
@@ -262,3 +270,8 @@ class Planner:
         """Send node.toml to nodes that do not run."""
         changed = [place for place in places if self.facts.settings.get(place.name)]
         self.plan.on(changed, Do.SEND_SETTINGS, *sorted({key for p in changed for key in self.facts.settings[p.name]}))
+
+
+def explained(error: CommandError) -> str:
+    """Return an error as one entry of `Plan.left`."""
+    return f"{error.what} ({error.why}); " + error.next_step

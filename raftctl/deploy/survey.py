@@ -1,5 +1,6 @@
 """Gathers the facts for a plan. It changes nothing."""
 
+import time
 import tomllib
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -8,7 +9,9 @@ from dataclasses import replace
 from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, view_when_led
 from raftctl.cluster.view import View
 from raftctl.deploy.certificates import admin_credentials, check_authority, with_certificates
+from raftctl.deploy.clocks import check_signing_clock, machines_ahead_s
 from raftctl.deploy.facts import Facts, MachineReport, Wishes
+from raftctl.deploy.inheritance import find_inheritance
 from raftctl.deploy.lineage import check_current
 from raftctl.deploy.plan import existing_cluster
 from raftctl.deploy.publisher import Publisher
@@ -16,14 +19,14 @@ from raftctl.deploy.records import is_own_context, update_records
 from raftctl.deploy.schedule import read_schedule
 from raftctl.deploy.settings import changed_keys
 from raftctl.deploy.site import Site
-from raftctl.deploy.state import Placement
+from raftctl.deploy.state import Deployment, Placement
 from raftctl.local.contexts import config_path, load_contexts
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotAllowedError, RefusedError, Unreachable
 from raftnode.config.cluster_file import derived_id
 
 
-def survey(site: Site, wishes: Wishes, failed: Mapping[str, str]) -> Facts:
+def survey(site: Site, wishes: Wishes, failed: Mapping[str, str], beside_backup: Deployment | None = None) -> Facts:
     """Ask the machines, except those that have `failed` in this run, and then the nodes. Raises CommandError."""
     state = site.state
     facts = Facts(site.file, state, {}, failed, package=site.packages.version() if wishes.upgrade else "")
@@ -41,8 +44,13 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str]) -> Facts:
     check_authority(site.pki, site.file, listed if wishes.replaces_cluster else facts.own_reports)
     facts = replace(facts, cluster_id=cluster_id, view=find_view(site, cluster_id))
     facts = with_certificates(site.pki, with_reports(site, facts, facts.members))
+    if site.pki.current and not admin_credentials(site.pki):
+        # To a clock that is far ahead, all certificates have expired, and the cluster seems to be down.
+        check_signing_clock(facts.listed_reports)
+    inheritance = find_inheritance(site.pki, facts, beside_backup)
+    facts = replace(facts, inheritance=inheritance, now=time.time() + machines_ahead_s(facts.listed_reports))
     unrecorded = update_records(facts, dry_run=True) if facts.has_leader else ()
-    if not wishes.adopt and Publisher(site, facts).is_needed:
+    if not wishes.adopt and Publisher(site, facts, wishes).is_needed:
         unrecorded += ("the record on the machines",)
     return replace(facts, settings=_pending_settings(site, facts), unrecorded=unrecorded)
 

@@ -1,6 +1,5 @@
 """--install: copies TLS files to the nodes and gateways over ssh, and waits until they use them."""
 
-import os
 import subprocess
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -8,7 +7,6 @@ from contextlib import ExitStack
 from contextvars import ContextVar
 from dataclasses import dataclass
 from functools import wraps
-from pathlib import Path
 from typing import TYPE_CHECKING, Concatenate, Final, ParamSpec
 
 from raftctl.cli.command import Opt
@@ -16,9 +14,16 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import UNKNOWN_TLS_DIR
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.ssh import MachineError, Ssh
-from raftctl.deploy.state import CLUSTER_FILE, state_path
+from raftctl.deploy.state import CLUSTER_FILE
 from raftctl.deploy.tls_files import check_stamp
-from raftctl.deploy.tls_places import NodeMachine, NodeMachines, find_places, own_cluster_file, status_credentials
+from raftctl.deploy.tls_places import (
+    NodeMachine,
+    NodeMachines,
+    deployed_file,
+    find_places,
+    own_cluster_file,
+    status_credentials,
+)
 from raftctl.deploy.tls_session import tls_session
 from raftctl.pki.rules import check_no_lockout
 from raftctl.recovery.rescue import HOST
@@ -26,7 +31,6 @@ from raftnode.cli_common.advice import advise, join, raftctl
 from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.paths import exists
 from raftnode.config.values import rfc3339
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import NODE
@@ -69,22 +73,13 @@ def installing(
     @wraps(command)
     def run(ctx: CommandContext, /, *arguments: P.args, **options: P.kwargs) -> None:
         with ExitStack() as session:
-            if ctx.option("install_") and not ctx.option("dry_run") and (path := _deployed_file(ctx)):
-                publish = session.enter_context(tls_session(path, Machines(ctx.option("user") or "", COPY_S), ctx.note))
+            if ctx.option("install_") and not ctx.option("dry_run") and (path := deployed_file(ctx)):
+                machines, signs = Machines(ctx.option("user") or "", COPY_S), ctx.command.path != "tls revoke"
+                publish = session.enter_context(tls_session(path, machines, ctx.note, signs=signs))
                 session.callback(_publish.reset, _publish.set(publish))
             command(ctx, *arguments, **options)
 
     return run
-
-
-def _deployed_file(ctx: CommandContext) -> Path | None:
-    """Return the cluster file beside the CA, if `raftctl deploy` has used that directory."""
-    given = Path(ctx.option("cluster_file"))
-    pki = Path(ctx.option("pki") or given.parent / "pki")
-    for path in (given, Path(os.path.abspath(pki)).parent / CLUSTER_FILE):
-        if exists(path) and exists(state_path(path)) and path.with_name("pki").resolve() == pki.resolve():
-            return path
-    return None
 
 
 def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[str] = (), files: str = "*") -> None:
@@ -130,7 +125,7 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
 def install_options(ctx: CommandContext, pki: "Pki") -> tuple[object, ...]:
     """Return the options with which an advised command installs files as this one does."""
     user = ctx.option("user")
-    path = _deployed_file(ctx)
+    path = deployed_file(ctx)
     file = ("-f", path) if path and path.name != CLUSTER_FILE else ()
     return "--install", *(("--user", user) if user else ()), *file, *pki.option
 

@@ -21,9 +21,11 @@ from raftctl.cluster.fetch import (
 )
 from raftctl.cluster.gateways import ask_tls, gateway_urls
 from raftctl.deploy import ssh, tls_files
+from raftctl.deploy.state import CLUSTER_FILE, state_path
 from raftctl.local.cluster_files import NO_HOLDER, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
 from raftctl.local.node import DATA_DIR, GATEWAY_DIR, OPT_DATA_DIRS
 from raftctl.recovery.rescue import HOST
+from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import CommandError, NotAllowedError
 from raftnode.cli_common.text import quote, quote_path
 from raftnode.client.dispatch.fanout import Answers
@@ -145,6 +147,8 @@ class NodeMachines:
     """The ssh login; "": ssh chooses it."""
     gateways: Mapping[str, NodeMachine] = field(default_factory=dict)
     """By name: the gateways whose certificates are not revoked."""
+    deployed: Path | None = None
+    """The cluster file, if `raftctl deploy` operates the nodes."""
 
     @property
     def servers(self) -> dict[str, NodeMachine]:
@@ -164,6 +168,9 @@ class NodeMachines:
 
         `files` is a file name or a pattern.
         """
+        if self.deployed:
+            # A copy by hand would bypass the lock and the serial, so a colleague's next run could undo it.
+            return ["  " + raftctl("deploy", self.deployed, *(("--user", self.user) if self.user else ()))]
         places = [self.place(name) for name in sources]
         lines = [f"  {place.copy(str(sources[place.name]), files, self.user)}" for place in places]
         without_host = [place.name for place in places if place.host == HOST]
@@ -193,6 +200,16 @@ class NodeMachines:
                 f"  these are the nodes of {self.file.path}, and the members may be others by now: {self.silent}"
             )
         return lines
+
+
+def deployed_file(ctx: CommandContext) -> Path | None:
+    """Return the cluster file beside the CA, if `raftctl deploy` has used that directory."""
+    given = Path(ctx.option("cluster_file"))
+    pki = Path(ctx.option("pki") or given.parent / "pki")
+    for path in (given, Path(os.path.abspath(pki)).parent / CLUSTER_FILE):
+        if exists(path) and exists(state_path(path)) and path.with_name("pki").resolve() == pki.resolve():
+            return path
+    return None
 
 
 def find_cluster_file(ctx: CommandContext, cluster_file: str) -> ClusterFile | None:
@@ -238,7 +255,7 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
     places = NodeMachines(
         {} if file is None else {node.name: _place_in_file(file, node.name) for node in file.nodes}, file
     )
-    places.user = ctx.option("user") or ""
+    places.user, places.deployed = ctx.option("user") or "", deployed_file(ctx)
     places.gateways = _gateways(pki, places, None)
     if not ctx.names_endpoints:
         places.silent = "no node was named: give -e HOST:PORT, or the cluster file with -f FILE"

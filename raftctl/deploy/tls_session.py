@@ -7,30 +7,41 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from raftctl.deploy.certificates import check_authority, fetch, with_certificates
-from raftctl.deploy.facts import Facts
+from raftctl.deploy.clocks import check_signing_clock
+from raftctl.deploy.facts import Facts, Wishes
+from raftctl.deploy.inheritance import add_revocations, find_inheritance
+from raftctl.deploy.locks import Locks
 from raftctl.deploy.machines import Machines
+from raftctl.deploy.outsiders import check_members
 from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.site import Site
-from raftctl.deploy.state import only_run
 from raftctl.deploy.survey import with_reports
 
 
 @contextmanager
-def tls_session(path: Path, machines: Machines, warn: Callable[[str], None]) -> Iterator[Callable[[], str]]:
-    """Lock the machines, and refuse a stale directory. Raises CommandError.
+def tls_session(
+    path: Path, machines: Machines, warn: Callable[[str], None], *, signs: bool
+) -> Iterator[Callable[[], str]]:
+    """Lock the machines, and refuse a stale directory. If the command `signs`, check the clock. Raises CommandError.
 
     Yields a function that publishes the changes of pki/, and returns the id of their stamp.
     """
-    with only_run(path), machines.locking():
+    with Locks(path, machines):
         site = Site(str(path), machines)
-        facts = Facts(site.file, site.state, {})
+        facts = Facts(site.file, site.state, {}, cluster_id=site.state.cluster_id)
         facts = with_reports(site, facts, (*site.state.members, *facts.places), probes=False)
         for host, reason in facts.failures.items():
             warn(f"warning: cannot lock {facts.asked[host]}: {reason}")
         check_authority(site.pki, site.file, facts.own_reports)
+        check_members(facts, Wishes())
+        if signs:
+            check_signing_clock(facts.listed_reports)
+        inheritance = find_inheritance(site.pki, facts)
+        add_revocations(site.pki, inheritance.revocations)
+        site.save(site.state.with_lost_authorities(inheritance.lost_authorities))
         for warning in fetch(site.pki, machines, with_certificates(site.pki, facts)):
             warn(warning)
-        publisher = Publisher(site, facts, only_pki=True)
+        publisher = Publisher(site, facts, Wishes(), only_pki=True)
 
         def publish() -> str:
             site.save(replace(site.state, name=site.file.name))

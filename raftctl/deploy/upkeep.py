@@ -7,12 +7,13 @@ from msgspec.structs import replace
 
 from raftctl.cluster.view import Member
 from raftctl.deploy.facts import Facts, Wishes
+from raftctl.deploy.outsiders import spared_hosts, stop_options
 from raftctl.deploy.rollout import RolloutPlanner
 from raftctl.deploy.state import Placement, Removal, State
-from raftctl.deploy.steps import Do, Plan
+from raftctl.deploy.steps import Do, Plan, explained
 from raftctl.deploy.versions import programs_of, running_version
 from raftctl.members.plan import Action, plan_steps
-from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterNode
 from raftnode.wire.address import same_address
@@ -69,21 +70,32 @@ class UpkeepPlanner(RolloutPlanner):
         return self._finish()
 
     def _stop_old_clusters(self) -> None:
-        """Stop the nodes that were off when their cluster was replaced."""
-        facts, state = self.facts, self.plan.state
+        """Stop the nodes that were off when their cluster was replaced, unless they may be production's."""
+        facts, state, plan = self.facts, self.plan.state, self.plan
         found = {p.host: p for p in (*state.removed, *state.unstopped, *self.reachable) if p.host in facts.reports}
-        self.stop(place for place in found.values() if self.report(place).cluster_id in state.old_ids)
-        back = self.plan.places(Do.STOP)
-        self.plan.notes += [
-            f"warning: {place} is back with a replaced cluster; check whether clients have used it" for place in back
-        ]
+        old = [p for p in found.values() if self.report(p).cluster_id in state.old_ids or p.host in facts.left_behind]
+        hosts = spared_hosts(facts, self.wishes)
+        spared = [place for place in state.unstopped if place.host in hosts]
+        self.stop(place for place in old if place.host not in hosts)
+        back = plan.places(Do.STOP)
         silent = [place for place in state.unstopped if place.host not in facts.reports and state.old_ids]
-        self.plan.state = replace(state, unstopped=(*silent, *back))
-        self.plan.notes += [
-            f"warning: {place} was never stopped, and may come back with the old cluster; if its disk is gone for "
-            f"good, pass --forget {place.name}"
-            for place in silent
-        ]
+        plan.state = replace(state, unstopped=tuple(dict.fromkeys((*silent, *back, *spared))))
+
+        for place in back:
+            plan.notes.append(f"warning: {place} is back with a replaced cluster; check whether clients have used it")
+        for place in silent:
+            plan.notes.append(
+                f"warning: {place} was never stopped, and may come back with the old cluster; if its disk is gone for "
+                f"good, pass --forget {place.name}"
+            )
+        if spared:
+            text = (
+                f"the cluster that this directory has replaced is back on {', '.join(map(str, spared))}; to stop it, "
+                f"pass {stop_options(spared)}; if this directory is a drill, pass "
+                + " ".join(f"--forget {place.name}" for place in spared)
+            )
+            is_on = any(self.report(place).node.is_on for place in spared)
+            (plan.left if is_on else plan.notes).append(text)
 
     def _regain_leader(self) -> Plan:
         """Start the nodes that have data. All else needs a leader."""
@@ -92,16 +104,24 @@ class UpkeepPlanner(RolloutPlanner):
         # A node that is to be removed may have lost entries, and then must not vote.
         barred = {*moved, *self.wishes.remove}
         places = [p for p in self.reachable if self._node_id(p) is not None and p.name not in barred]
+        places = list(filter(self._can_be_certified, places))
         self.install((place for place in places if not self.report(place).node.is_running), (), self._version())
         self.issue(places, ())
         self.send_to_members(places, [p.name for p in plan.state.members if p.name not in self.wishes.remove])
         self.start(places)
         voters = {name for name, member in self.members.items() if member.kind == "voter"}
-        voters = voters or {node.name for node in facts.file.voters}
+        # The file may have nodes that have yet to join, and lack members that have yet to leave.
+        voters = voters or {p.name for p in plan.state.members if self.kinds.get(p.name, "voter") == "voter"}
         running = {place.name for place in places} | {name for name, m in self.members.items() if m.status}
-        if 2 * len(voters & running) > len(voters):
+        if facts.view and facts.view.unreachable_leader:
+            plan.left.append(f"{facts.view.without_leader} from this computer, and the other steps need it")
+        elif 2 * len(voters & running) > len(voters):
             plan.add(Do.AWAIT_LEADER)
             plan.continues = True
+        elif unlisted := [place for place in plan.state.members if place.name in moved and self._node_id(place)]:
+            plan.left.append(
+                f"there is no quorum without {', '.join(map(str, unlisted))}; write these members into the file again"
+            )
         elif self.wishes.remove:
             plan.left.append("a removal needs a quorum; first deploy without --remove")
         else:
@@ -181,6 +201,12 @@ class UpkeepPlanner(RolloutPlanner):
         rival = next((m for m in staying if m.name != name and same_address(m.address, place.address)), None)
         if rival:
             problem = f"the member {rival.name} has this address; to replace it, pass --remove {rival.name}"
+        elif member and member.up and not same_address(member.address, place.address):
+            host = Placement(name, member.address).host
+            problem = (
+                f"the member works at {member.address}; to replace it, give the new node another name; to move it, see "
+                "MOVE A NODE TO ANOTHER ADDRESS in raft-operations(7); "
+            ) + advise("to undo the edit", "deploy", self.facts.file.path, "--adopt", host)
         elif member and not same_address(member.address, place.address):
             problem = (
                 f"the member is at {member.address}; see MOVE A NODE TO ANOTHER ADDRESS in raft-operations(7), or "
@@ -191,7 +217,8 @@ class UpkeepPlanner(RolloutPlanner):
         elif member and member.state == MemberState.FULL.value:
             problem = "its disk is full"
         elif member and owner and owner.node_id == member.id:
-            self.kept.append(place)
+            if self._can_be_certified(place):
+                self.kept.append(place)
             return
         elif owner and owner.node_id not in leaving:
             problem = (
@@ -201,9 +228,18 @@ class UpkeepPlanner(RolloutPlanner):
         elif member and member.has_run:
             problem = f"its data is gone; mount its volume, or pass --remove {name} to let it join again"
         else:
-            self.joining.append(place)
+            if self._can_be_certified(place, needs_new=name in self.removals or self.is_revoked(name)):
+                self.joining.append(place)
             return
-        self.plan.left.append(f"{place}: {problem}")
+        self.plan.left.append(f"{place}: " + problem)
+
+    def _can_be_certified(self, place: Placement, *, needs_new: bool = False) -> bool:
+        """Return whether a node has or can get a certificate. If not, say why."""
+        obstacle = self.facts.cannot_sign
+        if obstacle is None or (self.has_certificate(place.name) and not needs_new):
+            return True
+        self.plan.left.append(f"{place} needs a certificate: " + explained(obstacle))
+        return False
 
     def _postpone_removals(self) -> None:
         """Keep a member whose replacement is not ready."""
@@ -310,15 +346,14 @@ def _newcomer(place: Placement, kind: str) -> Member:
 
 
 def settled(facts: Facts, reached: Collection[str]) -> State:
-    """Return the state after all steps of a plan. `facts` has the new view, and `reached` the hosts of the plan."""
+    """Return the state after all steps of a plan. `facts` has the new view; `reached`: the hosts of the plan."""
     assert facts.view is not None, "there is a leader"
     state, members = facts.state, {member.id: member for member in facts.view.members}
     gone = [removal for removal in state.removals if removal.node_id not in members]
     return replace(
-        state,
+        state.with_package(running_version(facts)),
         members=tuple(sorted(facts.members)),
         absent={name: node for name, node in state.absent.items() if node in members and not members[node].up},
-        package=running_version(facts),
         removals=(),
         removed=tuple(dict.fromkeys((*(removal.place for removal in gone), *state.removed))),
         unstopped=tuple(place for place in state.unstopped if place.host not in reached),

@@ -54,6 +54,8 @@ class Pki:
         self.access_file = self.directory / ACCESS_FILE
         self.option = ("--pki", self.directory)
         """The option that names this directory in a command."""
+        self.lost_authorities: Collection[str] = ()
+        """The names of the CAs that must not sign, because a copy of their key is lost. A deployment records them."""
         self._damaged: dict[Path, TlsError | UsageError] = {}
         """The files of certificates that could not be read, and why."""
 
@@ -78,6 +80,13 @@ class Pki:
             signer = certificates.Signer(bundle, key)
         except (ValueError, TypeError) as error:
             raise _unusable(self.key_file, str(error)) from error
+        if signer.certificate.issuer in self.lost_authorities:
+            raise UsageError(
+                f"cannot use {self.key_file}",
+                f"a copy of this key is lost, so {signer.certificate.issuer} must not sign any more",
+                "copy the new CA's key there, or run this where that key is",
+                code="E_TLS_FILES",
+            )
         if signer.certificate.not_after <= time.time():
             raise RefusedError(
                 f"the CA in {self.directory} has expired",
@@ -338,6 +347,12 @@ class Pki:
                 failures.append(error)
         if failures:
             raise failures[0]
+
+    @property
+    def can_sign(self) -> bool:
+        """Whether the directory has the key of a trusted CA that is not lost."""
+        signer = self.signer_of(self.key_file, self.read(self.authorities_file))
+        return signer is not None and signer.certificate.issuer not in self.lost_authorities
 
     def check_can_sign(self) -> None:
         """Raise CommandError if no certificate could be issued."""

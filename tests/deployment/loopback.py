@@ -3,6 +3,7 @@
 stand_ins/ plays ssh, systemctl and the installation of a package.
 """
 
+import fcntl
 import json
 import os
 import platform
@@ -11,6 +12,7 @@ import shutil
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -52,11 +54,11 @@ FIRST = "0.5.0+1"
 
 
 class Loopback:
-    """Four empty machines, 127.0.0.1 to 127.0.0.4, and the operator's commands in the working directory."""
+    """Six empty machines, 127.0.0.1 to 127.0.0.6, and the operator's commands in the working directory."""
 
     def __init__(self, port: int, patch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
         self.port, self._capsys = port, capsys
-        self._machines, self.numbers = Path("machines").absolute(), range(1, 5)
+        self._machines, self.numbers = Path("machines").absolute(), range(1, 7)
         for number in self.numbers:
             for folder in ("run/systemd/system", "var/tmp", "var/lib"):
                 (self.root(number) / folder).mkdir(parents=True)
@@ -86,7 +88,12 @@ class Loopback:
 
     def process(self, number: int) -> int:
         """Return the process of a machine's node; 0 if none runs."""
-        return int(self.systemctl(number, "show --value"))
+        with suppress(FileNotFoundError), (self.data(number) / "LOCK").open() as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return int(lock.read())
+        return 0
 
     def power_off(self, number: int) -> None:
         (self.root(number) / "off").touch()

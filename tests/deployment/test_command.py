@@ -11,13 +11,14 @@ import pytest
 
 from raftctl.cli.context import CommandContext
 from raftctl.deploy import certificates
+from raftctl.deploy.locks import only_run
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.records import update_records
 from raftctl.deploy.session import DeploySession
 from raftctl.deploy.settings import changed_keys, wanted_settings
 from raftctl.deploy.site import run_quietly
 from raftctl.deploy.ssh import MachineError
-from raftctl.deploy.state import Founding, Placement, State, only_run, save_state
+from raftctl.deploy.state import Founding, Placement, State, save_state
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path, load_contexts
 from raftctl.main import run
 from raftctl.pki import open_pki
@@ -121,7 +122,7 @@ def test_two_deployments_do_not_run_at_once(capsys: pytest.CaptureFixture[str]) 
         ("a.snap", "", "--restart --no-restart", 2),
         ("a.snap", "", "--retire --upgrade", 2),
         ("a.snap", "", "--retire --yes", 3),
-        ("a.snap", "", "--stop m1", 2),
+        ("a.snap", "", "--stop m1 --adopt m1", 2),
         ("a.snap", "", "--adopt m1:7001", 2),
         ("a.snap", "", "--adopt=", 2),
         ("a.snap", "", "--adopt m1", 3),
@@ -178,7 +179,7 @@ def test_the_records_follow_the_members() -> None:
     world.members["n3"] = dataclasses.replace(node(3), id=4)
     world.change("m3", settings='[http]\nlisten = "0.0.0.0:9701"')
     FILE.write_text(TEXT + NODE.format(4), encoding="utf-8-sig", newline="\r\n")
-    assert len(update_records(dataclasses.replace(world.facts(), file=ClusterFile.load(FILE)), dry_run=False)) == 3
+    assert len(update_records(dataclasses.replace(world.facts(), file=ClusterFile.load(FILE)), dry_run=False)) == 4
     file = ClusterFile.load(FILE)
     assert (file.given_id, [one.id for one in file.nodes]) == (world.state.cluster_id, [1, 2, 4, 5])
     assert b"id = 4  # rack 3\r\n" in FILE.read_bytes()

@@ -47,10 +47,10 @@ def test_a_change_needs_one_machine_that_records_it(site: Loopback, monkeypatch:
     settings = [site.data(number) / "node.toml" for number in (1, 2)]
     before = [path.read_text() for path in settings]
     with monkeypatch.context() as patch:
-        break_step(patch, "certificate", "n1", "n2")
+        break_step(patch, "record", "n1", "n2")
         assert site.deploy(code=7)["code"] == "E_MACHINE_FAILED"
     assert [path.read_text() for path in settings] == before
 
-    break_step(monkeypatch, "certificate", "n2")
+    break_step(monkeypatch, "record", "n2")
     assert any("cannot record the deployment on n2" in note for note in site.deploy()["notes"])
     assert all('level = "warn"' in path.read_text() for path in settings)

@@ -13,6 +13,7 @@ from raftctl.deploy.facts import DataOwner, Wishes, place_of
 from raftctl.deploy.plan import make_plan
 from raftctl.deploy.state import State
 from raftctl.deploy.steps import Do
+from raftctl.recovery.dated_id import SHORT, dated_id
 from raftnode.cli_common.errors import CommandError
 from tests.deployment.world import EMPTY, Killed, World, node
 
@@ -253,6 +254,19 @@ def test_nothing_is_removed_unasked(world: World, task: Callable[[World], Option
     assert world.deploy(**options).question
 
 
+def test_nodes_that_have_yet_to_join_are_no_reason_for_a_recovery(world: World) -> None:
+    world.nodes += [node(number) for number in range(4, 8)]
+    for machine in ("m1", "m2", "m3"):
+        world.change(machine, "node", is_running=False)
+    assert world.deploy().left == []
+
+
+def test_no_run_waits_for_a_leader_that_it_cannot_reach(world: World) -> None:
+    facts = world.facts()
+    plan = make_plan(dataclasses.replace(facts, view=facts.view._replace(leader=None)), Wishes())
+    assert (plan.steps, "n1 is the leader" in plan.left[0]) == ([], True)
+
+
 def test_a_removal_that_has_not_begun_can_be_taken_back(world: World) -> None:
     kill_after(world, Do.TRANSFER, **remove_leader(world))
     world.nodes.insert(0, node(1))
@@ -387,6 +401,75 @@ def test_a_retirement_continues_when_a_machine_is_back(world: World) -> None:
 def test_a_working_cluster_outside_the_file_must_be_named(world: World, options: Options) -> None:
     world.nodes = [node(1, on=4)]
     assert refusal(world, **options) == "E_STILL_RUNS"
+
+
+def drill(world: World) -> World:
+    """Restore on m4 while production is out of reach."""
+    world.nodes, world.off = [node(1, on=4)], {"m1", "m2", "m3"}
+    world.deploy(restore_sha256="backup")
+    world.off = set()
+    world.log.clear()
+    return world
+
+
+@pytest.mark.parametrize("hidden", [set(), {"m2", "m3"}])
+@pytest.mark.parametrize("options", [{}, {"restore_sha256": "other"}, {"retire": True}, {"remove": ("n2",)}])
+def test_no_later_run_of_a_drill_stops_production(world: World, options: Options, hidden: set[str]) -> None:
+    production = {at: world.machines[at] for at in ("m1", "m2", "m3")}
+    drill(world).without_ssh = hidden
+    for _ in range(2):
+        world.deploy(**options)
+        assert world.machines.items() >= production.items()
+        assert len(world.state.unstopped) == 3
+
+
+def test_a_machine_of_production_is_not_taken_by_listing_it_in_a_drill(world: World) -> None:
+    drill(world).nodes.append(node(2))
+    assert refusal(world) == "E_STILL_RUNS"
+
+
+def test_a_cluster_that_was_replaced_elsewhere_is_stopped_by_name(world: World) -> None:
+    assert "--stop m1 --stop m2 --stop m3" in drill(world).deploy().left[0]
+    assert (len(world.deploy(stop=("m2",)).left), world.did(Do.STOP)) == (1, ["n2"])
+    assert world.deploy(stop=("m1", "m3")).left == []
+    assert_matches(world)
+
+
+def test_a_restore_is_refused_if_a_hidden_majority_may_work(world: World) -> None:
+    """Only ssh reaches m1, so no node says whether there is a leader."""
+    world.nodes, world.without_ssh = [node(1, on=4)], {"m2", "m3"}
+    with pytest.raises(CommandError, match="this would stop"):
+        make_plan(dataclasses.replace(world.facts(), view=None), Wishes(restore_sha256="backup"))
+
+
+@pytest.mark.parametrize(
+    ("ahead", "odd"),
+    [
+        ((3600, 3601, 3599), "the clock of this computer is 1h0m behind the others"),
+        ((0, 1, 301), "the clock of n3 (m3) is 5m0s ahead of the others"),
+        ((-200, 0, 0), ""),
+    ],
+)
+def test_a_restore_names_the_odd_clock(world: World, ahead: tuple[int, ...], odd: str) -> None:
+    for at, seconds in zip(("m1", "m2", "m3"), ahead, strict=True):
+        world.change(at, clock_ahead_s=seconds)
+    assert world.deploy().left == []
+    if odd:
+        with pytest.raises(CommandError) as caught:
+            world.deploy(restore_sha256="backup")
+        assert (caught.value.what, world.log) == (odd, [])
+    else:
+        world.deploy(restore_sha256="backup")
+
+
+def test_a_restore_replaces_a_short_id_that_the_machines_would_refuse(world: World) -> None:
+    """Version 0.5.0 has taken it from a clock that was ahead."""
+    kill_after(world, Do.NEW_ID, restore_sha256="backup")
+    world.given_id = dated_id(1_800_003_600, SHORT)
+    world.state = replace(world.state, founding=replace(world.state.founding, cluster_id=world.given_id))
+    for now, is_replaced in ((1_800_000_000, True), (1_800_003_500, False)):
+        plan = make_plan(dataclasses.replace(world.facts(), now=now), Wishes(restore_sha256="backup"))
+        assert plan.has(Do.NEW_ID) == is_replaced
 
 
 @pytest.mark.parametrize("options", [{}, {"restore_sha256": "other"}, {"retire": True}, {"remove": ("n3",)}])

@@ -72,7 +72,7 @@ def test_a_restore_is_undone_with_the_command_that_it_prints(site: Loopback, mon
     assert site.raftctl("kv list --count")["count"] == 2
 
 
-def test_an_old_majority_that_comes_back_is_reported_and_stopped(site: Loopback) -> None:
+def test_an_old_majority_that_comes_back_is_reported_and_stopped_by_name(site: Loopback) -> None:
     """The doctor needs no directory for that. A stale copy cannot start the old cluster again."""
     site.form(1)
     site.raftctl("snapshot save backup.snap")
@@ -93,7 +93,8 @@ def test_an_old_majority_that_comes_back_is_reported_and_stopped(site: Loopback)
         assert (first["code"], first["severity"]) == ("cluster.replaced-runs", "critical")
         # A node of 0.4.0 does not read this file.
         (site.data(2) / "tls/unstopped").write_text("")
-    site.deploy()
+    assert "--stop 127.0.0.1" in site.deploy(code=6)["why"]
+    site.deploy("--stop 127.0.0.1")
     assert (site.deploy(code=8, directory="stale")["code"], site.process(1)) == ("E_STALE", 0)
 
 

@@ -1,14 +1,16 @@
 """A restore gets short revisions only if they cannot fall."""
 
+import dataclasses
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
 from raftctl.deploy.backups import restore_options
-from raftctl.deploy.facts import DataOwner, Wishes
-from raftctl.deploy.revisions import Evidence, choose_scale
-from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id
+from raftctl.deploy.facts import BackupFile, DataOwner, Inheritance, Wishes
+from raftctl.deploy.revisions import Evidence, choose_id, choose_scale
+from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id, index_of
+from raftnode.cli_common.errors import RefusedError
 from tests.deployment.world import EMPTY, World
 from tests.raftctl.data_dirs import log_entries, make_snapshot
 
@@ -66,6 +68,22 @@ def test_the_machines_must_confirm_the_directory() -> None:
 @pytest.mark.parametrize("now", [NOW, NOW - 60, SHORT.epoch - 60])
 def test_a_clock_that_has_not_passed_the_last_restore_lowers_nothing(now: int) -> None:
     assert scales(formed(dated_id(NOW, SHORT), "first"), Evidence("first", 9), now) == UNSAFE
+
+
+@pytest.mark.parametrize("source", ["id", "log", "record", "backup"])
+def test_the_new_log_begins_above_every_known_revision(source: str) -> None:
+    ahead = dated_id(NOW + 3600, LONG)
+    world = formed(ahead if source == "id" else "first")
+    if source == "backup":
+        world.change("m2", backups=(BackupFile("prod-20260101T000000.000Z.snap", 1, "other", index_of(ahead)),))
+    facts = dataclasses.replace(world.facts(), inheritance=Inheritance(cluster_ids=(ahead,) * (source == "record")))
+    cluster_id, _ = choose_id(facts, Wishes(), Evidence("first", index_of(ahead) if source == "log" else 9), NOW)
+    assert index_of(cluster_id) > index_of(ahead) + 10**8
+
+
+def test_a_log_beyond_every_id_is_refused() -> None:
+    with pytest.raises(RefusedError):
+        choose_id(formed("first").facts(), Wishes(), Evidence("first", 2**53), NOW)
 
 
 def test_an_old_machine_is_told_where_a_short_log_begins(tmp_path: Path) -> None:

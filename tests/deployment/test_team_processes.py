@@ -145,7 +145,8 @@ def test_machines_without_a_record_are_taken_over_or_adopted(site: Loopback) -> 
     site.deploy()
     process, state = site.process(1), Path("prod/deployed/state.json")
     state.write_text(json.dumps({key: json.loads(state.read_text())[key] for key in ("cluster_id", "members")}))
-    (site.data(1) / "tls/deployment.json").unlink()
+    for record in site.root(1).glob("var/lib/**/deployment.json"):
+        record.unlink()
 
     shutil.copytree("prod", "staging", ignore=shutil.ignore_patterns("pki"))
     site.write_file(2, directory="staging", name="staging")
@@ -164,7 +165,6 @@ def test_machines_without_a_record_are_taken_over_or_adopted(site: Loopback) -> 
 def test_the_options_of_the_gateways_reach_the_machines_and_the_colleagues(site: Loopback) -> None:
     variables = site.root(1) / "etc/default/raftnode-gateway"
     variables.parent.mkdir(parents=True)
-    (site.root(1) / "etc/raftnode-gateway").mkdir()
     variables.write_text("OPTIONS=--no-tls")
     site.write_file(1)
     for limit in (200, 512):

@@ -6,14 +6,16 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 
 from raftctl.cluster.view import Member, View
 from raftctl.deploy.facts import DataOwner, Facts, IssuedFiles, MachineReport, Platform, Wishes, place_of
 from raftctl.deploy.founding import committed, voters_digest
+from raftctl.deploy.outsiders import spared_hosts
 from raftctl.deploy.plan import existing_cluster, make_plan
 from raftctl.deploy.schedule import Schedule
-from raftctl.deploy.state import Founding, Placement, State
+from raftctl.deploy.state import Deployment, Founding, Placement, State
 from raftctl.deploy.steps import DeployStep, Do, Plan
 from raftctl.deploy.upkeep import settled
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
@@ -85,6 +87,7 @@ class World:
         votes = [member.up for member in members if member.kind == "voter"]
         quorum = len(votes) // 2 + 1
         leader = status if sum(votes) >= quorum else None
+        members = members if leader else [member._replace(role=member.kind) for member in members]
         return View(cluster_id, "prod", "", leader, tuple(members), len(votes), sum(votes), quorum, False, 0, ())
 
     def files(self, name: str) -> dict[str, str]:
@@ -142,7 +145,7 @@ class World:
             case Do.AWAIT_LEADER | Do.SAVE_LIVE:
                 assert self.facts().has_leader
             case Do.RECORD:
-                self.state = settled(self.facts(), self.facts().reports)
+                self.state = settled(self.facts(), self.facts().reports.keys() - spared_hosts(self.facts(), wishes))
 
     def _for_node(self, step: DeployStep, place: Placement) -> None:
         match step.action:
@@ -201,7 +204,9 @@ class World:
                 self.change(at, "node", is_running=False)
                 assert step.action is Do.START or self.facts().has_leader
                 self.change(at, "node", is_running=True, is_enabled=True, is_outdated=False)
-                self.change(at, has_run=True)
+                self.change(
+                    at, has_run=True, record=msgspec.json.encode(Deployment(self.state, {}, "", "", {})).decode()
+                )
                 if name in (*self.did(Do.SEND_SETTINGS), *self.did(Do.RELOAD_SETTINGS)):
                     self.settings.pop(name, None)
             case Do.START_GATEWAY | Do.RESTART_GATEWAY:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
+from raftctl.deploy.state import CLUSTER_FILE, load_state
 from raftctl.deploy.tls_install import install
 from raftctl.deploy.tls_places import find_places, own_cluster_file
 from raftctl.output.report import Column, Report
@@ -35,7 +36,10 @@ PREFIX: Final = Opt("--prefix", "Allow only keys that begin with PREFIX. May be 
 
 def find_pki(cluster_file: str, directory: str | None) -> "Pki":
     """Return the authority in `directory`, or else the one beside the cluster file."""
-    return open_pki(directory) if directory else open_pki_beside(cluster_file)
+    pki = open_pki(directory) if directory else open_pki_beside(cluster_file)
+    if (own := pki.directory.resolve()).name == "pki":
+        pki.lost_authorities = load_state(own.with_name(CLUSTER_FILE)).lost_authorities
+    return pki
 
 
 def client_identity(cluster: str, name: str, roles: Sequence[str], prefixes: Sequence[str]) -> Identity:
@@ -110,9 +114,9 @@ def issue(
             or not pki.is_valid(found)
             or (identity.name in gateways and not set(hosts[identity.name]) <= set(pki.hosts_of(identity.name)))
         ]
-        signer = pki.signer
-        if not dry_run:
-            for identity, days in new:
+        for identity, days in new:
+            signer = pki.signer
+            if not dry_run:
                 current[identity.name] = pki.issue(identity, days, signer, *hosts.get(identity.name, ()))
     names = [identity.name for identity, _ in new]
     for name in names:

@@ -7,11 +7,14 @@ import platform
 import re
 import subprocess
 import sys
+import time
 from contextlib import suppress
 from pathlib import Path
 
 ROOT = os.environ.get("RAFT_ROOT", "")
 WHEELS = Path(f"{ROOT}/usr/local/lib/raftctl")
+BACKUPS = Path(f"{ROOT}/var/lib/raftnode-backups")
+STAGED = Path(f"{ROOT}/var/lib/raftctl-backup.snap")
 NODE_FILES = {"identity.json", "instances.json", "boots.json", "watermark-boot.json", "LOCK", "wal", "snapshots"}
 NOT_DATA = ("tls", "node.toml", "lost+found", "restore-")
 
@@ -84,7 +87,7 @@ def backup_job(data: Path, python: str) -> dict[str, str] | None:
 
 def backups() -> list[dict[str, object]]:
     found = []
-    for path in Path(f"{ROOT}/var/lib/raftnode-backups").glob("*.snap"):
+    for path in BACKUPS.glob("*.snap"):
         try:
             description = dict(json.loads(text(Path(f"{path}.json"))))
         except (ValueError, TypeError):
@@ -93,6 +96,13 @@ def backups() -> list[dict[str, object]]:
         with suppress(FileNotFoundError):
             found.append({**description, "file": path.name, "size_bytes": path.stat().st_size})
     return found
+
+
+def staged_sha256() -> str:
+    if not STAGED.exists():
+        return ""
+    with STAGED.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[str, object]:
@@ -111,6 +121,8 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
         "can_export": can_export(python),
         "access": text(data / "tls" / "access.toml"),
         "record": text(data / "tls" / "deployment.json"),
+        "spare_record": text(BACKUPS / "deployment.json"),
+        "staged_sha256": staged_sha256(),
         "cluster_file": text(prefix / "cluster.toml").removeprefix("\ufeff"),
         "settings": text(data / "node.toml"),
         "authorities": text(data / "tls" / "ca.crt"),
@@ -121,6 +133,7 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
         ),
         "node": service("raftnode", python, data / "tls"),
         "gateway": service("raftnode-gateway", python, Path(f"{ROOT}/etc/raftnode-gateway/tls")),
+        "clock": time.time(),
     }
 
 

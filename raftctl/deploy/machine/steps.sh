@@ -110,6 +110,18 @@ step_certificate() {
   put_tls "$data"
 }
 
+# The copy beside the backups survives the data directory. Prints a warning if only that copy fails.
+step_record() {
+  local problem
+  step_certificate
+  problem=$(put_spare_record 2>&1) || echo "the record has no copy beside the backups: ${problem//$'\n'/; }"
+}
+put_spare_record() { # The directory is private. Its owner, who copies the file to the remote, may change.
+  local part=$backup_dir/deployment.json.new
+  { [ -d "$backup_dir" ] || install -d -m 700 "$backup_dir"; } &&
+    install -T -m 644 tls/deployment.json "$part" && sync "$part" && mv -T "$part" "${part%.new}"
+}
+
 step_gateway_certificate() { put_tls "$gateway_dir"; }
 
 step_reload() {
@@ -138,11 +150,22 @@ step_settings() { # "reload" to apply them now
   fi
 }
 
+# Keeps the backup for `restore`, and checks all else that could fail after the old cluster has been stopped.
 step_backup() {
+  local disk=$data free
   raftctl snapshot verify backup.snap >/dev/null
+  if [ -e node.toml ]; then raftnode config check --config node.toml >/dev/null; fi
+  systemctl is-active --quiet raftnode || check_stopped
   chmod 600 backup.snap
   mv backup.snap "$backup"
+  until [ -d "$disk" ]; do disk=$(dirname "$disk"); done
+  [ -w "$disk" ] || fail "$disk is read-only" "repair the file system, or mount it again"
+  free=$(df --block-size 1 --output=avail "$disk" | tail -n 1)
+  [ "$free" -gt "$(stat -c %s "$backup")" ] ||
+    fail "the disk of $data has only $((free >> 20)) MiB left" "make room for the backup beside the old data"
 }
+
+step_read_staged() { cat "$backup"; }
 
 step_format() { raftnode format --cluster-file cluster.toml --name "$name" --data-dir "$data"; }
 

@@ -2,7 +2,7 @@
 # Installs a package whose programs are those of $PYTHON's environment. Its node first runs the package's `prelude`.
 set -eu
 package=$(dirname "$0") target=$RAFT_ROOT/usr/local/lib/raftctl
-mkdir -p "$target"
+mkdir -p "$target" "$RAFT_ROOT"/etc/{default,raftnode-gateway}
 new=$(mktemp -d "$target/env.XXXXXX")
 mkdir "$new/bin"
 ln -s "${PYTHON%/bin/*}"/{lib,pyvenv.cfg} "$new"
