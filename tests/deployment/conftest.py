@@ -1,5 +1,6 @@
-"""The machines of loopback.py as a fixture."""
+"""The machines of loopback.py, and their operators, as fixtures."""
 
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -7,6 +8,7 @@ import pytest
 
 from raftnode.testing.nodes import reserved_ports
 from tests.deployment.loopback import Loopback
+from tests.deployment.operators.team import Team
 
 
 @pytest.fixture
@@ -17,3 +19,11 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
         yield machines
         for number in machines.numbers:
             machines.power_off(number)
+
+
+@pytest.fixture
+def team(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> Iterator[Team]:
+    """The report of a failed test shows the acts."""
+    operators = Team(site, monkeypatch)
+    yield operators
+    print(*operators.acts, sep="\n", file=sys.stderr)

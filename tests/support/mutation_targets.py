@@ -15,6 +15,7 @@ LEFT_OUT = (
     "tests/core/test_exploration.py",
     "tests/core/test_simulator.py",
     "tests/deployment/test_day_processes.py",
+    "tests/deployment/test_operators_processes.py",
     "tests/gateway/test_faults_processes.py",
     "tests/machine/test_*_model.py",
     "tests/replica/test_replica_hostile.py",

@@ -167,5 +167,11 @@ Clients without a pause take both cores for as long as a test waits for anything
 SECONDS_MAX = scaled(900, 3600 * max(1, round(FACTOR)))
 """The time limit of a test that runs seeds. Every other test has the limit in pyproject.toml."""
 
+OPERATOR_SEEDS = counted(4, 60)
+"""Teams of operators on real nodes (tests/deployment/operators)."""
+
+OPERATOR_STORIES = scaled(2, 4)
+"""The stories of each team. A seed's first stories are the same in both runs."""
+
 ARCHIVE_SEEDS = counted(60, 3000)
 """Random lives of a log with an archive (tests/storage/test_archive.py)."""

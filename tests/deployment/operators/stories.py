@@ -1,0 +1,321 @@
+"""Draws what the operators do. A story is a few related acts, so that one act meets what another has left."""
+
+import random
+import re
+from pathlib import Path
+
+from raftctl.deploy.steps import Do
+from tests.deployment.operators.checks import Run
+from tests.deployment.operators.on_call import advice_in, reach_healthy_cluster
+from tests.deployment.operators.team import BACKUP, CLIENTS, Interruption, Team
+
+PRODUCTION = (1, 2, 3, 4, 5)
+LABORATORY = 6
+CLOCKS = (-400 * 86400, -3600, -240, 240, 3600, 400 * 86400)
+FOUNDING = (
+    *(Do.SEND_BACKUP, Do.STOP, Do.NEW_ID, Do.ISSUE, Do.SET_ASIDE, Do.SEND_CERTIFICATE),
+    *(Do.RESTORE, Do.OUTWAIT_LOCKS, Do.COMMIT, Do.START, Do.RECORD),
+)
+MEMBERSHIP = (Do.INSTALL, Do.ISSUE, Do.SEND_CERTIFICATE, Do.JOIN, Do.START, Do.STOP, Do.REVOKE, Do.RECORD)
+ROLLOUT = (Do.INSTALL, Do.RELOAD_SETTINGS, Do.RESTART, Do.AWAIT_UP, Do.RECORD)
+
+
+class Stories:
+    """The stories of one seed. prod and colleague are copies of production's directory, and drill is a third."""
+
+    def __init__(self, team: Team, seed: int) -> None:
+        self.team, self.seed, self.random = team, seed, random.Random(seed)
+        self.latest = "prod"
+        """The directory that has last changed production."""
+        self.versions = 1
+
+    def tell(self, count: int) -> None:
+        team = self.team
+        team.form(self.random.choice((1, 1, 3)))
+        if self.chance(0.2):
+            team.shell("rm prod/.gitignore  # as version 0.4.0 left it")
+            team.deploy("prod")
+        self.share()
+        stories = [
+            *(self.drill, self.lose_all_data, self.lose_majority, self.lose_laptop, self.change_members, self.restore),
+            *(self.night_on_call, self.change_certificates, self.upgrade, self.retire, self.leave_question_open),
+            *(self.change_settings, self.drill, self.lose_all_data, self.lose_majority, self.change_members),
+        ]
+        for position in range(count):
+            # The seeds take turns at the first story, so that a few of them tell different ones.
+            story = self.random.choice(stories) if position else stories[self.seed % len(stories)]
+            team.acts.append(f"\n# {story.__name__.replace('_', ' ')}")
+            if self.chance(0.25):
+                self.share()
+            if self.chance(0.4):
+                self.revoke()
+            if self.chance(0.2):
+                self.lose_contact()
+            with team.checking():
+                story()
+            if self.chance(0.7):
+                team.heal()
+        team.acts.append("\n# the faults stop")
+        team.heal()
+        team.clone(self.anyone(), "on-call")
+        with team.checking():
+            reach_healthy_cluster(team, "on-call")
+
+    # The parts of stories.
+
+    def chance(self, probability: float) -> bool:
+        return self.random.random() < probability
+
+    def anyone(self) -> str:
+        return self.random.choice(("prod", "colleague"))
+
+    @property
+    def other(self) -> str:
+        return "colleague" if self.latest == "prod" else "prod"
+
+    def share(self) -> None:
+        """Refresh the other directory, with or without the CA's key."""
+        (self.team.clone if self.chance(0.35) else self.team.copy)(self.latest, self.other)
+
+    def nodes(self, directory: str = "") -> dict[str, int]:
+        return self.team.directory(directory or self.latest).nodes
+
+    def any_node(self) -> tuple[str, int]:
+        return self.random.choice(sorted(self.nodes().items()))
+
+    def any_client(self) -> str:
+        return self.random.choice(sorted({*CLIENTS} - self.team.directory(self.latest).revoked) or CLIENTS)
+
+    def spare(self, nodes: dict[str, int]) -> int:
+        free = [number for number in PRODUCTION if number not in nodes.values()]
+        return self.random.choice([n for n in free if not self.team.scene.machines[n].cluster_id] or free)
+
+    def lose_contact(self) -> None:
+        (self.team.power_off if self.chance(0.5) else self.team.cut_off)(self.any_node()[1])
+
+    def faults(self, steps: tuple[Do, ...] = (), *, interrupted: float = 0.25, clock: float = 0.1) -> dict:
+        faults = {}
+        if self.chance(interrupted):
+            step = self.random.choice(steps) if steps else None
+            faults["interruption"] = Interruption(step, self.random.randrange(3 if step else 12))
+        if self.chance(clock):
+            faults["clock"] = self.random.choice(CLOCKS)
+        return faults
+
+    def act(self, directory: str, line: str, **faults) -> Run:
+        """Run a command as a hasty operator would: often adopt when told to, and repeat what has not finished."""
+        team, file = self.team, f"{directory}/cluster.toml"
+        line = f"{line} -f {file}" if line.startswith("tls") else f"deploy {file} {line}"
+        if self.chance(0.05):
+            team.run(directory, f"{line} --dry-run")
+        run = team.run(directory, line, **faults)
+        adoptions = [offer for offer in advice_in(run) if "--adopt" in offer] if run.code == 8 else []
+        if adoptions and self.chance(0.6):
+            team.run(directory, adoptions[0])
+            run = team.run(directory, line)
+        elif run.code and faults and self.chance(0.5):
+            run = team.run(directory, line)
+        if run.code in (0, 7, 130) and directory != "drill":
+            self.latest = directory
+        return run
+
+    def author(self) -> str:
+        """Return a directory for a change, which is usually current."""
+        return self.latest if self.chance(0.75) else self.other
+
+    def revoke(self) -> None:
+        directory, name = self.author(), self.any_client()
+        if self.chance(0.5):
+            self.act(directory, f"tls revoke {name} --install --timeout 2s", **self.faults(interrupted=0.15))
+            return
+        self.team.tls(directory, f"revoke {name} --timeout 1s")
+        if self.chance(0.3):
+            self.team.deploy(directory, f"--adopt 127.0.0.{self.any_node()[1]}")
+        self.act(directory, "", **self.faults(interrupted=0.15))
+
+    def backup_of(self, directory: str) -> str:
+        listed = re.findall(r"(?m)^(n\d+/\S+\.snap)", self.team.deploy(directory, "--list-backups").output)
+        return listed[0] if listed and self.chance(0.7) else BACKUP
+
+    def finish_elsewhere(self, run: Run) -> None:
+        """Often leave an unfinished founding to a colleague."""
+        if run.code == 130 and self.chance(0.6):
+            self.team.heal()
+            self.latest = self.other
+            reach_healthy_cluster(self.team, self.latest)
+
+    # The stories.
+
+    def change_settings(self) -> None:
+        directory = self.author()
+        edits = (
+            f"printf '[log]\\nlevel = \"{self.random.choice(('warn', 'info'))}\"\\n' >{directory}/node.toml",
+            f"printf '[storage]\\nsegment_bytes = \"{self.random.randrange(1, 9)}MiB\"\\n' >{directory}/node.toml",
+            f"echo 'remote = \"{Path('offsite').absolute()}\"' >{directory}/backup.toml"
+            f" && (umask 077 && echo secret >{directory}/rclone.conf)",
+        )
+        self.team.shell(self.random.choice(edits))
+        options = self.random.choice(("", "--gateway", "--gateway", "--no-gateway", "--restart --yes"))
+        self.act(directory, options, **self.faults(ROLLOUT))
+
+    def upgrade(self) -> None:
+        """The package works, fails at once, or fails from some later start on."""
+        team, former = self.team, self.team.package
+        self.versions += 1
+        outcome, broken = (
+            self.random.choice(("works", "fails", "fails later")),
+            Path(f"broken-{self.versions}").absolute(),
+        )
+        package = team.site.package(f"0.5.0+{self.versions}", f"[ ! -e {broken} ] || exit 1")
+        if outcome == "fails":
+            team.shell(f"touch {broken.name}")
+        faults = self.faults(ROLLOUT) if outcome == "works" else {}
+        run = self.act(self.author(), f"--upgrade --restart --yes --package {package}", **faults)
+        if outcome == "works":
+            team.package = package
+        elif outcome == "fails later" and run.code == 0:
+            team.shell(f"touch {broken.name}")
+            for number in self.nodes().values():
+                team.stop_node(number)
+            run = team.deploy(self.latest)
+            team.deploy(self.latest, f"--upgrade --package {former}")
+            assert "--upgrade --package" in run.output, "nothing names the package before the upgrade"
+
+    def change_members(self) -> None:
+        directory = self.author()
+        nodes = self.nodes(directory)
+        name, number = self.random.choice(sorted(nodes.items()))
+        new = {f"n{self.random.randrange(10, 100)}": self.spare(nodes)}
+        rest = {other: host for other, host in nodes.items() if other != name}
+        tasks = ("add", "replace", "rebuild", "remove") if len(nodes) > 2 else ("add", "replace")
+        task = self.random.choice(tasks[len(nodes) > 3 :])
+        if task == "rebuild":
+            self.team.wipe(number, self.random.choice(("", "tls")))
+        elif task != "add" and len(nodes) > 2 and self.chance(0.5):
+            self.team.power_off(number)
+        wanted = {"add": nodes | new, "replace": rest | new, "remove": rest, "rebuild": nodes}[task]
+        self.team.write_nodes(directory, wanted)
+        self.act(directory, "" if task == "add" else f"--remove {name} --yes", **self.faults(MEMBERSHIP))
+
+    def retire(self) -> None:
+        if self.chance(0.5):
+            self.act(self.latest, "--gateway")
+        self.act(self.author(), "--retire --yes", **self.faults((Do.RETIRE, Do.STOP)))
+        self.act(self.anyone(), self.random.choice(("", "--restart --yes", "--restart --yes")))
+
+    def change_certificates(self) -> None:
+        renew = ["tls renew --all"]
+        rotate = ["tls init --rotate trust", "tls init --rotate sign", *renew, "tls init --rotate forget"]
+        lines = self.random.choice((renew, rotate, [f"tls renew {self.any_node()[0]}"]))
+        for line in lines:
+            self.act(self.author(), f"{line} --install --timeout 5s", **self.faults(interrupted=0.1))
+        self.act(self.anyone(), "", **self.faults(clock=0.5))
+
+    def lose_laptop(self) -> None:
+        """A directory is lost with the CA's key, which the other one may still have."""
+        team, owner, host = self.team, self.latest, f"127.0.0.{self.any_node()[1]}"
+        team.copy(owner, "lost")
+        if self.chance(0.5):
+            team.copy(owner, self.other)
+        team.shell(f"rm -r {owner}")
+        run = team.deploy(owner, f"--adopt {host} --yes", **self.faults(interrupted=0.1))
+        if not self.nodes(owner):
+            team.copy("lost", owner)
+            return
+        directory = self.other if self.chance(0.6) else owner
+        if directory != owner:
+            run = team.deploy(directory, f"--adopt {host}")
+        for line in re.findall(r"(?m)^ +(?:\d\. )?raftctl (tls .*)", run.output):
+            team.run(directory, line + " --timeout 5s" * ("--install" in line))
+        self.act(self.anyone(), "")
+
+    def drill(self) -> None:
+        """Rehearse a restore from a copy that names another machine."""
+        team, production = self.team, self.nodes()
+        team.copy(self.anyone(), "drill", same_computer=self.chance(0.7))
+        if self.chance(0.7):
+            team.wipe(LABORATORY)
+        team.write_nodes("drill", {self.random.choice(("n1", "n7")): LABORATORY})
+        if self.chance(0.75):
+            team.cut_off(*production.values())
+        if self.chance(0.85):
+            self.act("drill", f"--restore {BACKUP} --yes", **self.faults(FOUNDING, interrupted=0.15))
+        if self.chance(0.3):
+            team.heal()
+            self.revoke()
+        team.heal()
+        if len(production) > 1 and self.chance(0.3):
+            team.cut_off(*sorted(production.values())[1:])
+        afterward = (
+            "",
+            "",
+            "--retire --yes",
+            f"--restore {BACKUP} --again --yes",
+            "tls renew --all --install --timeout 5s",
+        )
+        for line in self.random.sample(afterward, 2):
+            team.tls("drill", line[4:]) if line.startswith("tls") else team.deploy("drill", line)
+        team.heal()
+        self.act(self.latest, "")
+
+    def lose_all_data(self) -> None:
+        """The directory that restores may have missed a revocation. Or it happens twice, and then a clock is wrong."""
+        twist = self.random.choice(("none", "stale", "twice"))
+        directory = self.anyone()
+        if twist == "stale":
+            self.team.copy(self.latest, directory := self.other)
+            self.act(self.latest, f"tls revoke {self.any_client()} --install --timeout 2s")
+        self.wipe_and_restore(directory, self.faults(FOUNDING, clock=0.2))
+        if twist == "twice":
+            self.wipe_and_restore(self.latest, {"clock": self.random.choice(CLOCKS[:3])})
+
+    def wipe_and_restore(self, directory: str, faults: dict) -> None:
+        machines = sorted(self.nodes().values())
+        self.team.back_up(self.random.choice(machines))
+        keep = self.random.choice(("", "", "", "tls"))
+        for number in machines:
+            self.team.wipe(number, keep)
+        self.finish_elsewhere(self.act(directory, f"--restore {self.backup_of(directory)} --yes", **faults))
+
+    def lose_majority(self) -> None:
+        team, directory = self.team, self.author()
+        if len(self.nodes(directory)) == 1:
+            nodes = self.nodes(directory)
+            team.write_nodes(directory, nodes | {f"n{self.random.randrange(10, 100)}": self.spare(nodes)})
+            self.act(directory, "")
+        name, survivor = self.random.choice(sorted(self.nodes(directory).items()))
+        for number in sorted(set(self.nodes(directory).values()) - {survivor}):
+            (team.power_off if self.chance(0.6) else team.wipe)(number)
+        team.write_nodes(directory, {name: survivor})
+        self.finish_elsewhere(self.act(directory, "--recover --yes", **self.faults(FOUNDING, interrupted=0.5)))
+
+    def restore(self) -> None:
+        """Go back to a backup while the cluster works, on its machines or on another one."""
+        directory = self.author()
+        nodes, options = self.nodes(directory), f"--restore {BACKUP} --again --yes"
+        if self.chance(0.3):
+            self.team.write_nodes(directory, {"n1": self.spare(nodes)})
+            options += "".join(f" --stop 127.0.0.{number}" for number in nodes.values())
+        self.finish_elsewhere(self.act(directory, options, **self.faults(FOUNDING, interrupted=0.4, clock=0.6)))
+
+    def night_on_call(self) -> None:
+        """A node stops, and the colleague on call has only a clone."""
+        team = self.team
+        team.clone(self.latest, self.other)
+        number = self.any_node()[1]
+        was_well = team.scene.machines[number].process and team.deploy(self.latest, "--dry-run").code == 0
+        team.stop_node(number)
+        run = self.act(self.other, "")
+        assert not was_well or run.after.machines[number].process, "a clone cannot start a stopped node"
+
+    def leave_question_open(self) -> None:
+        team, directory, colleague = self.team, self.latest, self.anyone()
+
+        def revoke() -> None:
+            run = team.tls(colleague, f"revoke {self.any_client()} --install --timeout 2s")
+            with team.checking():
+                assert "E_CONFLICT" not in run.output, "an open question blocks a colleague"
+
+        self.share()
+        options = self.random.choice(("--retire", f"--restore {BACKUP} --again"))
+        team.deploy(directory, options, before_answer=revoke)

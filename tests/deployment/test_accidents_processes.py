@@ -1,0 +1,208 @@
+"""The smallest story of each accident of operators. The simulator's checks follow every command."""
+
+import json
+import shutil
+from pathlib import Path
+
+import pytest
+
+from raftctl.deploy import runner
+from raftctl.deploy.steps import Do
+from tests.deployment.operators.on_call import advice_in, reach_healthy_cluster
+from tests.deployment.operators.team import BACKUP, Interruption, Team
+
+RESTORE = f"--restore {BACKUP} --yes"
+
+
+@pytest.fixture(autouse=True)
+def _formed(team: Team):
+    team.form(1)
+    team.copy("prod", "colleague")
+    yield
+    assert team.faults == []
+
+
+def begin_drill(team: Team, name: str = "n1") -> None:
+    team.copy("prod", "drill", same_computer=True)
+    team.write_nodes("drill", {name: 6})
+
+
+def test_a_drill_leaves_production_alone(team: Team) -> None:
+    begin_drill(team)
+    assert team.deploy("drill", RESTORE).code == 6
+    team.cut_off(1)
+    assert team.deploy("drill", RESTORE).code == 0
+    team.heal()
+    assert team.tls("prod", "revoke intern --install").code == 0
+
+    _stop, forget, _repeat = advice_in(team.deploy("drill"))
+    assert team.deploy("drill", f"{RESTORE} --again").code == 7
+    assert team.deploy("drill", "--retire --yes").code == 0
+    assert team.run("drill", f"{forget} --restart").code == 0
+    assert "changed: false" in team.deploy("prod").output
+
+
+def test_a_copy_with_other_machines_does_not_join_them_to_production(team: Team) -> None:
+    begin_drill(team, "n7")
+    for line in ("deploy", "tls revoke intern --install -f"):
+        assert "E_STILL_RUNS" in team.run("drill", f"{line} drill/cluster.toml").output
+
+
+def test_the_wiped_machine_of_a_drill_can_join_production(team: Team) -> None:
+    """Its record is a descendant of production's, and revokes n1."""
+    begin_drill(team)
+    team.cut_off(1)
+    team.deploy("drill", RESTORE)
+    team.tls("drill", "revoke intern --install")
+    team.heal()
+    team.wipe(6)
+    team.write_nodes("prod", {"n1": 1, "n6": 6})
+    assert team.deploy("prod").code == 0
+
+
+def test_a_revocation_survives_the_data_directories(team: Team) -> None:
+    """The machine begins as version 0.5.0 left it, and that version still finds the record."""
+    spare, own = (
+        team.site.root(1) / "var/lib/raftnode-backups/deployment.json",
+        team.site.data(1) / "tls/deployment.json",
+    )
+    team.tls("prod", "revoke intern --install")
+    before = own.read_text()
+    team.shell(f"rm {spare}")
+    assert (team.deploy("prod").code, spare.read_text(), own.read_text()) == (0, before, before)
+
+    team.wipe(1)
+    (adopt,) = advice_in(team.deploy("colleague", RESTORE))
+    team.run("colleague", adopt)
+    assert team.deploy("colleague", RESTORE).code == 0
+    assert json.loads(own.read_text())["state"] == team.directory("colleague").state
+
+
+def test_a_revocation_survives_the_machines_beside_a_copied_backup(team: Team) -> None:
+    team.tls("prod", "revoke intern --install")
+    team.back_up(1)
+    shutil.copytree(team.site.root(1) / "var/lib/raftnode-backups", "fetched")
+    team.power_off(1)
+    team.write_nodes("colleague", {"n2": 2})
+    run = team.deploy("colleague", f"--restore {next(Path('fetched').glob('*.snap'))} --yes")
+    assert run.after.machines[2].revoked == {"intern"}
+
+
+def test_a_wrong_clock_neither_restores_nor_issues_certificates(team: Team) -> None:
+    for clock in (-3600, 400, 3600):
+        assert "E_CLOCK" in team.deploy("prod", RESTORE, clock=clock).output
+    assert team.deploy("prod", clock=3600).code == 0
+    assert "E_CLOCK" in team.deploy("prod", clock=400 * 86400).output
+    assert "E_CLOCK" in team.tls("prod", "renew n1 --install", clock=7200).output
+    team.clone("prod", "clone")
+    assert "E_CLOCK" in team.deploy("clone", "--adopt 127.0.0.1 --yes", clock=7200).output
+    for clock in (200, -200):
+        team.wipe(1)
+        assert team.deploy("prod", RESTORE, clock=clock).code == 0
+
+
+def test_a_restore_stays_above_a_cluster_that_is_ahead_of_the_clock(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    team.wipe(1)
+    with monkeypatch.context() as patch:
+        patch.setattr(runner, "machines_ahead_s", lambda _: 86400)
+        team.deploy("prod", RESTORE)
+    team.wipe(1)
+    assert "ahead of the clock" in team.deploy("prod", RESTORE).output
+    assert team.scene.working
+
+
+def test_a_restore_checks_the_machine_before_it_stops_the_node(team: Team) -> None:
+    full = Path("machines/bin/df")
+    full.write_text("#!/bin/sh\necho 0\n")
+    full.chmod(0o755)
+    process = team.site.process(1)
+    assert ("MiB left" in team.deploy("prod", RESTORE).output, team.site.process(1)) == (True, process)
+
+
+def test_a_restore_does_not_start_if_the_old_cluster_is_back_after_the_wait(
+    team: Team, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    team.write_nodes("prod", {"n2": 2})
+    team.cut_off(1)
+    monkeypatch.setattr(runner.time, "sleep", lambda _: team.unreachable.clear())
+    assert ("E_STILL_RUNS" in team.deploy("prod", RESTORE).output, team.site.process(2)) == (True, 0)
+
+
+@pytest.mark.parametrize(("colleague", "code"), [("colleague", 8), ("prod", 0)])
+def test_an_open_question_holds_no_lock(team: Team, colleague: str, code: int) -> None:
+    """After the answer, the run sees what has happened since. It stops the gateway too."""
+    team.deploy("prod", "--gateway")
+    team.copy("prod", "colleague")
+    revocations = []
+    run = team.deploy(
+        "prod", "--retire", before_answer=lambda: revocations.append(team.tls(colleague, "revoke intern --install"))
+    )
+    assert (revocations[0].code, run.code) == (0, code)
+
+
+def test_a_stale_clone_starts_a_node_and_names_what_needs_the_key(team: Team) -> None:
+    team.shell("rm prod/.gitignore")
+    team.deploy("prod")
+    team.clone("prod", "clone")
+    team.tls("prod", "revoke intern --timeout 1s")
+    team.deploy("prod")
+    team.stop_node(1)
+    authorities = team.scene.machines[1].authorities
+    reach_healthy_cluster(team, "clone")
+    assert team.scene.machines[1].authorities == authorities
+
+    team.stop_node(1)
+    team.write_nodes("clone", {"n1": 1, "n2": 2})
+    run = team.deploy("clone")
+    assert "n2 (127.0.0.2) needs a certificate" in run.output
+    assert (run.code, len(run.after.working)) == (7, 1)
+
+
+def test_an_adoption_keeps_the_revocations_of_the_directory(team: Team) -> None:
+    team.tls("prod", "revoke billing --install")
+    team.tls("colleague", "revoke intern --timeout 1s")
+    assert team.deploy("colleague", "--adopt 127.0.0.1").directory_after.revoked == {"billing", "intern"}
+
+
+def test_a_colleague_finishes_a_recovery_with_the_backup_on_the_machines(team: Team) -> None:
+    """The colleague's directory has the backup of an earlier recovery, which lacks the later writes."""
+    Path("colleague/deployed/rescue.snap").touch(0o600)
+    Path("colleague/deployed/rescue.snap").write_bytes(Path(BACKUP).read_bytes())
+    team.write_nodes("prod", {"n1": 1, "n2": 2})
+    team.deploy("prod")
+    team.power_off(2)
+    team.write_nodes("prod", {"n1": 1})
+    assert team.deploy("prod", "--recover --yes", interruption=Interruption(Do.RESTORE)).code == 130
+    reach_healthy_cluster(team, "colleague")
+
+
+def test_a_clone_finishes_a_restore_with_the_backup_on_the_machines(team: Team) -> None:
+    team.clone("prod", "clone")
+    assert team.deploy("prod", RESTORE, interruption=Interruption(Do.RESTORE)).code == 130
+    Path(BACKUP).unlink()
+    reach_healthy_cluster(team, "clone")
+
+
+@pytest.mark.parametrize("refresh", ["adopt", "pull"])
+def test_a_lost_key_does_not_finish_the_rotation(team: Team, refresh: str) -> None:
+    team.shell("rm -r prod")
+    team.deploy("prod", "--adopt 127.0.0.1 --yes")
+    if refresh == "adopt":
+        assert "tls renew" not in team.deploy("colleague", "--adopt 127.0.0.1 --yes").output
+    else:
+        team.clone("prod", "pulled")
+        team.shell("cp -r pulled/. colleague")
+    for words in ("renew --all --install", "init --rotate forget --install", "client new --role admin"):
+        assert team.tls("colleague", words).code == 2
+    assert len(team.scene.machines[1].authorities) == 2
+
+
+def test_nodes_that_crash_after_an_upgrade_get_the_former_package_back(team: Team) -> None:
+    package = team.site.package("0.5.0+2", f"[ ! -e {Path('broken').absolute()} ] || exit 1")
+    team.deploy("prod", f"--upgrade --restart --yes --package {package}")
+    team.shell("touch broken")
+    team.stop_node(1)
+    (back,) = (offer for offer in advice_in(team.deploy("prod")) if "--upgrade" in offer)
+    assert (team.run("prod", back).code, team.site.installed(1)[-1]) == (0, "0.5.0+1")
