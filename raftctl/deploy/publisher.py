@@ -28,15 +28,18 @@ class Publisher:
         self, site: Site, facts: Facts, wishes: Wishes, new: Iterable[Placement] = (), *, only_pki: bool = False
     ) -> None:
         self._site = site
-        places = {host: facts.asked[host] for host in facts.own_reports} | {place.host: place for place in new}
+        added = {place.host: place for place in new}
+        places = {host: facts.asked[host] for host in facts.own_reports} | added
         spared = spared_hosts(facts, wishes)
         self._places = {host: place for host, place in places.items() if host not in spared}
+        self._wiped = {host for host, report in facts.own_reports.items() if report.is_wiped and host not in added}
+        """These get only the copy beside the backups, because their data volume may only be unmounted."""
         self._held = {
             host: found.state.stamp.id
             for host, found in facts.deployments.items()
-            if facts.reports[host].record == facts.reports[host].spare_record
+            if host in self._wiped or facts.reports[host].record == facts.reports[host].spare_record
         }
-        """By host: the stamp that both its copies have."""
+        """By host: the stamp that all its copies have."""
         newest = max(facts.deployments.values(), key=lambda found: found.state.stamp.serial, default=None)
         self._issued = newest.issued if newest else {}
         self._files = (newest.files if newest else {}) if only_pki else None
@@ -64,7 +67,9 @@ class Publisher:
                 site.state, successor(site.state.stamp, os.urandom(8).hex(), digest, operator(), rfc3339(time.time()))
             )
         record = replace(content, state=site.state)
-        done, failures = site.machines.each(self._lagging(), lambda place: site.send_record(place, record))
+        done, failures = site.machines.each(
+            self._lagging(), lambda place: site.send_record(place, record, only_spare=place.host in self._wiped)
+        )
         self._held |= dict.fromkeys(done, site.state.stamp.id)
         # A machine with a full or broken disk must not prevent its own replacement.
         reasons = [f"{self._places.pop(host)}: {reason}" for host, reason in failures.items()]

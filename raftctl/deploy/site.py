@@ -112,14 +112,14 @@ class Site:
         origin = {f"tls/{data_files.DEPLOYED_FROM}": os.fsencode(self.path.absolute())}
         self.run(place, "certificate", files={**tls_files, **origin})
 
-    def send_record(self, place: Placement, deployment: Deployment) -> str:
+    def send_record(self, place: Placement, deployment: Deployment, *, only_spare: bool) -> str:
         """Give a machine the record, and the old nodes that may still run. Return any warning. Raises MachineError."""
         unstopped = "".join(f"{old.address}\n" for old in deployment.state.unstopped)
         files = {
             f"tls/{data_files.DEPLOYMENT}": msgspec.json.encode(deployment),
             f"tls/{data_files.UNSTOPPED}": unstopped.encode(),
         }
-        return os.fsdecode(self.run(place, "record", files=files)).strip()
+        return os.fsdecode(self.run(place, "record", "spare" if only_spare else "", files=files)).strip()
 
     @property
     def login(self) -> tuple[str, ...]:

@@ -111,9 +111,9 @@ step_certificate() {
 }
 
 # The copy beside the backups survives the data directory. Prints a warning if only that copy fails.
-step_record() {
+step_record() { # "spare" to leave the data directory alone
   local problem
-  step_certificate
+  [ "$1" = spare ] || step_certificate
   problem=$(put_spare_record 2>&1) || echo "the record has no copy beside the backups: ${problem//$'\n'/; }"
 }
 put_spare_record() { # The directory is private. Its owner, who copies the file to the remote, may change.
