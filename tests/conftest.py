@@ -42,7 +42,7 @@ settings.load_profile("seeded")
 
 FIRST = frozenset(
     {"test_examples_processes.py", "test_service_examples_processes.py", "test_pytest_plugin_processes.py"}
-    | {"test_silent_member.py"}
+    | {"test_silent_member.py", "test_accidents_processes.py", "test_operators_processes.py"}
 ) | scaled(frozenset(), {"test_installed.py", "test_kill_processes.py", "test_shared_clients_processes.py"})
 """Long files whose names come late: one worker would still run them when the others are done."""
 

@@ -144,9 +144,13 @@ def _adopt(ctx: CommandContext, path: Path, host: str, machines: Machines, locks
     if ctx.option("dry_run"):
         return plan
     ctx.note(*plan_lines(plan))
-    if plan.question and not ctx.option("yes"):
+    confirmed = None
+    # A colleague may deploy, or make a new CA, while the question is open.
+    while plan.question and not ctx.option("yes") and plan.state != confirmed:
+        if confirmed:
+            ctx.note("the machines have changed while the question was open", *plan_lines(plan))
         confirm_plan(ctx, plan, locks)
-        adoption = Adoption(path, host, machines, yes=True)
+        confirmed, adoption = plan.state, Adoption(path, host, machines, yes=True)
         plan = adoption.plan()
     if plan.steps and (aside := adoption.write()):
         plan.notes.append(f"your former files are in {aside}; copy any edits from there, and deploy")

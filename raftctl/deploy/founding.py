@@ -14,6 +14,7 @@ from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, Wishes, place_of
 from raftctl.deploy.outsiders import spared_hosts
 from raftctl.deploy.revisions import is_premature
+from raftctl.deploy.schedule import SCHEDULE_FILE
 from raftctl.deploy.state import Founding, Placement, State
 from raftctl.deploy.steps import Do, Plan, Planner
 from raftctl.deploy.versions import programs_of
@@ -133,6 +134,11 @@ class FoundingPlanner(Planner):
                 f"warning: cannot stop {', '.join(map(str, silent))}. Unless this is a drill, make sure that these "
                 "machines stay off: a majority of the old voters would work as a second cluster. Each later run looks "
                 "for them"
+            )
+        if silent and facts.schedule.remote and not any(place in self.reachable for place in members):
+            plan.notes.append(
+                f"warning: the new cluster will copy its backups to {facts.schedule.remote}, beside those of the old "
+                f"cluster; for a drill, first delete {SCHEDULE_FILE}"
             )
         nodes |= {place.host: place for place in self.reachable}
         return [place for place in nodes.values() if place in self.reachable or place.host in facts.own_reports]

@@ -4,13 +4,14 @@ lineage.py refuses a directory that is behind its own machines. But a record may
 or left behind, or lie beside a backup. Adopting that would turn this directory into another deployment's.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from raftctl.deploy.certificates import shares_authority
 from raftctl.deploy.facts import Facts, Inheritance
-from raftctl.deploy.lineage import revocations_in
-from raftctl.deploy.state import Deployment
+from raftctl.deploy.lineage import includes, revocations_in
+from raftctl.deploy.state import Deployment, decode_deployment
 from raftnode.config.access_file import render_revoked
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
@@ -20,8 +21,9 @@ if TYPE_CHECKING:
 
 def find_inheritance(pki: "Pki", facts: Facts, beside_backup: Deployment | None = None) -> Inheritance:
     """Return what these records have, and the directory lacks."""
-    on_machines = (report.deployment for host, report in facts.reports.items() if host not in facts.deployments)
-    records = [found for found in (*on_machines, beside_backup) if found and found.state.name == facts.file.name]
+    records = [
+        found for found in (*_foreign_records(facts), beside_backup) if found and found.state.name == facts.file.name
+    ]
     cluster_ids = tuple(each for found in records for each in (found.state.cluster_id, *found.state.old_ids))
 
     revocations: set[tuple[str, str]] = set()
@@ -32,10 +34,34 @@ def find_inheritance(pki: "Pki", facts: Facts, beside_backup: Deployment | None 
             lost |= set(record.state.lost_authorities).intersection(pki.authority_names)
     if revocations:
         # A restore drill revokes the nodes of production.
-        members = {place.name for place in facts.members}
-        servers = (found for found in pki.issued if found.identity.name.removesuffix(GATEWAY_SUFFIX) in members)
-        revocations -= {("serial", found.serial) for found in servers}
+        revocations -= {("serial", serial) for serial in _serials_in_use(pki, facts)}
     return Inheritance(tuple(sorted(revocations)), tuple(sorted(lost - {*facts.state.lost_authorities})), cluster_ids)
+
+
+def _foreign_records(facts: Facts) -> Iterator[Deployment | None]:
+    for host, report in facts.reports.items():
+        if host not in facts.deployments:
+            yield report.deployment
+        # Version 0.5.0 may have restored from a stale directory, because it does not see this record.
+        spare = decode_deployment(report.spare_record)
+        if spare and not includes(facts.state.stamp, spare.state.stamp):
+            yield spare
+
+
+def _serials_in_use(pki: "Pki", facts: Facts) -> Iterator[str]:
+    """Give the certificates that the members' machines have; for a silent machine of a live cluster, those in pki/."""
+    from raftctl.pki.certificates import read_certificates
+
+    is_live = any(report.cluster_id == facts.cluster_id for report in facts.own_reports.values())
+    current = pki.current
+    for place in facts.members:
+        if report := facts.reports.get(place.host):
+            for service in (report.node, report.gateway) if report.identity else ():
+                # A machine without a valid certificate cannot be locked out.
+                with suppress(ValueError):
+                    yield read_certificates(service.certificate.encode())[0].serial
+        elif is_live:
+            yield from (current[name].serial for name in (place.name, place.name + GATEWAY_SUFFIX) if name in current)
 
 
 def add_revocations(pki: "Pki", revocations: Iterable[tuple[str, str]]) -> None:

@@ -24,9 +24,7 @@ def spared_hosts(facts: Facts, wishes: Wishes) -> set[str]:
 def _named_hosts(facts: Facts, wishes: Wishes) -> set[str]:
     state = facts.state
     known = (*facts.members, *facts.places, *state.unstopped, *state.removed)
-    named = {place.host for place in known if {place.host, place.address} & {*wishes.stop}}
-    # A restore also counts the members that it has not reached as removed.
-    return named | {p.host for p in state.removed if p.name in wishes.remove and p not in state.unstopped}
+    return {place.host for place in known if {place.host, place.address} & {*wishes.stop}}
 
 
 def _outside_members(facts: Facts, wishes: Wishes) -> list[Placement]:

@@ -119,7 +119,7 @@ def _unfinished_restore(facts: Facts) -> RefusedError | None:
     option = ["--recover"] if begun.source == RESCUE else ["--restore", staged_name(facts, begun.source) or "BACKUP"]
     return RefusedError(
         "a restore was interrupted",
-        "the old cluster is stopped, and the new one is not complete",
+        "the new cluster is not complete",
         advise("finish it", "deploy", facts.file.path, *option),
         code="E_RESTORING",
     )

@@ -8,6 +8,7 @@ import pytest
 
 from raftctl.deploy import runner
 from raftctl.deploy.steps import Do
+from raftctl.pki import open_pki
 from tests.deployment.operators.on_call import advice_in, reach_healthy_cluster
 from tests.deployment.operators.team import BACKUP, Interruption, Team
 
@@ -36,10 +37,22 @@ def test_a_drill_leaves_production_alone(team: Team) -> None:
     assert team.tls("prod", "revoke intern --install").code == 0
 
     _stop, forget, _repeat = advice_in(team.deploy("drill"))
+    assert team.deploy("prod", RESTORE).code == 0
     assert team.deploy("drill", f"{RESTORE} --again").code == 7
     assert team.deploy("drill", "--retire --yes").code == 0
     assert team.run("drill", f"{forget} --restart").code == 0
     assert "changed: false" in team.deploy("prod").output
+
+
+def test_a_drill_that_removes_a_namesake_leaves_production_alone(team: Team) -> None:
+    """The drill is warned that it shares the backups' remote."""
+    team.shell(f"echo 'remote = \"{Path('offsite').absolute()}\"' >prod/backup.toml")
+    begin_drill(team, "n7")
+    team.cut_off(1)
+    assert "offsite, beside those of the old cluster" in team.deploy("drill", RESTORE).output
+    team.heal()
+    team.deploy("drill", "--forget n1")
+    team.deploy("drill", "--remove n1 --yes")
 
 
 def test_a_copy_with_other_machines_does_not_join_them_to_production(team: Team) -> None:
@@ -78,14 +91,64 @@ def test_a_revocation_survives_the_data_directories(team: Team) -> None:
     assert json.loads(own.read_text())["state"] == team.directory("colleague").state
 
 
-def test_a_revocation_survives_the_machines_beside_a_copied_backup(team: Team) -> None:
-    team.tls("prod", "revoke intern --install")
+def test_a_wiped_machine_gets_only_the_record_beside_its_backups(team: Team) -> None:
+    """Its data volume may only be unmounted."""
+    team.write_nodes("prod", {"n1": 1, "n2": 2, "n3": 3})
+    team.deploy("prod")
+    team.wipe(3)
+    assert team.deploy("prod").code == 6
+    team.tls("prod", "revoke intern --install --timeout 1s")
+    assert list(team.site.data(3).iterdir()) == []
+    assert "intern" in (team.site.root(3) / "var/lib/raftnode-backups/deployment.json").read_text()
+
+
+def test_revocations_and_a_lost_ca_survive_the_machine_beside_a_copied_backup(team: Team) -> None:
+    """The older directory's certificate of n1 is among them."""
+    leaked = open_pki("prod/pki").current["n1"].serial
+    for words in ("revoke intern", "renew n1", f"revoke {leaked}"):
+        assert team.tls("prod", f"{words} --install").code == 0
+    team.clone("prod", "clone")
+    team.deploy("clone", "--adopt 127.0.0.1 --yes")
     team.back_up(1)
-    shutil.copytree(team.site.root(1) / "var/lib/raftnode-backups", "fetched")
-    team.power_off(1)
-    team.write_nodes("colleague", {"n2": 2})
-    run = team.deploy("colleague", f"--restore {next(Path('fetched').glob('*.snap'))} --yes")
-    assert run.after.machines[2].revoked == {"intern"}
+    team.wipe(1)
+    shutil.move(team.site.root(1) / "var/lib/raftnode-backups", "fetched")
+    restore = f"--restore {next(Path('fetched').glob('*.snap'))} --yes"
+    refusal = team.deploy("colleague", restore)
+    assert "must not sign" in refusal.output
+    team.shell("rm colleague/pki/ca.key")
+    for line in advice_in(refusal):
+        team.run("colleague", line)
+    assert team.deploy("colleague", restore).after.machines[1].revoked == {"intern"}
+    assert leaked in (team.site.data(1) / "tls/access.toml").read_text()
+
+
+def test_a_revocation_in_the_spare_record_outlasts_a_restore_by_an_older_version(team: Team) -> None:
+    """Version 0.5.0 neither reads nor writes that record."""
+    team.tls("prod", "revoke intern --install")
+    spare = team.site.root(1) / "var/lib/raftnode-backups/deployment.json"
+    unseen = spare.read_text()
+    spare.unlink()
+    team.wipe(1)
+    team.memory.revoked[1].clear()
+    team.deploy("colleague", RESTORE)
+    spare.write_text(unseen)
+    assert team.deploy("colleague").after.machines[1].revoked == {"intern"}
+
+
+def test_a_question_is_asked_again_if_its_plan_has_changed(team: Team) -> None:
+    def once(act):
+        acts = [act]
+        return lambda: acts and acts.pop()()
+
+    team.shell("rm colleague/pki/ca.key")
+    run = team.deploy(
+        "new", "--adopt 127.0.0.1", before_answer=once(lambda: team.deploy("colleague", "--adopt 127.0.0.1 --yes"))
+    )
+    assert run.output.count("[y/N]") == 2
+    run = team.deploy(
+        "new", f"--restore {BACKUP}", before_answer=once(lambda: team.write_nodes("new", {"n1": 1, "n2": 2}))
+    )
+    assert run.output.count("[y/N]") == 2
 
 
 def test_a_wrong_clock_neither_restores_nor_issues_certificates(team: Team) -> None:

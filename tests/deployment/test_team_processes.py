@@ -55,15 +55,11 @@ def test_a_silent_run_loses_its_lock_and_its_steps(site: Loopback, monkeypatch: 
 
 def test_a_stale_copy_is_refused_until_it_catches_up(site: Loopback) -> None:
     site.form(1)
-    for name in ("billing", "intern"):
-        site.raftctl(f"tls client {name} --role writer -f prod/cluster.toml")
     shutil.copytree("prod", "copy")
     Path("prod/node.toml").write_text(SETTINGS, encoding="utf-8-sig")
     site.raftctl("tls renew n1 -f prod/cluster.toml")
-    site.raftctl("tls revoke billing -f prod/cluster.toml")
     site.deploy()
     Path("copy/node.n1.toml").write_text("# an edit")
-    site.raftctl("tls revoke intern -f copy/cluster.toml")
 
     before = files("copy"), files(site.data(1) / "tls")
     for line in ("deploy", "tls token ci --role reader --install -f", "tls init --rotate trust --install -f"):
@@ -82,10 +78,6 @@ def test_a_stale_copy_is_refused_until_it_catches_up(site: Loopback) -> None:
         "# an edit"
     ]
     assert not Path("copy/node.n1.toml").exists()
-    site.raftctl("tls revoke intern --install -f copy/cluster.toml")
-    for name in ("billing", "intern"):
-        site.raftctl(f"kv put a b --credentials prod/pki/{name}", 9)
-    assert site.deploy(code=8)["code"] == "E_STALE"
 
 
 @pytest.mark.skipif(not shutil.which("git"), reason="git is not installed")

@@ -1,6 +1,7 @@
 """What the machines, their clusters and a working directory show at one moment. Nothing here asks `raftctl deploy`."""
 
 import json
+import os
 import re
 import stat
 import tomllib
@@ -17,7 +18,7 @@ from raftnode.cli_common.errors import CommandError
 from raftnode.client.deadline import Deadline
 from tests.deployment.loopback import Loopback
 
-SECRETS = ("*.key", "rclone.conf", "*.snap")
+SECRETS = (".key", "rclone.conf", ".snap")
 SETUP = ("etc/**/*", "enabled*", "running*", "installed", "var/lib/raftnode/node.toml", "var/lib/raftnode/tls/*")
 """The files of a machine that only an operator changes."""
 
@@ -45,12 +46,19 @@ def number_of(address: str) -> int:
 
 def exposed_secrets(root: Path) -> list[Path]:
     """Return the secrets below `root` that another user could read."""
+    found = []
+    for folder, folders, files in os.walk(root):
+        folders[:] = [name for name in folders if _is_open(Path(folder, name), stat.S_IXOTH)]
+        secrets = [Path(folder, name) for name in files if name.endswith(SECRETS)]
+        found += [path for path in secrets if _is_open(path, stat.S_IROTH)]
+    return found
 
-    def is_open(path: Path) -> bool:
-        folders = [root / parent for parent in path.relative_to(root).parents[:-1]]
-        return bool(path.stat().st_mode & stat.S_IROTH) and all(f.stat().st_mode & stat.S_IXOTH for f in folders)
 
-    return [path for pattern in SECRETS for path in root.rglob(pattern) if is_open(path)]
+def _is_open(path: Path, permission: int) -> bool:
+    # A step removes its directory after its connection has ended, and a node its old snapshots.
+    with suppress(FileNotFoundError):
+        return bool(path.lstat().st_mode & permission)
+    return False
 
 
 @dataclass(frozen=True)
