@@ -146,7 +146,7 @@ def decode_deployment(text: str | bytes) -> Deployment | None:
     """Return a record; None if it is missing or damaged."""
     try:
         return msgspec.json.decode(text, type=Deployment)
-    except (ValueError, msgspec.DecodeError):
+    except (ValueError, RecursionError, msgspec.DecodeError):
         return None
 
 

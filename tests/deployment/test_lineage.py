@@ -10,7 +10,7 @@ from raftctl.deploy.adoption import Adoption
 from raftctl.deploy.facts import MachineReport
 from raftctl.deploy.lineage import HISTORY, check_current, includes, successor
 from raftctl.deploy.machines import Machines
-from raftctl.deploy.state import Deployment, Placement, Stamp, State, load_state
+from raftctl.deploy.state import Deployment, Placement, Stamp, State, decode_deployment, load_state
 from raftnode.cli_common.errors import ConflictError
 from raftnode.config.access_file import AccessList, render_revoked
 from tests.deployment.world import EMPTY, World
@@ -55,6 +55,11 @@ def test_one_machine_that_knows_better_is_enough(own: str, other: str, is_curren
         with pytest.raises(ConflictError) as caught:
             check_current(world.facts(), AccessList())
         assert caught.value.next_step.endswith("--adopt m3")
+
+
+@pytest.mark.parametrize("content", [b"", b"\xff\xfe{", b'{"state": 1}', b'{"x":' + b"[" * 100_000], ids=range(4))
+def test_another_file_beside_a_backup_is_no_record(content: bytes) -> None:
+    assert decode_deployment(content) is None
 
 
 def test_a_new_directory_may_follow_one_that_never_formed_its_cluster() -> None:
