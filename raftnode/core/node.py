@@ -84,9 +84,9 @@ def _guarded(
 ) -> Callable[Concatenate["RaftNode", P], R]:
     """Refuse `method` before `restore()`, and stop the node if it fails in the middle of a change.
 
-    A refusal (a RaftError, or an argument that was checked beforehand) has changed nothing. A failed disk and a
-    broken invariant stop the node, and so does any other exception of a storage, a clock or an rng, because a part of
-    the change may have been made.
+    A refusal (a RaftError, a call that does not fit the signature, or an argument that was checked beforehand) has
+    changed nothing. A failed disk and a broken invariant stop the node, and so does any other exception of a storage, a
+    clock or an rng, because a part of the change may have been made.
     """
 
     @functools.wraps(method)
@@ -98,10 +98,17 @@ def _guarded(
         try:
             return method(self, *args, **kwargs)
         except BaseException as error:
-            self._note_failure(error)
+            if not _is_wrong_call(error):
+                self._note_failure(error)
             raise
 
     return guarded
+
+
+def _is_wrong_call(error: BaseException) -> bool:
+    """Return whether Python has refused the arguments of a call. The method then has no frame in the traceback."""
+    traceback = error.__traceback__
+    return isinstance(error, TypeError) and traceback is not None and traceback.tb_next is None
 
 
 def _after_restore(

@@ -317,3 +317,18 @@ def test_a_node_that_waits_to_be_added_was_not_removed() -> None:
         stage.run(0.05)
         seen.append(stage.nodes[4].status().removed)
     assert (any(seen), stage.nodes[4].role, stage.nodes[4].commit_index) == (False, NodeRole.LEARNER, 3)
+
+
+@pytest.mark.parametrize(
+    "name", [name for name, _ in inspect.getmembers(RaftNode, inspect.isfunction) if name[0] != "_"]
+)
+def test_a_call_that_does_not_fit_the_signature_changes_nothing(name: str) -> None:
+    node = Bench([1]).node
+    method = getattr(node, name)
+    calls = [((), {"no_such_keyword": 1}), ((None,) * 9, {})]
+    if any(parameter.default is parameter.empty for parameter in inspect.signature(method).parameters.values()):
+        calls.append(((), {}))
+    for arguments, keywords in calls:
+        with pytest.raises(TypeError):
+            method(*arguments, **keywords)
+        node.tick()
