@@ -89,8 +89,9 @@ def format_command(
 ) -> None:
     """Create the data directory for a voter of a new cluster.
 
-    The command never overwrites data. If the directory already has this identity, it succeeds and changes nothing. It
-    refuses a node that has lost its data, and explains how to bring that node back as a new member.
+    The command never overwrites data. If the directory is already this node's, it succeeds and changes nothing, even if
+    the members have changed since the node's first start. It refuses a node that has lost its data, and explains how to
+    bring that node back as a new member.
 
     Example: raftnode format --cluster-file cluster.toml --name n1 --data-dir /var/lib/raftnode
     """

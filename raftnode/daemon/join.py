@@ -4,11 +4,11 @@ Each step may be repeated, because the command first checks what was already don
 
     no data directory, not a member   ->  ask the leader to add it as a learner, then format
     no data directory, a member that never held data (a crash between the two steps)  ->  format
-    a data directory of this name and address  ->  nothing to do, unless the node was removed later
+    a data directory of this member  ->  nothing to do, unless the node was removed later
 """
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -30,8 +30,10 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import move_away
 from raftnode.config.paths import exists
 from raftnode.core.membership import Configuration, make_configuration
+from raftnode.provisioning.claim import Claim, difference
 from raftnode.provisioning.format import existing_identity, formatting, leave_template
 from raftnode.storage.data_dir import NodeIdentity, format_data_dir
+from raftnode.wire.address import same_address
 from raftnode.wire.calls import MachineId, conflict
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation, MemberStatus, NodeStatus
 from raftnode.wire.peer import encode_member_context
@@ -162,40 +164,60 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
 
     Returns the status of a leader that lists the node as a member; None: no leader answered.
     """
-    cluster_id, name, address = identity.cluster_id, identity.node_name, identity.address
-    if (name, address) != (request.name, request.address):
+    cluster_id, name = identity.cluster_id, identity.node_name
+    statuses = _statuses(request, trust)
+    leader = next((status for status in statuses.values() if status.role == "leader"), None)
+    member = next((m for m in leader.members if m.id == identity.node_id), None) if leader else None
+    claim = Claim(request.name, request.address)
+    if found := difference(claim, identity, request.data_dir, member.address if member else ""):
         raise ConflictError(
             f"{request.data_dir} is the data directory of another node",
-            f"it belongs to {name} at {address}; asked for: {request.name} at {request.address}",
+            f"it belongs to {name} at {identity.address}: it has {found}",
             f"give the node its own --data-dir; or, if {name} no longer needs this one, {_move(request.data_dir)}",
             code="E_DATA_DIR",
         )
-    found = ask_all(
-        request.endpoints,
-        GetStatus(0),
-        Deadline(MEMBERSHIP_CHECK_S),
-        enough=lambda answers: any(answer.status.role == "leader" for answer in answers.answers.values()),
-        trust=trust,
-    )
     # No answer is no error: a script may run `join` before `run` at every boot, even while the cluster is down.
-    for endpoint, answer in found.answers.items():
-        if answer.status.cluster_id != cluster_id:
+    for endpoint, status in statuses.items():
+        if status.cluster_id != cluster_id:
             raise ConflictError(
                 f"{request.data_dir} belongs to another cluster",
-                f"it belongs to cluster {cluster_id}; {endpoint} belongs to {answer.status.cluster_name} "
-                f"{answer.status.cluster_id}",
+                f"it belongs to cluster {cluster_id}; {endpoint} belongs to {status.cluster_name} {status.cluster_id}",
                 f"give the node a new --data-dir; or, if no node needs the old one, {_move(request.data_dir)}",
                 code="E_DATA_DIR",
             )
-        # Only the leader's list counts, because other nodes may not know yet that the node has joined.
-        if answer.status.role == "leader" and all(m.id != identity.node_id for m in answer.status.members):
-            raise errors.RefusedError(
-                f"{name} was removed from the cluster, and {request.data_dir} holds its old data",
-                f"node {identity.node_id} cannot rejoin; {name} can join as a new member, without its old data",
-                f"stop it if it still runs, then {_move(request.data_dir)}",
-                code="E_MEMBER_REMOVED",
-            )
-    return next((answer.status for answer in found.answers.values() if answer.status.role == "leader"), None)
+    # Only the leader's list counts, because other nodes may not know yet that the node has joined.
+    if leader is not None and member is None:
+        raise errors.RefusedError(
+            f"{name} was removed from the cluster, and {request.data_dir} holds its old data",
+            f"node {identity.node_id} cannot rejoin; {name} can join as a new member, without its old data",
+            f"stop it if it still runs, then {_move(request.data_dir)}",
+            code="E_MEMBER_REMOVED",
+        )
+    return leader
+
+
+def _statuses(request: JoinRequest, trust: "TlsConfig | None") -> dict[str, NodeStatus]:
+    """Return the answers of the endpoints by address, and that of the leader which they name."""
+
+    def ask(addresses: Iterable[str]) -> dict[str, NodeStatus]:
+        found = ask_all(
+            addresses,
+            GetStatus(0),
+            Deadline(MEMBERSHIP_CHECK_S),
+            enough=lambda answers: any(answer.status.role == "leader" for answer in answers.answers.values()),
+            trust=trust,
+        )
+        return {address: answer.status for address, answer in found.answers.items()}
+
+    statuses = ask(request.endpoints)
+    if any(status.role == "leader" for status in statuses.values()):
+        return statuses
+    named = {status.leader_address for status in statuses.values()} - {"", *request.endpoints}
+    if not named:
+        return statuses
+    # Another cluster may have taken the address of a former leader.
+    known = {status.cluster_id for status in statuses.values()}
+    return statuses | {address: status for address, status in ask(named).items() if status.cluster_id in known}
 
 
 def _move(data_dir: Path) -> str:
@@ -221,7 +243,7 @@ async def _ensure_member(
         asked = await dispatcher.call_leader(GetStatus(0, with_declarations=True), deadline)
         _check_machine(request, asked.status)
     for member in leader.members:
-        if request.name == member.name or request.address == member.address:
+        if request.name == member.name or same_address(request.address, member.address):
             _check_resumable(request, member)
             if leader.configuration_index <= leader.commit_index:
                 return leader, leader.members
@@ -233,7 +255,7 @@ async def _ensure_member(
 
 
 def _check_resumable(request: JoinRequest, member: MemberStatus) -> None:
-    if (request.name, request.address) != (member.name, member.address):
+    if request.name != member.name or not same_address(request.address, member.address):
         raise ConflictError(
             f"the cluster has another member {member.name} at {member.address}",
             f"asked for: {request.name} at {request.address}; names and addresses must be unique",

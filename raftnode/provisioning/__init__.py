@@ -1,6 +1,7 @@
 """Creates data directories, and advises on those that are missing or unusable. Begin with format.py.
 
 format.py      writes a new data directory
+claim.py       decides whether an existing directory is a given member's
 lost_data.py   decides whether a node without data may be formatted; peer_records.py reads its neighbors
 ownership.py   explains a denied permission by the owners of files
 """

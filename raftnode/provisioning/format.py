@@ -12,6 +12,7 @@ from raftnode.config.paths import exists
 from raftnode.config.settings import template
 from raftnode.config.system import locked_directory
 from raftnode.core.errors import StorageError
+from raftnode.provisioning.claim import Claim, difference
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.data_dir import (
     DataDirDamaged,
@@ -34,8 +35,8 @@ def format_node(
 ) -> tuple[Path, NodeIdentity, bool]:
     """Format the data directory of the node `name`; return (directory, identity, whether it was written now).
 
-    A directory that has this identity already is left alone. `check` may refuse a new one. `machine` is that of an
-    embedded node. Raises CommandError.
+    A directory that is this member's is left alone. `check` may refuse a new one. `machine` is that of an embedded
+    node. Raises CommandError.
     """
     node = cluster.node(name)
     if node is None:
@@ -46,8 +47,10 @@ def format_node(
             f"{did_you_mean(nearest(name, known))}give one of them with --name",
             code="E_NO_NODE",
         )
-    cluster.check_founder(node)
     path = data_dir or node.data_dir
+    is_new = path is None or existing_identity(path) is None
+    if is_new:
+        cluster.check_founder(node)
     if path is None:
         raise UsageError(
             f"there is no data directory for {name}",
@@ -56,7 +59,7 @@ def format_node(
             code="E_USAGE",
         )
     configuration = cluster.configuration()
-    if check is not None and existing_identity(path) is None:
+    if check is not None and is_new:
         check(cluster, node, path)
     with formatting(path):
         present = existing_identity(path)
@@ -74,22 +77,12 @@ def format_node(
             )
             leave_template(path)
             return path, identity, True
-    wanted = (cluster.id, cluster.name, node.id, node.name, node.address, "voter", configuration)
-    found = (
-        present.cluster_id,
-        present.cluster_name,
-        present.node_id,
-        present.node_name,
-        present.address,
-        present.capacity,
-        present.configuration,
-    )
-    if found != wanted:
+    claim = Claim(node.name, node.address, cluster.name, cluster.given_id, node.id, (cluster.id, configuration))
+    if found := difference(claim, present, path):
         raise ConflictError(
             f"{path} is formatted for another node or cluster",
             f"it belongs to {present.capacity} {present.node_id} ({present.node_name}, {present.address}) of "
-            f"cluster {present.cluster_name} {present.cluster_id}; asked for: voter {node.id} "
-            f"({node.name}, {node.address}) of cluster {cluster.name} {cluster.id}",
+            f"cluster {present.cluster_name} {present.cluster_id}: it has {found}",
             "use another --data-dir; format never overwrites a directory",
             code="E_DATA_DIR",
         )

@@ -1,5 +1,6 @@
 """`raftnode join` over TLS, against scripted nodes."""
 
+import dataclasses
 import hashlib
 import os
 import subprocess
@@ -133,3 +134,26 @@ def test_a_node_that_joins_without_the_others_access_toml_is_warned(
             file.write_bytes(content)
         commands.join(cluster.endpoints, "n4", "127.0.0.1:1", tmp_path / "data")
         assert ("revoked clients may be able to connect to it" in capsys.readouterr().err) == warned
+
+
+def test_a_removed_member_is_refused_through_a_follower(cluster: FakeCluster, tmp_path: Path) -> None:
+    authority().issue(tmp_path / "data/tls", "raft://demo/node/n4")
+    asked = dataclasses.replace(request(cluster, tmp_path / "data"), endpoints=(cluster.endpoints.split(",")[1],))
+    join(asked)
+    assert join(asked).is_member
+    cluster.members = [member for member in cluster.members if member.id != 4]
+    with pytest.raises(RefusedError, match="n4 was removed"):
+        join(asked)
+
+
+def test_a_member_keeps_its_directory_at_another_address(cluster: FakeCluster, tmp_path: Path) -> None:
+    """It has not run yet, so only the leader knows of the move."""
+    authority().issue(tmp_path / "data/tls", "raft://demo/node/n4")
+    first = request(cluster, tmp_path / "data")
+    join(first)
+    moved = dataclasses.replace(first, address="[::1]:2")
+    with pytest.raises(ConflictError, match="another node"):
+        join(moved)
+    cluster.members = [msgspec.structs.replace(m, address="[0::1]:2") if m.id == 4 else m for m in cluster.members]
+    for asked in (moved, dataclasses.replace(first, address="localhost:1")):
+        assert join(asked)[:3] == (4, False, True)

@@ -2,14 +2,17 @@
 
 import os
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.cli_common.errors import ConflictError
+from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
 from raftnode.config.data_files import WATERMARK_BOOT
 from raftnode.provisioning import format as formats
-from raftnode.storage.data_dir import NodeIdentity, format_data_dir
+from raftnode.storage.data_dir import DataDir, NodeIdentity, format_data_dir
 
 
 def test_commands_that_format_one_directory_at_the_same_time_agree(
@@ -34,3 +37,39 @@ def test_commands_that_format_one_directory_at_the_same_time_agree(
     assert second[0].result()[1:] == (first, False)
     others.shutdown()
     assert sorted(os.listdir(tmp_path / "n1")) == ["identity.json", "node.toml", "snapshots", "wal", WATERMARK_BOOT]
+
+
+N1, N2 = ClusterNode(1, "n1", "[::1]:7001", None), ClusterNode(2, "n2", "[::1]:7002", None)
+
+
+def file_of(*nodes: ClusterNode, name: str = "demo", given_id: str = "") -> ClusterFile:
+    return ClusterFile(Path("cluster.toml"), name, given_id or derived_id(name, nodes), given_id, nodes)
+
+
+@pytest.mark.parametrize("has_run", [False, True])
+@pytest.mark.parametrize(
+    ("later", "is_own"),
+    [
+        (file_of(N1, N2, ClusterNode(3, "n3", "[::1]:7003", None)), True),
+        (file_of(N1), True),
+        (file_of(replace(N1, address="[::1]:8001"), N2), True),
+        (file_of(replace(N1, kind="learner"), N2), True),
+        (file_of(N1, N2, given_id="restored"), False),
+        (file_of(N1, N2, name="other"), False),
+        (file_of(replace(N1, id=7), N2), False),
+    ],
+    ids=["grown", "shrunk", "moved", "demoted", "restored", "renamed", "joined again"],
+)
+def test_a_directory_that_has_run_stays_its_members(
+    tmp_path: Path, later: ClusterFile, is_own: bool, has_run: bool
+) -> None:
+    """Before the first start, another file would give the founders different clusters."""
+    formats.format_node(file_of(N1, N2), "n1", tmp_path)
+    if has_run:
+        with closing(DataDir.open(tmp_path)) as data_dir:
+            data_dir.next_boot()
+    if is_own and has_run:
+        assert formats.format_node(later, "n1", tmp_path)[2] is False
+    else:
+        with pytest.raises(ConflictError):
+            formats.format_node(later, "n1", tmp_path)
