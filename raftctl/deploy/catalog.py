@@ -39,7 +39,7 @@ def is_backup_of(cluster: str, stored: BackupFile) -> bool:
 
 def staged_holders(facts: Facts, sha256: str) -> list[Placement]:
     """Return the machines that have kept this backup for an unfinished restore."""
-    return [p for p in facts.places if p.host in facts.reports and facts.reports[p.host].staged_sha256 == sha256]
+    return [place for place, report in facts.listed_reports.items() if report.staged_sha256 == sha256]
 
 
 def staged_name(facts: Facts, sha256: str) -> str:

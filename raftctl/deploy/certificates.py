@@ -113,9 +113,9 @@ def rotation_advice(pki: "Pki", state: State, path: Path) -> list[str]:
     """Return how to finish the rotation after the loss of a CA's key; nothing once that CA is no longer trusted."""
     if not pki.exists or set(state.lost_authorities).isdisjoint(pki.authority_names):
         return []
-    clients = [client for client in pki.absent_clients(state.lost_authorities) if client.name != ADMIN]
     if not pki.can_sign:
         return ["warning: the nodes still trust a CA whose key is lost; finish the rotation where the new CA's key is"]
+    clients = [client for client in pki.absent_clients(state.lost_authorities) if client.name != ADMIN]
     return [
         "warning: the nodes still trust a CA whose key is lost; to finish the rotation:",
         f"  1. give each client the new {pki.authorities_file}, and a new certificate if it uses one",

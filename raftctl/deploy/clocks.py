@@ -34,7 +34,7 @@ def check_clocks(reports: Mapping[Placement, MachineReport]) -> None:
 
 
 def check_signing_clock(reports: Mapping[Placement, MachineReport]) -> None:
-    """Raise RefusedError if the nodes would take a new certificate for one that is not yet valid, or is older."""
+    """Raise RefusedError if this computer's clock would give a new certificate wrong dates."""
     if not -SIGNER_AHEAD_S_MAX < machines_ahead_s(reports) < DAY_S:
         raise _disagreement(_offsets(reports), "a certificate takes its dates from this computer")
 

@@ -250,7 +250,7 @@ class Facts:
 
     @cached_property
     def deployments(self) -> dict[str, Deployment]:
-        """The records on those machines, by host, except on those that were left behind."""
+        """The records in `own_reports`, by host. The hosts in `left_behind` are left out."""
         reports = {host: report for host, report in self.own_reports.items() if host not in self.left_behind}
         return {host: found for host, report in reports.items() if (found := report.deployment)}
 

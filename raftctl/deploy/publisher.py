@@ -19,7 +19,7 @@ from raftnode.config.values import rfc3339
 
 
 class Publisher:
-    """Serves the cluster's machines that answered a survey, and `new` ones, but never those that outsiders.py spares.
+    """Sends the record to the cluster's reachable machines and to the `new` machines. It skips `spared_hosts()`.
 
     With `only_pki`, edits of the cluster file and the settings are left out, because they are not being deployed.
     """

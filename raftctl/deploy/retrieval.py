@@ -104,7 +104,7 @@ def find_rescue(site: Site, facts: Facts) -> None:
     """
     assert facts.state.founding is not None, "the recovery has begun"
     own = sha256_of(str(site.rescue_file)) if site.rescue_file.exists() else ""
-    staged = (facts.reports[place.host].staged_sha256 for place in facts.places if place.host in facts.reports)
+    staged = (report.staged_sha256 for report in facts.listed_reports.values())
     wanted = facts.state.founding.sha256 or next(filter(None, staged), own)
     if wanted and wanted == own:
         return
