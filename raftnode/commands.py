@@ -89,15 +89,16 @@ def format_command(
 ) -> None:
     """Create the data directory for a voter of a new cluster.
 
-    The command never overwrites data. If the directory is already this node's, it succeeds and changes nothing, even if
-    the members have changed since the node's first start. It refuses a node that has lost its data, and explains how to
-    bring that node back as a new member.
+    The command never overwrites data, and may run before every start. If the directory is already this node's, it
+    succeeds and changes nothing, even if the members have changed. Once the cluster has run, it refuses a new node or
+    one that has lost its data with exit code 6, and prints the 'raftnode join' command for it.
 
     Example: raftnode format --cluster-file cluster.toml --name n1 --data-dir /var/lib/raftnode
     """
-    from raftnode.daemon.start_check import check_first_start
+    from raftnode.daemon.start_check import check_first_start, has_run
 
-    path, identity, changed = format_node(ClusterFile.load(cluster_file), name, data_dir, check_first_start)
+    cluster = ClusterFile.load(cluster_file)
+    path, identity, changed = format_node(cluster, name, data_dir, check_first_start, has_run=has_run)
     node = f"node {identity.node_id} ({identity.node_name}) of cluster {identity.cluster_name}"
     say = "formatted" if changed else "was already formatted:"
     _say(f"{say} {path}: {node} {identity.cluster_id}; changed: {str(changed).lower()}")
@@ -140,8 +141,9 @@ def join(
     The node joins as a learner, and the command formats its data directory. Next, start the node, and make it a voter
     with the 'raftctl member add' command that this one prints.
 
-    If the cluster uses TLS, first put the node's certificate into tls/ in its data directory. The command is safe to
-    repeat: it continues where it stopped.
+    If the cluster uses TLS, first put the node's certificate into tls/ in its data directory. The command may run
+    before every start: it continues where it stopped, and changes nothing for a member. If the leader says that the
+    node was removed, the exit code is 6.
 
     Example: raftnode join --cluster 10.0.0.1:7001,10.0.0.2:7001 --name n4 --address 10.0.0.4:7001
     --data-dir /var/lib/raftnode

@@ -20,7 +20,7 @@ import tomli_w
 from raftctl import main as raftctl_main
 from raftnode.client import Client
 from tests.support.paths import ROOT
-from tests.support.processes import READY_SECONDS, free_ports, neighboring_ports
+from tests.support.processes import READY_SECONDS, free_ports, neighboring_ports, python_module
 
 CLUSTERS = ROOT / "examples" / "clusters"
 WHOLE_SCRIPT_SECONDS = 200.0
@@ -362,6 +362,26 @@ def test_the_setup_of_the_containers_makes_what_their_nodes_need(tmp_path: Path)
         assert said.count(f"changed: {changed}") == 4
     assert {"identity.json", "node.toml", "tls"} <= {file.name for file in (path / "data" / "n1").iterdir()}
     assert (path / "pki" / "admin" / "client.key").exists()
+
+
+def test_the_setup_of_the_containers_lets_the_old_nodes_start_after_the_file_has_grown(tmp_path: Path) -> None:
+    """The new node gets its certificate, and must join: formatted, it would belong to another cluster."""
+    ports = free_ports(2)
+    nodes = [
+        f'[[node]]\nid = {n}\nname = "n{n}"\naddress = "127.0.0.1:{port}"\ndata_dir = "data/n{n}"\n'
+        for n, port in enumerate(ports, 1)
+    ]
+    file = tmp_path / "cluster.toml"
+    file.write_text('[cluster]\nname = "a"\n' + nodes[0])
+    Running(tmp_path / "log", "docker/setup.sh", str(tmp_path)).finish()
+    try:
+        subprocess.run(python_module("raftctl", "cluster", "up", "-f", str(file)), check=True, timeout=60)
+    finally:
+        subprocess.run(python_module("raftctl", "cluster", "down", "-f", str(file)), check=True, timeout=60)
+    file.write_text(file.read_text() + nodes[1])
+    said = Running(tmp_path / "log", "docker/setup.sh", str(tmp_path)).finish()
+    assert f"raftnode join --cluster 127.0.0.1:{ports[0]} --name n2" in said
+    assert [path.name for path in (tmp_path / "data" / "n2").iterdir()] == ["tls"]
 
 
 def test_a_virtual_address_disappears_with_its_script() -> None:

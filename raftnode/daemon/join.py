@@ -8,7 +8,7 @@ Each step may be repeated, because the command first checks what was already don
 """
 
 import contextlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -24,15 +24,15 @@ from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, run
 from raftnode.client.dispatch.dispatcher import Dispatcher
-from raftnode.client.dispatch.fanout import ask_all
+from raftnode.client.dispatch.leader_search import ask_up_to_leader, settled_leader
 from raftnode.client.errors import ClientError, NoLeader, NotAllowed, OutcomeUnknown, Refused, WrongCluster
 from raftnode.config import data_files
 from raftnode.config.cluster_file import move_away
 from raftnode.config.paths import exists
 from raftnode.core.membership import Configuration, make_configuration
 from raftnode.provisioning.claim import Claim, difference
-from raftnode.provisioning.format import existing_identity, formatting, leave_template
-from raftnode.storage.data_dir import NodeIdentity, format_data_dir
+from raftnode.provisioning.format import data_dir_problem, existing_identity, formatting, leave_template
+from raftnode.storage.data_dir import DataDirError, NodeIdentity, format_data_dir
 from raftnode.wire.address import same_address
 from raftnode.wire.calls import MachineId, conflict
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation, MemberStatus, NodeStatus
@@ -165,11 +165,15 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
     Returns the status of a leader that lists the node as a member; None: no leader answered.
     """
     cluster_id, name = identity.cluster_id, identity.node_name
-    statuses = _statuses(request, trust)
-    leader = next((status for status in statuses.values() if status.role == "leader"), None)
+    statuses = ask_up_to_leader(request.endpoints, MEMBERSHIP_CHECK_S, trust)
+    leader = settled_leader(statuses.values(), cluster_id)
     member = next((m for m in leader.members if m.id == identity.node_id), None) if leader else None
     claim = Claim(request.name, request.address)
-    if found := difference(claim, identity, request.data_dir, member.address if member else ""):
+    try:
+        found = difference(claim, identity, request.data_dir, member.address if member else "")
+    except DataDirError as error:
+        raise data_dir_problem(error) from error
+    if found:
         raise ConflictError(
             f"{request.data_dir} is the data directory of another node",
             f"it belongs to {name} at {identity.address}: it has {found}",
@@ -185,7 +189,6 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
                 f"give the node a new --data-dir; or, if no node needs the old one, {_move(request.data_dir)}",
                 code="E_DATA_DIR",
             )
-    # Only the leader's list counts, because other nodes may not know yet that the node has joined.
     if leader is not None and member is None:
         raise errors.RefusedError(
             f"{name} was removed from the cluster, and {request.data_dir} holds its old data",
@@ -194,30 +197,6 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
             code="E_MEMBER_REMOVED",
         )
     return leader
-
-
-def _statuses(request: JoinRequest, trust: "TlsConfig | None") -> dict[str, NodeStatus]:
-    """Return the answers of the endpoints by address, and that of the leader which they name."""
-
-    def ask(addresses: Iterable[str]) -> dict[str, NodeStatus]:
-        found = ask_all(
-            addresses,
-            GetStatus(0),
-            Deadline(MEMBERSHIP_CHECK_S),
-            enough=lambda answers: any(answer.status.role == "leader" for answer in answers.answers.values()),
-            trust=trust,
-        )
-        return {address: answer.status for address, answer in found.answers.items()}
-
-    statuses = ask(request.endpoints)
-    if any(status.role == "leader" for status in statuses.values()):
-        return statuses
-    named = {status.leader_address for status in statuses.values()} - {"", *request.endpoints}
-    if not named:
-        return statuses
-    # Another cluster may have taken the address of a former leader.
-    known = {status.cluster_id for status in statuses.values()}
-    return statuses | {address: status for address, status in ask(named).items() if status.cluster_id in known}
 
 
 def _move(data_dir: Path) -> str:

@@ -32,7 +32,7 @@ from raftnode.daemon.network.listener import check_free, check_own_address, chec
 from raftnode.daemon.network.new_address import NewAddress
 from raftnode.daemon.quota_file import read_quotas, save_quotas
 from raftnode.daemon.reload import Reloaded, serve_reloads
-from raftnode.daemon.start_check import open_security, own_address
+from raftnode.daemon.start_check import open_security
 from raftnode.daemon.startup import check_machine, keep_legacy_plaintext, log_start, open_events, open_storage
 from raftnode.daemon.tls.files import TlsFiles
 from raftnode.daemon.tls.security import OFF
@@ -41,7 +41,7 @@ from raftnode.provisioning.format import data_dir_problem
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
 from raftnode.replica.reporting.events import EventValue
-from raftnode.storage.address_overrides import read_overrides
+from raftnode.storage.address_overrides import own_address, read_overrides
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.data_dir_check import DataDirCheck, DataDirLost
 from raftnode.storage.wal import Wal

@@ -25,7 +25,7 @@ from raftnode.provisioning.lost_data import (
     no_data_advice,
 )
 from raftnode.provisioning.peer_records import cluster_beside, cluster_of, is_without_data, local_peer_records
-from raftnode.storage.address_overrides import Overrides, read_overrides
+from raftnode.storage.address_overrides import own_address, read_overrides
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_identity
 from raftnode.storage.data_dir_check import DataDirLost
 from raftnode.wire.client import GetStatus
@@ -71,12 +71,6 @@ async def _check_security(data_path: Path, settings: NodeSettings) -> str:
     return listen
 
 
-def own_address(identity: NodeIdentity, overrides: Overrides) -> str:
-    """Return where a node listens if its settings do not say it: at the address that the members know."""
-    override = overrides.get(identity.node_id)
-    return identity.address if override is None else override.new
-
-
 async def open_security(files: TlsFiles, settings: NodeSettings, listen: str) -> Security:
     """Return the security of a node that listens at `listen`. Raises CommandError if the node must not start."""
     addresses: list[str] = []
@@ -112,6 +106,11 @@ def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path, tls: Seq
 def check_first_start(cluster: ClusterFile, node: ClusterNode, path: Path, tls: Sequence[Path] | None = None) -> None:
     """Raise RefusedError if the node had data, because the other nodes would refuse it with a new directory."""
     check_never_ran(find_lost_data(cluster, node, path, tls), "formatting")
+
+
+def has_run(cluster: ClusterFile, node: ClusterNode, path: Path) -> bool:
+    """Return whether another voter than `node` has data of the cluster."""
+    return any(record.has_data for record in find_lost_data(cluster, node, path).peer_records.values())
 
 
 def lost_while_running(lost: DataDirLost, identity: NodeIdentity) -> CommandError:

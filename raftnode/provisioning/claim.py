@@ -4,12 +4,15 @@ Both may run before every start. A member's names and ids never change, but its 
 do. So these count only until its first start, when a difference is a mistake of the bootstrap.
 """
 
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
-from raftnode.core.membership import Configuration
+from raftnode.config.cluster_file import ClusterFile, ClusterNode, founders
+from raftnode.storage.address_overrides import read_overrides
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_boots
-from raftnode.wire.address import same_address
+from raftnode.wire.address import normal_address, same_address
 
 
 class Claim(NamedTuple):
@@ -20,14 +23,21 @@ class Claim(NamedTuple):
     cluster_name: str = ""
     cluster_id: str = ""
     node_id: int = 0
-    founding: tuple[str, Configuration] | None = None
-    """The id and the first configuration of the cluster that the command would form."""
+    founders: Sequence[ClusterNode] = ()
+    """The first members of the cluster that the command would form."""
 
 
-def difference(claim: Claim, identity: NodeIdentity, path: Path, listed_address: str = "") -> str:
-    """Return what the directory has instead of the claim; "" if it is this member's.
+def difference(
+    claim: Claim,
+    identity: NodeIdentity,
+    path: Path,
+    listed_address: str = "",
+    is_formed: Callable[[], bool] = lambda: False,
+) -> str:
+    """Return what the directory has instead of the claim; "" if it is this member's. Raises DataDirError.
 
-    `listed_address` is the member's address according to the leader.
+    `listed_address` is the member's address according to the leader. `is_formed` finds out whether the other founders
+    have formed the cluster without this one, so that the members may have changed before its first start.
     """
     if claim.name != identity.node_name:
         return f"the name {identity.node_name}, not {claim.name}"
@@ -41,11 +51,25 @@ def difference(claim: Claim, identity: NodeIdentity, path: Path, listed_address:
         return f"the node id {identity.node_id}, not {claim.node_id}"
     if _has_run(path):
         return ""
-    if not any(same_address(claim.address, known) for known in (identity.address, listed_address)):
-        return f"the address {identity.address}, not {claim.address}"
-    if is_founder and claim.founding not in (None, (identity.cluster_id, identity.configuration)):
-        return "other first members than the file, and has never run"
+    moved = {node: override.new for node, override in read_overrides(str(path)).items()}
+    address = moved.get(identity.node_id, identity.address)
+    if not any(same_address(claim.address, known) for known in (identity.address, address, listed_address)):
+        return f"the address {address}, not {claim.address}"
+    if is_founder and claim.founders:
+        first = founders(identity.configuration, path)
+        now = [replace(node, address=moved.get(node.id, node.address)) for node in first]
+        if _members(claim.founders) not in (_members(first), _members(now)) and not is_formed():
+            return "other first members than the file"
     return ""
+
+
+def is_of_cluster(file: ClusterFile, cluster_id: str, cluster_name: str) -> bool:
+    """Return whether a node is of the file's cluster. A derived id changes with the file, so then the name decides."""
+    return cluster_id == file.given_id if file.given_id else cluster_name == file.name
+
+
+def _members(nodes: Iterable[ClusterNode]) -> set[tuple[int, str, tuple[str, int]]]:
+    return {(node.id, node.name, normal_address(node.address)) for node in nodes}
 
 
 def _has_run(path: Path) -> bool:

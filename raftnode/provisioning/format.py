@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from raftnode.cli_common.errors import CommandError, ConflictError, InternalError, NotFound, RefusedError, UsageError
@@ -32,11 +33,12 @@ def format_node(
     data_dir: Path | None,
     check: Callable[[ClusterFile, ClusterNode, Path], None] | None = None,
     machine: StoredMachine | None = None,
+    has_run: Callable[[ClusterFile, ClusterNode, Path], bool] = lambda cluster, node, path: False,
 ) -> tuple[Path, NodeIdentity, bool]:
     """Format the data directory of the node `name`; return (directory, identity, whether it was written now).
 
     A directory that is this member's is left alone. `check` may refuse a new one. `machine` is that of an embedded
-    node. Raises CommandError.
+    node. `has_run` finds out from the other nodes whether a cluster has run. Raises CommandError.
     """
     node = cluster.node(name)
     if node is None:
@@ -58,7 +60,6 @@ def format_node(
             "give --data-dir",
             code="E_USAGE",
         )
-    configuration = cluster.configuration()
     if check is not None and is_new:
         check(cluster, node, path)
     with formatting(path):
@@ -72,18 +73,20 @@ def format_node(
                 node_name=node.name,
                 address=node.address,
                 capacity="voter",
-                configuration=configuration,
+                configuration=cluster.configuration(),
                 machine=machine,
             )
             leave_template(path)
             return path, identity, True
-    claim = Claim(node.name, node.address, cluster.name, cluster.given_id, node.id, (cluster.id, configuration))
-    if found := difference(claim, present, path):
+        claim = Claim(node.name, node.address, cluster.name, cluster.given_id, node.id, cluster.voters)
+        own = replace(cluster, id=present.cluster_id, given_id=present.cluster_id)
+        found = difference(claim, present, path, is_formed=lambda: has_run(own, node, path))
+    if found:
         raise ConflictError(
             f"{path} is formatted for another node or cluster",
             f"it belongs to {present.capacity} {present.node_id} ({present.node_name}, {present.address}) of "
             f"cluster {present.cluster_name} {present.cluster_id}: it has {found}",
-            "use another --data-dir; format never overwrites a directory",
+            "correct the file, or use another --data-dir; format never overwrites a directory",
             code="E_DATA_DIR",
         )
     leave_template(path)

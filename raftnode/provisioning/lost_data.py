@@ -15,6 +15,7 @@ from raftnode.cli_common.errors import RefusedError
 from raftnode.cli_common.text import name_list, quote
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
+from raftnode.provisioning.claim import is_of_cluster
 from raftnode.storage.data_dir import MOUNT
 from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
 
@@ -34,10 +35,12 @@ class PeerRecord(NamedTuple):
     """The instance id that each member had at first; empty: the two nodes never met."""
     has_data: bool
     runs: bool
+    has_other_id: bool = False
+    """Whether the cluster was formed from an earlier version of a file without an id, and so has another one."""
 
     def has_lost(self, node_id: int) -> bool:
-        """Return whether this record shows that the node had data, or that it was removed."""
-        return self.has_data and self.known.get(node_id, "removed") != ""
+        """Return whether this record shows that the node had data, is no member, or would form another cluster."""
+        return self.has_data and (self.has_other_id or self.known.get(node_id, "removed") != "")
 
 
 def format_command(cluster: ClusterFile, node: ClusterNode) -> str:
@@ -45,12 +48,12 @@ def format_command(cluster: ClusterFile, node: ClusterNode) -> str:
     return f"raftnode format --cluster-file {quote(str(cluster.path))} --name {quote(node.name)}"
 
 
-def peer_record_of(status: NodeStatus) -> PeerRecord:
-    """Return the information from a running node's status."""
+def peer_record_of(status: NodeStatus, cluster_id: str) -> PeerRecord:
+    """Return the information from a running node's status. `cluster_id` is the id that the cluster file gives."""
     known = {member.id: member.instance_id for member in status.members}
     # A node of 0.1.0 reports its instance id, not a digest.
     instance = "" if status.is_first_release else status.instance_id
-    return PeerRecord(status.node_id, instance, known, status.last_log_index > 0, True)
+    return PeerRecord(status.node_id, instance, known, status.last_log_index > 0, True, cluster_id != status.cluster_id)
 
 
 @dataclass(frozen=True)
@@ -68,13 +71,22 @@ class LostData:
 
     @property
     def others(self) -> list[ClusterNode]:
-        """The other voters."""
-        return [n for n in self.members or self.cluster.nodes if n.kind == "voter" and n.name != self.node.name]
+        """The other voters. The file may also have some that have not joined yet."""
+        known = {node for record in self.peer_records.values() for node in record.known} | set(self.peer_records)
+        nodes = self.members or [n for n in self.cluster.nodes if n.id in known or not known]
+        return [n for n in nodes if n.kind == "voter" and n.name != self.node.name]
 
     @property
     def is_certain(self) -> bool:
-        """Whether the node certainly had data. If not, its cluster may never have run."""
+        """Whether the node can certainly come only as a new member. If not, its cluster may never have run."""
         return any(peer_record.has_lost(self.node.id) for peer_record in self.peer_records.values())
+
+    @property
+    def is_member(self) -> bool:
+        """Whether the others have the node as a member. If not, it is new, or was removed."""
+        if self.members:
+            return any(member.name == self.node.name for member in self.members)
+        return all(self.node.id in peer_record.known for peer_record in self.peer_records.values())
 
     @property
     def reason(self) -> str:
@@ -92,7 +104,7 @@ class LostData:
     def way_back(self) -> str:
         """Advice with commands that can be pasted."""
         holders = self._holders
-        quorum = (len(self.others) + 1) // 2 + 1
+        quorum = (len(self.others) + self.is_member) // 2 + 1
         running = [node for node in holders if self.peer_records[node.id].runs]
         stopped = [node for node in holders if not self.peer_records[node.id].runs]
         silent = [node for node in self.others if node.id not in self.peer_records]
@@ -153,14 +165,15 @@ class LostData:
     def _come_back(self, members: Sequence[ClusterNode]) -> str:
         node = next((member for member in self.members if member.name == self.node.name), self.node)
         steps = [join_command([member.address for member in members], node.name, node.address, self.path)]
-        # It may have been removed before.
-        if all(node.id in peer_record.known for peer_record in self.peer_records.values()):
+        if self.is_member:
             steps.insert(0, f"raftctl member remove {quote(node.name)} --yes {self._options(members)}")
         if self.needs_tls and not os.path.exists(tls := self.path / data_files.TLS):
             make = f"on the machine that has the CA: raftctl tls node {quote(node.name)}"
             steps.insert(0, f"put its certificate into {quote(tls)} ({make})")
         where = "" if self.cluster.is_on_one_machine else ", on its machine"
-        return advise_shell(f"bring it back as a new member{where}", "; then: ".join(steps))
+        return advise_shell(
+            f"{'bring it back' if self.is_member else 'add it'} as a new member{where}", "; then: ".join(steps)
+        )
 
     def _options(self, nodes: Sequence[ClusterNode]) -> str:
         """Return the options with which raftctl reaches these nodes from the lost node's machine."""
@@ -176,8 +189,8 @@ def lost_data(
     answers: Iterable[StatusResult],
 ) -> LostData:
     """Combine information from `directories` on this machine and from `answers` of running nodes."""
-    answering = [answer.status for answer in answers if answer.status.cluster_id == cluster.id]
-    running = {status.node_id: peer_record_of(status) for status in answering}
+    answering = [a.status for a in answers if is_of_cluster(cluster, a.status.cluster_id, a.status.cluster_name)]
+    running = {status.node_id: peer_record_of(status, cluster.id) for status in answering}
     with_data = (status for status in answering if status.last_log_index > 0)
     newest = max(with_data, key=lambda status: status.configuration_index, default=None)
     members = [] if newest is None else [_as_node(cluster, member) for member in newest.members]
@@ -192,13 +205,14 @@ def _as_node(cluster: ClusterFile, member: MemberStatus) -> ClusterNode:
 
 
 def check_never_ran(lost: LostData, action: str) -> None:
-    """Raise RefusedError if the node had data: the others would refuse it with a new directory.
+    """Raise RefusedError if the cluster has run, and would refuse the node with a new directory.
 
     `action` is what would make that directory: "formatting" or "restoring".
     """
     if lost.is_certain:
+        state = "has lost its data" if lost.is_member else "is not a member"
         raise RefusedError(
-            f"{lost.node.name} has lost its data: {action} is for a cluster that has never run",
+            f"{lost.node.name} {state}: {action} is for a cluster that has never run",
             lost.reason,
             lost.way_back,
             code="E_LOST_DATA",

@@ -8,6 +8,7 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, founders
 from raftnode.config.paths import exists
 from raftnode.core.errors import StorageError
+from raftnode.provisioning.claim import is_of_cluster
 from raftnode.provisioning.lost_data import PeerRecord
 from raftnode.storage.data_dir import (
     DataDirError,
@@ -24,9 +25,11 @@ def local_peer_records(cluster: ClusterFile, node: ClusterNode) -> dict[int, Pee
     found = {}
     for other in cluster.voters:
         if other.id != node.id and other.data_dir is not None:
-            identity = _identity_in(other.data_dir)
-            if identity is not None and (identity.cluster_id, identity.node_id) == (cluster.id, other.id):
-                found[other.id] = _peer_record(other.data_dir, identity)
+            identity = readable_identity(other.data_dir)
+            if identity is None or identity.node_name != other.name:
+                continue
+            if is_of_cluster(cluster, identity.cluster_id, identity.cluster_name):
+                found[other.id] = _peer_record(other.data_dir, identity, cluster.id)
     return found
 
 
@@ -58,7 +61,7 @@ def cluster_of(identity: NodeIdentity, path: Path) -> tuple[ClusterFile, Cluster
 
 
 def _cluster(identity: NodeIdentity, nodes: tuple[ClusterNode, ...]) -> ClusterFile:
-    return ClusterFile(Path(), identity.cluster_name, identity.cluster_id, "", nodes)
+    return ClusterFile(Path(), identity.cluster_name, identity.cluster_id, identity.cluster_id, nodes)
 
 
 def _identities_beside(path: Path) -> Iterator[NodeIdentity]:
@@ -68,12 +71,13 @@ def _identities_beside(path: Path) -> Iterator[NodeIdentity]:
         # Without the parent, or the right to list it, nothing is known.
         return
     for name in names:
-        identity = _identity_in(path.parent / name) if name != path.name else None
+        identity = readable_identity(path.parent / name) if name != path.name else None
         if identity is not None and identity.node_name == name:
             yield identity
 
 
-def _identity_in(path: Path) -> NodeIdentity | None:
+def readable_identity(path: Path) -> NodeIdentity | None:
+    """Return the identity in a directory; None if it has none that can be read."""
     try:
         return read_identity(path) if (path / data_files.IDENTITY).exists() else None
     except (DataDirError, StorageError, OSError):
@@ -81,7 +85,7 @@ def _identity_in(path: Path) -> NodeIdentity | None:
         return None
 
 
-def _peer_record(path: Path, identity: NodeIdentity) -> PeerRecord:
+def _peer_record(path: Path, identity: NodeIdentity, cluster_id: str) -> PeerRecord:
     known = dict.fromkeys(identity.configuration.contexts, "")
     try:
         known |= {node: public_instance(instance) for node, instance in read_instances(path).items()}
@@ -90,4 +94,5 @@ def _peer_record(path: Path, identity: NodeIdentity) -> PeerRecord:
     except (DataDirError, StorageError):
         # It was used, so some data can probably be saved.
         has_data = True
-    return PeerRecord(identity.node_id, public_instance(identity.instance_id), known, has_data, runs=False)
+    instance, has_other_id = public_instance(identity.instance_id), identity.cluster_id != cluster_id
+    return PeerRecord(identity.node_id, instance, known, has_data, runs=False, has_other_id=has_other_id)

@@ -14,7 +14,7 @@ import msgspec
 from raftnode.config import data_files
 from raftnode.core.errors import StorageError
 from raftnode.quoting import quote
-from raftnode.storage.data_dir import DataDir, DataDirError
+from raftnode.storage.data_dir import DataDir, DataDirError, NodeIdentity
 from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, read_whole, write_atomically
 
 FILE_NAME: Final = data_files.ADDRESSES
@@ -44,6 +44,12 @@ def current_address(overrides: Overrides, node: int, known: str) -> str:
     """Return a member's new address if it moved away from `known`, the one in the configuration; else `known`."""
     override = overrides.get(node)
     return override.new if override is not None and override.old == known else known
+
+
+def own_address(identity: NodeIdentity, overrides: Overrides) -> str:
+    """Return where a node listens if its settings do not say it: at the address that the members know."""
+    override = overrides.get(identity.node_id)
+    return identity.address if override is None else override.new
 
 
 def read_overrides(data_dir: str) -> dict[int, AddressOverride]:

@@ -73,3 +73,15 @@ def test_a_directory_that_has_run_stays_its_members(
     else:
         with pytest.raises(ConflictError):
             formats.format_node(later, "n1", tmp_path)
+
+
+def test_a_founder_may_start_first_after_the_others_have_grown_the_cluster(tmp_path: Path) -> None:
+    first, grown = file_of(N1, N2), file_of(N1, N2, ClusterNode(3, "n3", "[::1]:7003", None))
+    formats.format_node(first, "n1", tmp_path)
+    assert not formats.format_node(grown, "n1", tmp_path, has_run=lambda cluster, *_: cluster.id == first.id)[2]
+
+
+def test_another_spelling_is_the_same_address_before_the_first_start_too(tmp_path: Path) -> None:
+    formats.format_node(file_of(N1, N2), "n1", tmp_path)
+    respelled = [replace(node, address=node.address.replace("::1", "0:0:0:0:0:0:0:1")) for node in (N1, N2)]
+    assert not formats.format_node(file_of(*respelled), "n1", tmp_path)[2]

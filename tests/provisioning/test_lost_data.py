@@ -1,5 +1,6 @@
 """What an operator reads about a voter whose data directory is gone: only what is right in that case."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -33,7 +34,7 @@ def test_with_a_quorum_the_node_comes_back_as_a_new_member() -> None:
     )
     removed = {1: "a", 2: "b"}
     found = lost(peer_record(1, known=removed), peer_record(2, known=removed))
-    assert (found.is_certain, found.way_back) == (True, f"bring it back as a new member: {join}")
+    assert (found.is_certain, found.way_back) == (True, f"add it as a new member: {join}")
 
 
 def test_a_stopped_node_is_started_first() -> None:
@@ -100,3 +101,25 @@ def test_the_commands_have_the_credentials_of_the_node(tmp_path: Path) -> None:
 def test_a_first_start_is_no_loss(peer_records: list[PeerRecord]) -> None:
     """Nothing answers, nothing was written, or the others elected a leader before the last machine was formatted."""
     assert not lost(*peer_records).is_certain
+
+
+@pytest.mark.parametrize(("name", "is_member"), [("n2", True), ("n3", True), ("n4", False)])
+def test_a_file_without_an_id_forms_no_second_cluster_after_it_has_grown(name: str, is_member: bool) -> None:
+    """Its derived id has changed. n2 has lost its data, n3 has never run, and n4 is new."""
+    nodes = tuple(ClusterNode(n, f"n{n}", f"h{n}:1", None) for n in (1, 2, 3, 4))
+    members = [MemberStatus(n.id, n.name, n.address, "voter", instance_id="x" * (n.id < 3)) for n in nodes[:3]]
+    answers = [StatusResult(0, make_status(1, members, cluster_id="before", cluster_name="demo", last_log_index=9))]
+    cluster = ClusterFile(Path("cluster.toml"), "demo", "after", "", nodes)
+    found = lost_data(cluster, cluster.pick([name])[0], Path("data"), {}, answers)
+    assert (found.is_certain, found.is_member) == (True, is_member)
+    for other in (replace(cluster, given_id="after"), replace(cluster, name="other")):
+        assert not lost_data(other, found.node, Path("data"), {}, answers).is_certain
+
+
+def test_new_nodes_in_the_file_are_no_lost_majority() -> None:
+    """Three nodes are stopped, and the file has four more. The advice was to recover."""
+    nodes = tuple(ClusterNode(n, f"n{n}", f"127.0.0.1:{n}", Path(f"data/n{n}")) for n in range(1, 8))
+    records = {node: peer_record(node, runs=False) for node in MET}
+    found = LostData(ClusterFile(Path("cluster.toml"), "demo", "id", "id", nodes), nodes[3], Path("n4"), records)
+    assert found.way_back.startswith("first start n1, n2 and n3: ")
+    assert "; then add it as a new member: raftnode join " in found.way_back

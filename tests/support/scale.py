@@ -173,5 +173,8 @@ OPERATOR_SEEDS = counted(4, 60)
 OPERATOR_STORIES = scaled(2, 4)
 """The stories of each team. A seed's first stories are the same in both runs."""
 
+BOOT_SEEDS = counted(3, 40)
+"""Histories of members whose nodes run their boot lines after each step (tests/provisioning)."""
+
 ARCHIVE_SEEDS = counted(60, 3000)
 """Random lives of a log with an archive (tests/storage/test_archive.py)."""

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Makes the certificates and the data directories of all nodes in a cluster file, in the directory where it is. The service
-# setup of compose.yaml runs it before the nodes start. What is there already stays as it is.
+# setup of compose.yaml runs it before the nodes start. What is there already stays as it is. A node that is added to the
+# file later gets only its certificate, and must run `raftnode join`.
 #
 # usage: setup.sh DIR [USER]
 #
@@ -18,7 +19,8 @@ cd "$1"
 raftctl tls init
 for node in $(raftctl cluster list -f cluster.toml -o name); do
   raftctl tls node "$node"
-  raftnode format --cluster-file cluster.toml --name "$node" --data-dir "data/$node"
+  # With exit code 6, the cluster has run, and the error says how this node joins it. The others must start all the same.
+  raftnode format --cluster-file cluster.toml --name "$node" --data-dir "data/$node" || [ $? = 6 ]
   install -d -m 700 "data/$node/tls"
   install -m 600 "pki/$node"/* "data/$node/tls"
 done

@@ -1,8 +1,9 @@
 """Gets a request to a node that can answer it, and retries if that is safe. Begin with dispatcher.py.
 
-dispatcher.py   follows the leader, and retries
-discovery.py    asks the known nodes for the members and the leader
-fanout.py       sends one request to many nodes at once
-session.py      numbers the writes, so that each is applied once
-network.py      what the dispatcher needs from a network; blocking.py and async_network.py provide it
+dispatcher.py     follows the leader, and retries
+discovery.py      asks the known nodes for the members and the leader
+leader_search.py  asks for the leader's list of members without a client
+fanout.py         sends one request to many nodes at once
+session.py        numbers the writes, so that each is applied once
+network.py        what the dispatcher needs from a network; blocking.py and async_network.py provide it
 """
