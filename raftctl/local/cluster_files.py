@@ -21,11 +21,11 @@ from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.format import existing_identity
 from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S, LostData, lost_data, no_data_advice
-from raftnode.provisioning.peer_records import cluster_beside, is_without_data, local_peer_records
-from raftnode.storage.address_overrides import read_overrides
+from raftnode.provisioning.peer_records import cluster_beside, is_without_data, local_peer_records, readable_identity
+from raftnode.storage.address_overrides import own_address, read_overrides
 from raftnode.storage.data_dir import DataDirError, read_identity
 from raftnode.storage.inspect import StorageError
-from raftnode.wire.address import parse_address, parse_member_address
+from raftnode.wire.address import parse_address, parse_member_address, same_address
 from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home
 
@@ -127,17 +127,17 @@ def answering_for(nodes: Sequence[ClusterNode], deadline: Deadline, trust: TlsCo
 
 
 def listening_address(node: ClusterNode) -> str:
-    """Return the address of a node on this machine, which may have moved since the cluster file was written."""
+    """Return the address at which a node on this machine listens. Its data directory decides, not the cluster file."""
     assert node.data_dir is not None, "a node that is started has a data directory"
     try:
         identity = existing_identity(node.data_dir)
-        move = None if identity is None else read_overrides(node.data_path).get(identity.node_id)
+        own = node.address if identity is None else own_address(identity, read_overrides(node.data_path))
         listen = NodeSettings.load(node.data_dir / data_files.SETTINGS).listen
     except (CommandError, DataDirError):
         # The node will not start, and will report the reason itself.
         return node.address
     if listen is None:
-        return node.address if move is None else move.new
+        return node.address if same_address(own, node.address) else own
     try:
         parse_member_address(listen)
     except ValueError:
@@ -188,6 +188,13 @@ NO_HOLDER: Final = ("", "")
 """Stands for the holder of a directory that is not a data directory."""
 
 
+def cluster_id_here(file: ClusterFile) -> str:
+    """Return the id of the file's cluster: the given one, or that of a node's directory here; "": it is unknown."""
+    found = ((node, readable_identity(node.data_dir)) for node in file.nodes if node.data_dir is not None)
+    own = (i.cluster_id for node, i in found if i and (i.cluster_name, i.node_name) == (file.name, node.name))
+    return file.given_id or next(own, "")
+
+
 def holder_of(data_dir: str) -> tuple[str, str] | None:
     """Return the names of the cluster and the node of a data directory on this machine.
 
@@ -204,7 +211,7 @@ def holder_of(data_dir: str) -> tuple[str, str] | None:
 
 def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path | None = None) -> LostData:
     """Return what is left of the cluster of `node`, whose data directory is `path`, or the one in the cluster file."""
-    trust = _usable_credentials(cluster)
+    trust = usable_credentials(cluster)
     asked = ask_all(
         [voter.address for voter in cluster.voters], GetStatus(0), Deadline(PEER_QUERY_TIMEOUT_S), trust=trust
     )
@@ -213,7 +220,7 @@ def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path | None = 
     return lost_data(cluster, node, path, local_peer_records(cluster, node), asked.answers.values())
 
 
-def _usable_credentials(file: ClusterFile) -> TlsConfig | None:
+def usable_credentials(file: ClusterFile) -> TlsConfig | None:
     """Return the first credentials for a cluster file's nodes that can be used; None if there are none.
 
     Unusable credentials only cause a warning, because the data directories on this machine can be read without them.

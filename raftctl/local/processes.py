@@ -5,11 +5,13 @@ right process id. The id in the file may be old, or from a container, where ids 
 """
 
 import fcntl
+import glob
 import os
 import re
 import signal
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -49,6 +51,7 @@ LOG_TAIL_LINES: Final = 8
 LOG_TAIL_BYTES: Final = 64 * 1024
 """Enough for the last lines of a log."""
 POLL_S: Final = 0.05
+HOW_TO_MOVE: Final = "see MOVE A NODE TO ANOTHER ADDRESS in raft-operations(7)"
 
 O_PATH: Final = getattr(os, "O_PATH", 0o10000000)
 """Opens a directory that this user may not read. Some builds of Python lack the name."""
@@ -87,18 +90,42 @@ def locked_by(data_dir: str) -> int | None:
     """
     try:
         lock = os.stat(os.path.join(data_dir, data_files.LOCK))
-        with open("/proc/locks", encoding="ascii") as file:
-            held = [line.split() for line in file]
     except OSError:
         return None
-    # "1: FLOCK ADVISORY WRITE 4711 fe:00:2146741 0 EOF"; a process that waits for a lock has "->" as the second word. A
-    # command that only checks whether a node runs has a READ lock for a moment.
-    holders = {w[5]: int(w[4]) for w in held if w[1] == "FLOCK" and w[3] == "WRITE" and int(w[4]) > 0}
+    holders = _lock_holders()
     place = f"{os.major(lock.st_dev):02x}:{os.minor(lock.st_dev):02x}:{lock.st_ino}"
     if place in holders:
         return holders[place]
     # On btrfs and overlayfs, stat() gives another device number than the list of locks.
     return next((pid for pid in holders.values() if _has_locked(pid, lock)), None)
+
+
+def locked_directories() -> list[str]:
+    """Return the directories whose `LOCK` is held by a process that this user may look into."""
+    paths = {path for pid in set(_lock_holders().values()) for path in _open_files(pid)}
+    directories = (os.path.dirname(path) for path in paths if os.path.basename(path) == data_files.LOCK)
+    # The path of a process in a container may mean another directory here.
+    return sorted(directory for directory in directories if locked_by(directory) is not None)
+
+
+def _lock_holders() -> dict[str, int]:
+    """Return the processes that hold exclusive locks, by the device and inode of the file."""
+    try:
+        with open("/proc/locks", encoding="ascii") as file:
+            held = [line.split() for line in file]
+    except OSError:
+        return {}
+    # "1: FLOCK ADVISORY WRITE 4711 fe:00:2146741 0 EOF"; a process that waits for a lock has "->" as the second word. A
+    # command that only checks whether a node runs has a READ lock for a moment.
+    return {w[5]: int(w[4]) for w in held if w[1] == "FLOCK" and w[3] == "WRITE" and int(w[4]) > 0}
+
+
+def _open_files(pid: int) -> Iterator[str]:
+    """Yield the paths of a process's open files, as far as this process may see them."""
+    for link in glob.glob(f"/proc/{pid}/fd/*"):
+        # The process may have closed the file since.
+        with suppress(OSError):
+            yield os.readlink(link)
 
 
 def _has_locked(pid: int, lock: os.stat_result) -> bool:
@@ -308,14 +335,41 @@ def wait_for_start(
 
 def check_identity(node: ClusterNode, cluster_id: str, status: NodeStatus) -> None:
     """Raise ConflictError if another node, or a node of another cluster, answers at the node's address."""
-    # A node that was removed and has joined again has a new id, but its old name.
-    if status.node_name != node.name or (cluster_id and status.cluster_id != cluster_id):
+    if not _is_node(node, cluster_id, status):
         raise ConflictError(
             f"{node.address} is not {node.name}",
             f"node {status.node_id} of cluster {status.cluster_name} ({status.cluster_id}) listens there",
-            "change the address in the cluster file, or stop the other node",
+            f"stop that node, or {HOW_TO_MOVE}",
             code="E_ADDRESS_TAKEN",
         )
+
+
+def _is_node(node: ClusterNode, cluster_id: str, status: NodeStatus) -> bool:
+    # A node that was removed and has joined again has a new id, but its old name.
+    return status.node_name == node.name and cluster_id in ("", status.cluster_id)
+
+
+def still_running(
+    nodes: Sequence[ClusterNode],
+    cluster_id: str,
+    children: Sequence[Child],
+    deadline: Deadline,
+    trust: TlsConfig | None,
+) -> list[Child]:
+    """Return the children that keep running after a failure. Waits until each started node has ended or answers."""
+    settled = Deadline(SETTLE_S)
+    while True:
+        running = {child.name for child in children if child.poll() is None}
+        awaited = [node for node in nodes if node.name in running]
+        found = ask_all([n.address for n in awaited], GetStatus(0), deadline.capped(1.0), trust=trust)
+        is_settled = all(
+            _is_node(n, cluster_id, found.answers[n.address].status)
+            if n.address in found.answers
+            else settled.passed and isinstance(found.failures.get(n.address), ConnectionDenied)
+            for n in awaited
+        )
+        if is_settled or not deadline.pause(POLL_S):
+            return [child for child in children if child.poll() is None]
 
 
 def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: Arguments, *, required: bool) -> Report:

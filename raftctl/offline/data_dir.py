@@ -101,7 +101,7 @@ def open_log(data_dir: str, *, checks_snapshots: bool = False) -> Iterator[Offli
             snapshots=tuple(look.snapshots),
             compacted_to=look.wal.archive.start.index,
             known_committed=look.known_committed,
-            committed_to=_committed_to(look),
+            committed_to=committed_to(look),
             past_damage=tuple(map(str, look.past_damage)),
             damage=tuple(map(str, look.damage)),
             is_newer_format=any(damage.is_newer_format for damage in look.damage),
@@ -109,7 +109,7 @@ def open_log(data_dir: str, *, checks_snapshots: bool = False) -> Iterator[Offli
         )
 
 
-def _committed_to(look: DataDirReader) -> int:
+def committed_to(look: DataDirReader) -> int:
     """Return the last entry in the log that is known to be committed.
 
     A snapshot proves this only for a log that has the snapshot's last entry. If a node ended right after it received a

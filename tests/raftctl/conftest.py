@@ -127,7 +127,7 @@ def fake_raftnode(monkeypatch: pytest.MonkeyPatch) -> None:
     def command(*arguments: str) -> list[str]:
         return [sys.executable, "-m", "tests.support.fake_raftnode", *arguments]
 
-    monkeypatch.setattr("raftctl.commands.cluster.local.raftnode_command", command)
+    monkeypatch.setattr("raftctl.commands.cluster.up.raftnode_command", command)
 
 
 @pytest.fixture
@@ -139,7 +139,7 @@ def made(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
         started.append(processes.start_node(name, data_dir, command))
         return started[-1]
 
-    monkeypatch.setattr("raftctl.commands.cluster.local.start_node", start)
+    monkeypatch.setattr("raftctl.commands.cluster.up.start_node", start)
     directory = tmp_path / "a demo"
     done = cli("cluster init --name demo", str(directory), "--base-port", str(neighboring_ports(3)))
     assert done.code == 0, done.err

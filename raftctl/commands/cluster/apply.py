@@ -14,6 +14,7 @@ from raftctl.cluster.fetch import POLL_S, view_with_leader
 from raftctl.cluster.quota import falling_quota
 from raftctl.cluster.view import DOWN, Member, View, find_one_member
 from raftctl.local.cluster_files import data_dir_of, load_compared_file, local_credentials
+from raftctl.local.removed_nodes import unlisted_nodes
 from raftctl.members.catch_up import certificate_hint, change_when_caught_up
 from raftctl.members.change import effect_text, say_how_to_revoke, say_if_access_differs
 from raftctl.members.operations import (
@@ -227,6 +228,8 @@ def apply(
                 _take(ctx, cluster, file, view, steps[0], yes=yes)
                 done.append(steps[0])
                 ctx.note(f"done: {steps[0]}")
+                if steps[0].action is Action.REMOVE:
+                    _say_if_it_runs(ctx, file, find_one_member(view, steps[0].member))
                 view = settled_view(ctx, cluster, file)
                 steps = plan_steps(file.nodes, view)
         except CommandError as error:
@@ -244,6 +247,16 @@ def apply(
     for step in done:
         if step.action is Action.REMOVE:
             say_how_to_revoke(ctx, step.member)
+
+
+def _say_if_it_runs(ctx: CommandContext, file: ClusterFile, removed: Member) -> None:
+    """Say how to stop a member that was removed."""
+    what = f"{removed.name} keeps running; stop it"
+    is_here = file.node(removed.name) is None and any(node.id == removed.id for node in unlisted_nodes(file))
+    if is_here and all(node.data_dir for node in file.nodes):
+        ctx.note(advise(what, "cluster down -f", file.path, "--node", removed.name))
+    elif removed.up:
+        ctx.note(f"{what} on its machine")
 
 
 def _check(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[Step]) -> None:

@@ -31,6 +31,12 @@ from tests.support.fake_raftnode import fixed_node
 pytestmark = pytest.mark.usefixtures("fake_raftnode")
 
 
+def answer_with(monkeypatch: pytest.MonkeyPatch, answers: Answers[StatusResult]) -> None:
+    """Stand in for the nodes on other machines."""
+    for module in ("raftctl.local.cluster_files", "raftnode.client.dispatch.leader_search"):
+        monkeypatch.setattr(f"{module}.ask_all", lambda *_, **__: answers)
+
+
 def test_init_writes_the_file_and_formats_the_directories(made: Path) -> None:
     """cluster init: a random id, the names n1.., consecutive ports, data directories beside the file."""
     file = load_cluster_file(str(made))
@@ -146,7 +152,7 @@ def test_only_the_node_of_this_machine_is_started(
 ) -> None:
     """Nodes on several machines may have the same path: here it belongs to the one that was formatted in it."""
     answers: Answers[StatusResult] = Answers()
-    monkeypatch.setattr("raftctl.local.cluster_files.ask_all", lambda *_, **__: answers)
+    answer_with(monkeypatch, answers)
     file, data = tmp_path / "cluster.toml", tmp_path / path.format(2)
     nodes = (f"[[node]]\nid={i}\nname='n{i}'\naddress='h{i}:1'\ndata_dir='{path.format(i)}'\n" for i in (1, 2, 3))
     file.write_text("[cluster]\nname='demo'\n" + "".join(nodes))
@@ -182,9 +188,10 @@ def test_a_node_of_this_machine_that_has_lost_its_data_is_named(
     cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Its address shows which one it is, and nobody says whether the cluster has run: it may be a dead disk."""
-    monkeypatch.setattr("raftctl.local.cluster_files.ask_all", lambda *_, **__: Answers())
+    answer_with(monkeypatch, Answers())
     file = tmp_path / "cluster.toml"
-    monkeypatch.setattr("raftctl.commands.cluster.local.is_surely_here", lambda address: address == "h3:1")
+    for module in ("up", "local"):
+        monkeypatch.setattr(f"raftctl.commands.cluster.{module}.is_surely_here", lambda address: address == "h3:1")
     nodes = (f"[[node]]\nid={i}\nname='n{i}'\naddress='h{i}:1'\ndata_dir='n{i}'\n" for i in (1, 2, 3))
     file.write_text("[cluster]\nname='demo'\n" + "".join(nodes))
     got = cli("cluster up -f", str(file))
@@ -330,7 +337,7 @@ def test_directories_that_were_made_for_other_machines_are_not_started(
 ) -> None:
     """A node that listens at all addresses would run on the copy, and could vote twice in a term."""
     own: set[str] = set()
-    monkeypatch.setattr("raftctl.local.cluster_files.ask_all", lambda *_, **__: Answers())
+    answer_with(monkeypatch, Answers())
     monkeypatch.setattr("raftctl.local.cluster_files.is_of_this_machine", own.__contains__)
     file = tmp_path / "cluster.toml"
     formatted_here(file, "h1", "h2", "h3")

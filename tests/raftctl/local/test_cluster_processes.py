@@ -68,10 +68,11 @@ def test_a_node_that_ends_at_start_is_reported_with_its_log(cli: Cli, made: Path
     """The last lines of raftnode.log are the reason. The other nodes keep running, which must not be a secret."""
     (made.parent / "data" / "n2" / "broken").touch()
     got = cli("cluster up -f", str(made))
-    assert got.code == 1
+    assert got.code == 7
     assert "n2 exited with code 1" in got.err
     assert "the disk is on fire" in got.err
-    assert f"cluster list -f '{made}'" in got.advice
+    assert f"started and running: n1, n3; to stop: raftctl cluster down -f '{made}'" in got.err
+    assert cli("cluster up -f", str(made)).code == 1, "this run started nothing that keeps running"
 
 
 def test_nodes_that_elect_nobody_in_time_are_exit_7(cli: Cli, made: Path) -> None:
@@ -106,7 +107,7 @@ def test_a_node_that_ends_at_once_was_not_started(cli: Cli, made: Path) -> None:
     """Also with --no-wait: a script would wait for it for minutes."""
     (made.parent / "data" / "n1" / "broken").touch()
     got = cli("cluster up --no-wait -f", str(made))
-    assert (got.code, got.out) == (1, "")
+    assert (got.code, got.out) == (7, "")
     assert "n1 exited with code 1" in got.err
     assert "the disk is on fire" in got.err
     assert cli("cluster up --no-wait --node n2 -f", str(made)).code == 0, "one node at fault stops no other"
@@ -131,7 +132,8 @@ def test_credentials_of_another_cluster_in_the_variable_are_no_riddle(
     other = Authority.create("other CA").issue(tmp_path / "other", "raft://demo/client/anna?role=admin")
     monkeypatch.setenv("RAFTCTL_CREDENTIALS", str(other))
     got = cli("cluster up -f", str(made))
-    assert got.code == 9
+    assert (got.code, got.error) == (7, "E_TLS_CA")
+    assert cli("cluster up -f", str(made)).code == 9, "the nodes run already"
     assert (
         f"use the credentials next to the cluster file: --credentials {shlex.quote(f'{nodes[0].data_path}/tls')}; or"
         in got.err
