@@ -53,6 +53,18 @@ def check_priority(value: object) -> float:
     return value
 
 
+def check_stamp(by: object, time_ms: object) -> None:
+    """Raise TypeError or ValueError if an entry cannot store this author and time."""
+    if type(by) is not str:
+        raise InvalidArgumentType(f"by is {by!r}; it must be a str")
+    try:
+        by.encode()
+    except UnicodeEncodeError as error:
+        raise InvalidArgument(f"by is {by!r}; it must be valid Unicode") from error
+    if not -(2**63) <= check_index("time_ms", time_ms) < 2**63:
+        raise InvalidArgument(f"time_ms is {time_ms}; it must fit in 64 bits")
+
+
 def command_bytes(value: object, name: str = "a command") -> bytes:
     """Return bytes, or a copy of a bytearray or memoryview, as bytes. Raises TypeError for anything else."""
     if type(value) is bytes:

@@ -4,10 +4,12 @@ A configuration takes effect when it is appended, which changes the quorum. When
 joint consensus, by appending the next one, or steps down.
 """
 
+from msgspec.structs import asdict
+
 from raftnode.core import reads, transfer
 from raftnode.core.causes import RoleCause, RoleReason
 from raftnode.core.errors import InvariantError
-from raftnode.core.membership import Configuration, leave_joint
+from raftnode.core.membership import Configuration, ConfigurationEntry, leave_joint
 from raftnode.core.progress import ProgressState
 from raftnode.core.quorum import quorum_value
 from raftnode.core.roles import become_follower, settle_passive_role, sync_progress
@@ -52,9 +54,10 @@ def advance_commit(state: RaftState, index: int) -> None:
             settle_passive_role(state)
 
 
-def append_configuration(state: RaftState, configuration: Configuration) -> int:
+def append_configuration(state: RaftState, configuration: Configuration, by: str = "", time_ms: int = 0) -> int:
     """Append a leader's CONFIGURATION entry and put it in force; return its index."""
-    entry = LogEntry(state.current_term, state.log.last_index + 1, configuration.encode(), EntryKind.CONFIGURATION)
+    stored = ConfigurationEntry(**asdict(configuration), by=by, time_ms=time_ms) if by or time_ms else configuration
+    entry = LogEntry(state.current_term, state.log.last_index + 1, stored.encode(), EntryKind.CONFIGURATION)
     state.log.append([entry])
     take_effect(state, entry.index, configuration)
     return entry.index

@@ -66,6 +66,17 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
         return _encoder.encode(self)
 
 
+class ConfigurationEntry(Configuration, frozen=True, array_like=True):
+    """The data of a CONFIGURATION entry that says who asked for the change, and when.
+
+    `decode_configuration()` of every release ignores these two fields, so no state or snapshot has them. Because they
+    follow the fields of `Configuration`, that class cannot grow.
+    """
+
+    by: str = ""
+    time_ms: int = 0
+
+
 class SnapshotMeta(msgspec.Struct, frozen=True, array_like=True):
     """What a machine's snapshot covers: the last entry in it, and the members in force there.
 

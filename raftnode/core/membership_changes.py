@@ -9,14 +9,14 @@ from raftnode.core.state import RaftState
 from raftnode.core.types import NodeRole
 
 
-def propose(state: RaftState, changes: Sequence[ConfChange]) -> int:
+def propose(state: RaftState, changes: Sequence[ConfChange], by: str = "", time_ms: int = 0) -> int:
     """Append the configuration after `changes` and return its index. It is in force at once.
 
     Raises NotLeader; ProposalRejected if a change is invalid, while another one is uncommitted, and before an entry of
     this term is committed (Ongaro 2015: otherwise two majorities need not overlap).
     """
     check_proposable(state)
-    return commit.append_configuration(state, apply_changes(state.configuration, changes))
+    return commit.append_configuration(state, apply_changes(state.configuration, changes), by, time_ms)
 
 
 def check_proposable(state: RaftState) -> None:

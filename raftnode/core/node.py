@@ -27,6 +27,7 @@ from raftnode.core.arguments import (
     check_node_id,
     check_priority,
     check_seconds,
+    check_stamp,
     command_bytes,
 )
 from raftnode.core.clock import clock_for, default_clock
@@ -591,17 +592,22 @@ class RaftNode:
         return first
 
     @_guarded
-    def propose_conf_change(self, change: ConfChange | Sequence[ConfChange]) -> int:
+    def propose_conf_change(self, change: ConfChange | Sequence[ConfChange], *, by: str = "", time_ms: int = 0) -> int:
         """Append the configuration after one or several changes and return its index.
 
         It is in force as soon as it is appended, unless it is truncated later. Only one may be uncommitted at a time.
         If more than one vote changes, it is a joint configuration (§6), which the leader leaves once it is committed.
-        Raises NotLeader; ProposalRejected with the reason; TypeError for anything but a ConfChange.
+
+        The entry records `by`, the author, and `time_ms`, the time of day in milliseconds since the epoch. Neither has
+        any effect. The entries that the node appends later, such as the end of a joint configuration, have neither.
+
+        Raises NotLeader; ProposalRejected with the reason; TypeError or ValueError for an invalid argument.
         """
         changes = list(change) if isinstance(change, Sequence) else [change]
         for one in changes:
             check_change(one)
-        return membership_changes.propose(self._state, changes)
+        check_stamp(by, time_ms)
+        return membership_changes.propose(self._state, changes, by, time_ms)
 
     @_guarded
     def read_index(self) -> int:

@@ -7,7 +7,7 @@ from raftnode.core.errors import SerializationError
 from raftnode.core.membership import Configuration, decode_configuration
 from raftnode.core.types import EntryKind, LogEntry, NodeId
 from raftnode.wire.client import LogEntryView
-from raftnode.wire.entries import decode_level
+from raftnode.wire.entries import decode_level, stamp_of
 from raftnode.wire.peer import decode_member_context
 
 _COMMAND: Final = EntryKind.COMMAND
@@ -42,6 +42,8 @@ def describe_entries(
                     summary = describe_change(before, members) if before else describe_configuration(members)
                 except SerializationError as error:
                     summary = str(error)
+                if author := stamp_of(entry.data, entry.kind).author:
+                    summary += f" by {author}"
             case EntryKind.LEVEL:
                 summary = describe_level(entry.data)
         yield LogEntryView(entry, summary)

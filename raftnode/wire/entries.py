@@ -1,5 +1,5 @@
 """The data of a COMMAND entry: a session's opening, or a command for the state machine. The log, AppendEntries and
-LogResult hold it in this form. Also the data of a LEVEL entry.
+LogResult hold it in this form. Also the data of a LEVEL entry, and the stamp of a CONFIGURATION entry.
 
 `by` is the caller that asked for it, "alice" or "node n1". A caller without TLS has no name. `time_ms` is the leader's
 time of day, in milliseconds since the epoch; 0: unknown. It is only for people: no state depends on it, and it may go
@@ -12,8 +12,9 @@ from typing import Final, NamedTuple, final
 import msgspec
 
 from raftnode.core.errors import SerializationError
+from raftnode.core.membership import ConfigurationEntry
 from raftnode.core.types import FEATURE_LEVEL as FEATURE_LEVEL
-from raftnode.core.types import Number
+from raftnode.core.types import EntryKind, Number
 from raftnode.wire.counted import counted
 from raftnode.wire.frame import UNREADABLE, FrameError, decode_as
 
@@ -89,17 +90,22 @@ class Stamp(NamedTuple):
         return f"{self.client} via {self.by}" if self.client else self.by
 
 
-def stamp_of(data: bytes) -> Stamp:
+_changes: Final = msgspec.msgpack.Decoder(ConfigurationEntry)
+
+
+def stamp_of(data: bytes, kind: EntryKind = EntryKind.COMMAND) -> Stamp:
     """Return the stamp of the entry with this data. It never raises."""
     try:
-        return _stamp(read_entry(data))
+        if kind is EntryKind.CONFIGURATION:
+            return _stamp(_changes.decode(data))
+        return _stamp(read_entry(data)) if kind is EntryKind.COMMAND else Stamp()
     except UNREADABLE:
         return Stamp()
 
 
-def _stamp(entry: OpenEntry | WriteEntry) -> Stamp:
+def _stamp(entry: OpenEntry | WriteEntry | ConfigurationEntry) -> Stamp:
     time_ms = entry.time_ms if 0 < entry.time_ms <= TIME_MS_MAX else 0
-    return Stamp(entry.by, time_ms, "" if type(entry) is OpenEntry else entry.client)
+    return Stamp(entry.by, time_ms, entry.client if type(entry) is WriteEntry else "")
 
 
 def describe_data(data: bytes, describe_command: Callable[[bytes], str]) -> str:

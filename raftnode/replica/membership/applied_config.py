@@ -106,7 +106,7 @@ class AddressUpdater(Component):
             known = member_context(self._node.configuration, node)
             changes.append(ConfChange.update(node, encode_member_context(known.name, address, drained=known.drained)))
         try:
-            self._node.propose_conf_change(changes)
+            self._node.propose_conf_change(changes, time_ms=self._time_ms())
         except ProposalRejected as error:
             if error.temporary:
                 self._timer.set(now + self._interval)

@@ -133,7 +133,10 @@ class MemberRequests(PendingRequests[_Change]):
 
     def _begin(self, client: Hashable, request_id: int, plan: MemberPlan, status: RaftStatus) -> None:
         """Propose the change, or wait for the same change if it is already under way. Raises ProposalRejected."""
-        index = self._node.propose_conf_change(plan.changes) if plan.changes else status.configuration_index
+        index = status.configuration_index
+        if plan.changes:
+            by = self._replies.who_is(client).get("caller", "")
+            index = self._node.propose_conf_change(plan.changes, by=by, time_ms=self._time_ms())
         committed_joint = not plan.changes and status.configuration_committed
         # The entry of a committed change may already be compacted. Only the end of its joint phase is awaited.
         term = self._node.current_term if committed_joint else self._node.term_at(index)
