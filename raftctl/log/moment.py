@@ -50,7 +50,7 @@ def _last_command(source: LogSource, revision: int) -> LogEntryView | None:
 
 
 def revision_at(ctx: CommandContext, past: Past, time: float) -> int:
-    """Return the last entry that was written up to a time. Raises CommandError, also if that is ambiguous.
+    """Return the last command that was written up to a time. Raises CommandError, also if that is ambiguous.
 
     The times of entries come from the leaders' clocks, and decide. Those of snapshots come from the member's clock, and
     only choose the entries to read. A clock that went backwards may have shown this time more than once. So this reads
@@ -65,7 +65,8 @@ def revision_at(ctx: CommandContext, past: Past, time: float) -> int:
     begin = _first_to_read(past, fitting, limit_ms)
     for end in (*ends, source.committed_to):
         for view in source.read(begin, end):
-            index, time_ms = view.entry.index, stamp(view).time_ms
+            # A change of members has a time too, but it changes no key.
+            index, time_ms = view.entry.index, stamp(view).time_ms if view.entry.is_command else 0
             if time_ms > limit_ms:
                 first_after, last_after = first_after or index, index
             elif time_ms:

@@ -40,6 +40,8 @@ from raftnode.wire.txn import DeleteRange, Txn
 KindName = Literal["command", "noop", "configuration", "level"]
 KINDS: Final[tuple[KindName, ...]] = ("command", "noop", "configuration", "level")
 """The kinds of entries by their number on the wire."""
+SHORT_KINDS: Final = {"configuration": "config"}
+"""The names that the table on a terminal has instead."""
 
 OPERATIONS: dict[type[KvCommand], str] = {
     Put: "put",
@@ -88,10 +90,10 @@ def data_length(view: LogEntryView) -> int:
 
 
 def stamp(view: LogEntryView) -> Stamp:
-    """Return who wrote the entry, and when. Only commands have a stamp."""
+    """Return who wrote the entry, and when. Only commands and changes of members have a stamp."""
     if type(view) is EntryWithoutData:
         return Stamp(view.by, view.time_ms, view.client)
-    return stamp_of(view.entry.data) if view.entry.is_command else Stamp()
+    return stamp_of(view.entry.data, view.entry.kind)
 
 
 def timestamp(time_ms: int) -> str | None:

@@ -4,7 +4,7 @@ import zlib
 from collections import Counter
 from pathlib import Path
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from raftnode.config.values import rfc3339
 from raftnode.core.types import EntryKind, LogEntry
@@ -78,6 +78,11 @@ class LoggedCluster(FakeCluster):
         """At each of these times, set the key k to the index of the entry."""
         for self.second in seconds:
             self.write(kv.Put(b"k", b"%d" % (len(self.log) + 1)))
+
+    def change_members(self, by: str = "") -> None:
+        data = kv.encode([*astuple(configuration()), by, self._time_ms])
+        entry = LogEntry(self.term, len(self.log) + 1, data, EntryKind.CONFIGURATION)
+        self.log.append(wire.LogEntryView(entry, "changes the members"))
 
     def raise_level(self, level: int) -> None:
         entry = LogEntry(self.term, len(self.log) + 1, kv.encode(LevelEntry(level)), EntryKind.LEVEL)

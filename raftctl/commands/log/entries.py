@@ -54,7 +54,8 @@ from raftnode.config.values import WHOLE_MAX
 from raftnode.wire.client import LogEntryView, LogResult
 from raftnode.wire.counted import counted
 
-LO: Final = Arg("LO", "The first index.", bounds=(1, WHOLE_MAX))
+LO: Final = Arg("LO", "The first index; without it, the beginning of the log.", bounds=(1, WHOLE_MAX))
+HI: Final = Arg("HI", "The last index, capped at the log's end; without it, the end.", bounds=(1, 2**64 - 1))
 LINES: Final = Opt("-n/--lines", "Begin with the last N entries. With --since, the default is all.", "N")
 
 
@@ -69,9 +70,7 @@ LINES_DEFAULT: Final = _Default(10)
 def range_(
     ctx: CommandContext,
     lo: Annotated[int | None, LO] = None,
-    hi: Annotated[
-        int | None, Arg("HI", "The last index; it is capped at the commit index.", bounds=(1, WHOLE_MAX))
-    ] = None,
+    hi: Annotated[int | None, HI] = None,
     *,
     where: Annotated[str | None, WHERE] = None,
     term: Annotated[TermRange | None, TERM] = None,
@@ -106,21 +105,23 @@ def range_(
     Outcomes come from the leader's recent changes, so they need permission to read keys, and are missing with
     --data-dir or --bundle. On a terminal, only -o wide shows the session of a write.
 
-    Commands have the leader's time, and the name of a writer that used TLS. In JSON, these are `ts` and `by`, or null.
-    For "billing via n1-gateway", `by` is the gateway, and `client` is the name that it gave.
+    Commands and changes of members have the leader's time, and the name of a caller that used TLS. In JSON, these are
+    `ts` and `by`, or null. For "billing via n1-gateway", `by` is the gateway, and `client` is the name that it gave.
+    The entry that ends a joint consensus has neither.
 
-    --since and --until take the times of `events list`, and make LO and HI optional. They select everything from the
-    first to the last entry of that period, so a clock that went backwards hides nothing.
+    --since and --until take the times of `events list`. They select everything from the first to the last entry of
+    that period, so a clock that went backwards hides nothing. An entry without a time is shown if it may lie in the
+    period, judging by the entries around it.
 
     With --data-dir, every entry is shown. Those not marked COMMITTED (in JSON, `committed` is null instead of true) may
     still be replaced. If the directory is damaged, the entries before the damage are shown, and the exit code is 3.
 
     Example: raftctl log range 1 20 -o jsonl
-      raftctl log range 1 1000 --where kind=configuration
+      raftctl log range --where kind=config
       raftctl log range --since 1h --prefix users/
     """
     chosen = entry_filter(ctx, where, term, key, prefix, session, by, (since, until), raw=raw)
-    _check_range(lo, hi, chosen)
+    _check_range(lo, hi)
     with log_source(ctx, node, data_dir) as source:
         lo, hi = lo or source.begins_at(), hi or source.last_index
         views = source.read(*chosen.narrow(ctx, source, lo, min(hi, source.last_index)))
@@ -136,7 +137,7 @@ def range_(
                     table.show(part)
         else:
             ctx.output.emit_list(_listing(source, lo, hi), parts)
-        if hi > source.last_index:
+        if max(lo, hi) > source.last_index:
             end = "" if data_dir is not None else ": nothing after it is committed"
             ctx.note(f"the log ends at entry {source.last_index}{end}")
         if source.damage is not None:
@@ -145,15 +146,9 @@ def range_(
         raise no_value()
 
 
-def _check_range(lo: int | None, hi: int | None, chosen: EntryFilter) -> None:
+def _check_range(lo: int | None, hi: int | None) -> None:
     if lo is not None and hi is not None:
         check_order(lo, hi)
-    elif chosen.times.since is None and chosen.times.until is None:
-        raise UsageError(
-            f"{'HI' if lo else 'LO'} is missing",
-            "the command needs LO and HI, or --since or --until",
-            advise("see where the log begins and ends", "log info"),
-        )
 
 
 def _listing(source: LogSource, lo: int, hi: int) -> StreamedList[LogEntryView]:
@@ -327,9 +322,7 @@ CHUNK_BYTES: Final = 256 * 1024
 def export(
     ctx: CommandContext,
     lo: Annotated[int | None, LO] = None,
-    hi: Annotated[
-        int | None, Arg("HI", "The last index; it is capped at the log's end.", bounds=(1, WHOLE_MAX))
-    ] = None,
+    hi: Annotated[int | None, HI] = None,
     *,
     file: Annotated[str, Opt("--file", "The file to write; - is standard output.", "FILE")] = STANDARD_OUTPUT,
     force: Annotated[bool, REPLACE_FILE] = False,
@@ -365,7 +358,7 @@ def export(
     Example: raftctl log export 1 1000 --file entries.jsonl
     """
     chosen = entry_filter(ctx, where, term, key, prefix, session, by, (since, until), raw=raw)
-    _check_range(lo, hi, chosen)
+    _check_range(lo, hi)
     _check_output(ctx, file, force=force)
     with log_source(ctx, node, data_dir) as source:
         lo, hi = lo or source.begins_at(), hi or source.last_index

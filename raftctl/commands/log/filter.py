@@ -10,7 +10,7 @@ from raftctl.cli.time_range import Range, chosen_range
 from raftctl.log.key_ranges import KeyRange, LeaseEnds, ended_leases
 from raftctl.log.source import LogSource, pages_backward
 from raftctl.log.times import indexes_between
-from raftctl.offline.log_entries import KINDS, command_of, session_of, stamp
+from raftctl.offline.log_entries import KINDS, SHORT_KINDS, command_of, session_of, stamp
 from raftctl.output.text import bytes_field, key_shown_as
 from raftctl.store.values import decode_key, decode_text, key_record
 from raftnode.cli_common.errors import NotFound, UsageError
@@ -47,7 +47,8 @@ def parse_terms(text: str) -> TermRange:
     return terms
 
 
-WHERE_CHOICES: Final = tuple(KIND + kind for kind in KINDS)
+WHERE_KINDS: Final = {KIND + kind: kind for kind in KINDS} | {KIND + short: kind for kind, short in SHORT_KINDS.items()}
+WHERE_CHOICES: Final = tuple(WHERE_KINDS)
 WHERE: Final = Opt(
     "--where", f"One of {', '.join(WHERE_CHOICES)}. Only such entries are included.", "KIND", WHERE_CHOICES, minor=True
 )
@@ -172,17 +173,23 @@ def entry_filter(
     raw: bool,
 ) -> EntryFilter:
     """Return the filter for the values of these options. `times` are --since and --until. Raises UsageError."""
-    kind = None if where is None else where.removeprefix(KIND)
+    kind = None if where is None else WHERE_KINDS[where]
     if key is not None and prefix is not None:
         raise UsageError("--key and --prefix cannot be used together", "both select keys", "use only one of them")
     if by == "":
         raise UsageError("--by is empty", "a shell variable may be unset", "pass a name, or omit --by")
-    of_commands = {"--key": key, "--prefix": prefix, "--session": session, "--by": by, "--raw": raw or None}
+    of_commands = {"--key": key, "--prefix": prefix, "--session": session, "--raw": raw or None}
     conflict = next((option for option, given in of_commands.items() if given is not None), None)
     if kind not in (None, "command") and conflict is not None:
         raise UsageError(
             f"no entry matches both --where {where} and {conflict}",
             "only commands write keys and belong to a session",
+            "use only one of them, or pass --where kind=command",
+        )
+    if kind not in (None, "command", "configuration") and by is not None:
+        raise UsageError(
+            f"no entry matches both --where {where} and --by",
+            "only commands and changes of members have an author",
             "use only one of them, or pass --where kind=command",
         )
     if raw and ctx.common["output"] is not None:

@@ -10,7 +10,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.commands.log.rows import entry_columns, entry_row
 from raftctl.log.outcomes import APPLIED, UNKNOWN, RecentChanges, is_conditional, outcome
 from raftctl.log.source import LogSource
-from raftctl.offline.log_entries import OPERATIONS, command_of, left_out, operation
+from raftctl.offline.log_entries import OPERATIONS, SHORT_KINDS, command_of, left_out, operation
 from raftctl.output.output import Output, note_wrapped
 from raftctl.output.terminal import Row
 from raftctl.output.text import escape_key, local_time
@@ -67,7 +67,7 @@ class EntryTable:
             result = UNKNOWN
         self._has_unknown |= result == UNKNOWN
         if not self._is_wide:
-            kind, summary = kind.replace("configuration", "config"), legacy.without_session(summary)
+            kind, summary = SHORT_KINDS.get(kind, kind), legacy.without_session(summary)
         cells = [index, term, kind, *numbers, self._time(ts), f"{result}: {summary}" if result else summary]
         return Row(cells, "" if result in ("", APPLIED) else "yellow")
 

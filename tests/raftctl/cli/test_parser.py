@@ -124,7 +124,8 @@ NUMBERS = [
 @pytest.mark.parametrize(("path", "param"), NUMBERS, ids=lambda value: getattr(value, "name", value))
 def test_every_number_has_bounds_that_its_error_names(path: str, param: Param) -> None:
     """Exit 2 instead of an OverflowError; the bounds themselves are taken."""
-    for text in ("nan", "inf", "1e999", "1_0", "", str(2**63), str(2**64), "1" + "0" * 400, "9" * 5000, f"-{2**64}"):
+    above = str(max(2**63, param.declaration.bounds[1] + 1))
+    for text in ("nan", "inf", "1e999", "1_0", "", above, str(2**64), "1" + "0" * 400, "9" * 5000, f"-{2**64}"):
         with pytest.raises(UsageError) as caught:
             param.convert(text)
         assert re.search("from -?[0-9]+ to [0-9]+|below [0-9]+ s", caught.value.why)

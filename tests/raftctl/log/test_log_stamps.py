@@ -30,6 +30,13 @@ def indexes(cli: Cli, line: str) -> list[int]:
         ([1, 8, 2, 3], f"--since {at(7)}", [2, 3, 4]),
         ([1, 8, 2, 9], f"--until {at(3)}", [1, 2, 3]),
         ([9, 1, 2, None, 3, 9], f"--since {at(2)} --until {at(4)}", [3, 4, 5]),
+        ([1, None], f"--since {at(2)}", [2]),
+        ([1, None], "--since 9000-01-01", []),
+        ([None, 1, None, None, 5], f"--since {at(2)}", [3, 4, 5]),
+        ([1, None, None, 5, None], f"--until {at(2)}", [1, 2, 3]),
+        ([None, 1, None, 5, None], f"--since {at(2)} --until {at(4)}", [3]),
+        ([5, None, 1], f"--since {at(2)} --until {at(4)}", [2]),
+        ([None, None], f"--since {at(2)} --until {at(4)}", [1, 2]),
     ],
 )
 def test_a_period_has_its_entries_whatever_the_clock_did(
@@ -53,12 +60,43 @@ def test_a_period_has_its_entries_whatever_the_clock_did(
     assert indexes(cli, f"tail -n 10 {options}") == found[-10:]
 
 
-def test_an_entry_without_a_time_shows_none_and_is_not_left_out_silently(logged: LoggedCluster, cli: Cli) -> None:
+def test_an_entry_without_a_time_shows_none_and_a_period_warns_of_it(logged: LoggedCluster, cli: Cli) -> None:
     logged.write_at(None, 1, 5, 10**12)
     assert [line["ts"] for line in cli("log tail").lines] == [None, at(1), at(5), None]
     assert cli("log range 2 2").out.split()[-1] == at(1)
-    assert "2 commands" in cli(f"log range --since {at(0)} --until {at(9)}").err
+    assert "without a time" in cli(f"log range --since {at(0)} --until {at(2)}").err
+    assert "without a time" in cli(f"log range --since {at(2)} --until {at(9)}").err
     assert cli(f"log range --since {at(2)}").err == ""
+
+
+def test_a_change_of_members_is_found_by_its_time_author_and_kind(
+    logged: LoggedCluster, cli: Cli, tmp_path: Path
+) -> None:
+    logged.write_at(1)
+    for logged.second, by in ((2, "bob"), (5, "alice"), (None, "")):
+        logged.change_members(by)
+    cli(f"bundle create {tmp_path}/b.zip")
+    for command in ("range", "tail", "export", f"range --bundle {tmp_path}/b.zip"):
+        assert indexes(cli, f"{command} --since {at(3)}") == [3, 4]
+        assert indexes(cli, f"{command} --where kind=config") == [2, 3, 4]
+        assert indexes(cli, f"{command} --where kind=configuration --by alice") == [3]
+    assert [(line["ts"], line["by"]) for line in cli("log tail -n 2").lines] == [(at(5), "alice"), (None, None)]
+    assert cli(f"log range --since {at(3)}").err == ""
+
+
+def test_a_change_of_members_is_no_write_for_the_state_of_a_time(logged: LoggedCluster, cli: Cli) -> None:
+    logged.change_members()
+    logged.write_at(5)
+    assert cli(f"kv export --at {at(2)}").code == 3
+
+
+@pytest.mark.parametrize("command", ["range", "export"])
+def test_a_range_is_open_at_both_ends(logged: LoggedCluster, cli: Cli, command: str) -> None:
+    logged.write_at(1, 2, 3, 4)
+    logged.first_log_index = 2
+    assert indexes(cli, command) == [2, 3, 4]
+    assert indexes(cli, f"{command} 3") == indexes(cli, f"{command} 3 {2**64 - 1}") == [3, 4]
+    assert cli(f"log {command} 5").code == cli(f"log {command} 5 9").code
 
 
 def test_an_entry_is_found_by_its_caller_and_by_the_gateways_client(
@@ -110,7 +148,7 @@ def test_the_history_has_each_cause_if_the_log_can_be_read(logged: LoggedCluster
 
 @pytest.mark.parametrize(
     "words",
-    ["range", "export 1", "tail --since 1:4411", "tail --by ''", "tail --key a --prefix a", "tail -f --until 1m"],
+    ["range 2 1", "tail --since 1:4411", "tail --by ''", "tail --key a --prefix a", "tail -f --until 1m"],
 )
 def test_conditions_that_cannot_work_are_refused(logged: LoggedCluster, cli: Cli, words: str) -> None:
     assert cli(f"log {words}").code == 2
