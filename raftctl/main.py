@@ -6,7 +6,8 @@ same table.
 
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 
 from raftctl.cli import registry
 from raftctl.cli.command import Command, RawValue, explain_bundle_option
@@ -24,6 +25,7 @@ from raftctl.cli.parser import (
     with_values_last,
 )
 from raftctl.output.output import note
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import (
     EXIT_INTERRUPTED,
     EXIT_LOCK_LOST,
@@ -103,7 +105,7 @@ def dispatch(arguments: Sequence[str]) -> None:
     if found is None:
         if not _print_help(rest):
             # Leave out the options before the command, or typer would explain them instead of the unknown command.
-            _run_typer(rest)
+            _run_typer(rest, partial(_suggest, [*leading, *rest]))
         return
     path, given = found
     command = registry.load(path)
@@ -115,7 +117,7 @@ def dispatch(arguments: Sequence[str]) -> None:
         check_replaced(command, dropped)
         note(f"{quote(dropped)} is ignored: the same option is given again")
     if raw is None:
-        _explain(command, words)
+        _run_typer([*path.split(), *words], partial(_explain, command, words))
         return
     if command.runs_program:
         check_program_words(command, words)
@@ -135,34 +137,48 @@ def _print_help(arguments: Sequence[str]) -> bool:
     return text is not None
 
 
-def _run_typer(arguments: Sequence[str]) -> None:
-    """Run a command line through typer. Raises CommandError."""
+def _run_typer(arguments: Sequence[str], explain: Callable[[UsageError], object]) -> None:
+    """Run a command line that only typer understands, or raise its error after `explain`. Raises CommandError."""
     from raftctl.cli.typer_app import run_typer
 
     # The command runs outside of typer, which would not pass on the signal that interrupts it.
     parsed: list[tuple[Command, dict[str, RawValue]]] = []
-    run_typer(arguments, lambda command, raw: parsed.append((command, raw)))
+    try:
+        run_typer(arguments, lambda command, raw: parsed.append((command, raw)))
+    except UsageError as error:
+        explain(error)
+        raise
     for command, raw in parsed:
         run_raw(command, raw)
 
 
-def _explain(command: Command, words: list[str]) -> None:
-    """Have typer run a command line that only it understands, or explain the mistake. Raises CommandError."""
-    try:
-        _run_typer([*command.path.split(), *words])
-    except UsageError as error:
-        if command.runs_program:
-            explain_program_words(command, words, error)
-            raise
-        line = with_values_last(command, words)
-        if line is not None:
-            raw = parse(command, line) or {}
-            command.bind(raw)
-            advice = "put -- before a value that begins with a dash"
-            shown = " ".join(["raftctl", command.path, *map(quote, line)])
-            error.next_step = f"{error.next_step}; {advice}" if may_be_mistyped(command, raw) else f"{advice}: {shown}"
-        explain_bundle_option(command, words, error)
-        raise
+def _suggest(words: Sequence[str], error: UsageError) -> bool:
+    """Put the command line that was meant into the error, or else its help. Return whether there is such a line."""
+    from raftctl.cli.guesses import guess
+
+    path, arguments = guess(words)
+    if arguments is not None:
+        error.next_step = advise("did you mean", path, *arguments)
+    elif path:
+        error.next_step = advise("see", path, "--help")
+    return arguments is not None
+
+
+def _explain(command: Command, words: list[str], error: UsageError) -> None:
+    """Add the next step to the error for a command's wrong arguments. Raises UsageError for a wrong value."""
+    if _suggest([*command.path.split(), *words], error):
+        return
+    if command.runs_program:
+        explain_program_words(command, words, error)
+        return
+    line = with_values_last(command, words)
+    if line is not None:
+        raw = parse(command, line) or {}
+        command.bind(raw)
+        advice = "put -- before a value that begins with a dash"
+        shown = " ".join(["raftctl", command.path, *map(quote, line)])
+        error.next_step = f"{error.next_step}; {advice}" if may_be_mistyped(command, raw) else f"{advice}: {shown}"
+    explain_bundle_option(command, words, error)
 
 
 def asked_for_help(arguments: Sequence[str]) -> list[str]:

@@ -222,12 +222,15 @@ def _read_params(function: Callable[..., None]) -> list[Param]:
     return params
 
 
+ENDPOINT_FLAGS: Final = "-e/--endpoints/--endpoint"
+"""The plural is etcdctl's spelling. Messages use the last one."""
+
 CREDENTIALS: Final = Opt("--credentials", "The directory with your TLS files.", "DIR")
 
 CONNECT_PARAMS: Final = (
     Param(
         "endpoint",
-        Opt("-e/--endpoint", "A node to ask. May be repeated or comma-separated.", "HOST:PORT"),
+        Opt(ENDPOINT_FLAGS, "A node to ask. May be repeated or comma-separated.", "HOST:PORT"),
         str,
         many=True,
         default=(),

@@ -49,7 +49,8 @@ def group_help(group: str) -> str:
     rows += registry.GROUPS.items()
     *table, _ = _table(rows)
     first = "Usage: raftctl COMMAND, for example: raftctl cluster init demo"
-    return "\n".join([first, f"{option}. {MANUAL}", "Commands:", *table]) + "\n"
+    cluster = f"{INDENT}Name a cluster with -e HOST:PORT, --context CONTEXT or RAFTCTL_ENDPOINTS."
+    return "\n".join([first, f"{option}. {MANUAL}", cluster, "Commands:", *table]) + "\n"
 
 
 def command_help(command: Command) -> str:

@@ -136,8 +136,10 @@ def explain_program_words(command: Command, words: list[str], error: UsageError)
     positional = sort_words(command.params, words).positional
     if "--" not in words and len(positional) > 1:
         first = words.index(positional[1])
-        shown = " ".join(["raftctl", command.path, *map(quote, [*words[:first], "--", *words[first:]])])
-        error.next_step = f"put -- before the program: {shown}"
+        line = [*words[:first], "--", *words[first:]]
+        if parse(command, line) is not None:
+            shown = " ".join(["raftctl", command.path, *map(quote, line)])
+            error.next_step = f"put -- before the program: {shown}"
 
 
 def _spelling(declaration: Arg | Opt, name: str, value: RawValue) -> str:
@@ -178,9 +180,7 @@ def with_values_last(command: Command, arguments: Sequence[str]) -> list[str] | 
 
 
 def may_be_mistyped(command: Command, raw: Mapping[str, RawValue]) -> bool:
-    """Return whether a command would use a word that looks like an option, such as --from-file, to change something."""
-    if all(param.name != "dry_run" for param in command.params):
-        return False
+    """Return whether an argument looks like an option, such as --from-file."""
     given = [raw.get(param.name, []) for param in command.params if isinstance(param.declaration, Arg)]
     words = [word for value in given for word in (value if isinstance(value, list) else [str(value)])]
     names = [word.partition("=")[0] for word in words if word.startswith("-")]

@@ -1,8 +1,8 @@
-"""The typer application, built from the command table: it explains mistakes, and suggests the right command."""
+"""The typer application, built from the command table: it says what is wrong with a command line."""
 
 import inspect
 from collections.abc import Callable, Iterable, Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import typer
 from typer.core import TyperGroup
@@ -10,106 +10,17 @@ from typer.exceptions import TyperException
 
 from raftctl.cli import registry
 from raftctl.cli.command import Arg, Command, Param, RawValue
-from raftctl.cli.parser import leading_options
 from raftnode.cli_common.errors import EXIT_INTERRUPTED, UsageError
-from raftnode.cli_common.text import nearest
-
-_OTHER_GROUPS: Final = {"endpoint": "cluster", "node": "member", "peer": "member", "key": "kv", "event": "events"}
-_OTHER_NAMES: Final = {
-    "kv put": ("set", "write", "insert", "store", "update"),
-    "kv get": ("read", "cat", "show"),
-    "kv delete": ("del", "rm", "remove", "unset"),
-    "kv list": ("ls", "keys", "scan", "range"),
-    "kv cas": ("swap",),
-    "kv txn": ("transaction", "multi", "batch"),
-    "kv incr": ("inc", "increment"),
-    "kv watch": ("subscribe", "follow", "tail"),
-    "kv usage": ("du", "size"),
-    "lease show": ("timetolive",),
-    "kv history": ("versions", "revisions"),
-    "kv export": ("dump",),
-    "kv import": ("load",),
-    "cluster init": ("create", "new"),
-    "cluster up": ("start", "run"),
-    "cluster down": ("stop",),
-    "cluster list": ("ls", "members"),
-    "member list": ("ls",),
-    "member remove": ("rm", "delete", "del"),
-    "member transfer": ("move-leader", "step-down", "switchover", "failover"),
-    "snapshot save": ("create", "take", "backup"),
-    "snapshot list": ("ls",),
-    "snapshot inspect": ("status", "info", "show"),
-    "log range": ("list", "ls", "show", "get"),
-    "log tail": ("follow", "watch"),
-    "events list": ("ls", "show"),
-    "events tail": ("follow", "watch"),
-    "bundle create": ("save", "make"),
-    "context list": ("ls",),
-    "context set": ("add", "create", "new"),
-    "context delete": ("rm", "remove", "del"),
-    "context use": ("switch", "select"),
-    "config effective": ("show", "list", "get"),
-}
-"""The names of these commands in other tools."""
-
-
-def command_meant(words: Sequence[str]) -> str | None:
-    """Return the command or group that these words may mean, such as "kv put"; None if none is similar."""
-    first, second = (*words[:2], "", "")[:2]
-    group = _group(first)
-    if group is None:
-        if (found := _called(first, registry.COMMANDS)) is not None:
-            return found
-        found = nearest(first, [*registry.GROUPS, *(path for path in registry.COMMANDS if " " not in path)])
-        if found not in registry.GROUPS:
-            return found or _misspelled(first, registry.COMMANDS)
-        group = found
-    if not second or second.startswith("-"):
-        return group
-    own = [path for path in registry.COMMANDS if path.startswith(f"{group} ")]
-    alone = second if second in registry.COMMANDS else None
-    return _called(second, own) or alone or _misspelled(second, own) or _called(second, registry.COMMANDS)
-
-
-def _group(word: str) -> str | None:
-    one = word.removesuffix("s")
-    return next((group for group in (word, one, _OTHER_GROUPS.get(one)) if group in registry.GROUPS), None)
-
-
-def _called(verb: str, paths: Iterable[str]) -> str | None:
-    """Return the first of these commands with this name, here or in other tools, those for settings last."""
-    settings = ("context ", "config ")
-    ordered = sorted(paths, key=lambda path: not path.startswith("kv "))
-    for part in (
-        [path for path in ordered if not path.startswith(settings)],
-        [path for path in ordered if path.startswith(settings)],
-    ):
-        here = (path for path in part if path.split()[-1] == verb)
-        elsewhere = (path for path in part if verb in _OTHER_NAMES.get(path, ()))
-        if (found := next(here, None) or next(elsewhere, None)) is not None:
-            return found
-    return None
-
-
-def _misspelled(verb: str, paths: Iterable[str]) -> str | None:
-    found = nearest(verb, [path.split()[-1] for path in paths])
-    return None if found is None else _called(found, paths)
-
-
-class _UnknownCommand(Exception):
-    """A word stands where a command's name must be. `path` is the command line before it."""
-
-    def __init__(self, word: str, path: str) -> None:
-        super().__init__(f"no such command {word!r}")
-        self.path = path
+from raftnode.cli_common.usage import problem_text
 
 
 class _Group(TyperGroup):
-    """A group that raises _UnknownCommand, because typer's own error has the word only inside a sentence."""
+    """A group whose error names an unknown command with all its words, and has none of typer's suggestions."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         if self.get_command(ctx, args[0]) is None:
-            raise _UnknownCommand(args[0], ctx.command_path)
+            name = " ".join([*ctx.command_path.split()[1:], args[0]])
+            raise UsageError(f"no such command {name!r}", "nothing was done", f"see: {ctx.command_path} --help")
         return super().resolve_command(ctx, args)
 
 
@@ -202,16 +113,7 @@ def run_typer(arguments: Sequence[str], runner: Callable[[Command, dict[str, Raw
         # typer catches KeyboardInterrupt, and returns this exit code.
         if group.main(list(arguments), prog_name="raftctl", standalone_mode=False) == EXIT_INTERRUPTED:
             raise KeyboardInterrupt
-    except _UnknownCommand as error:
-        what, path = str(error), error.path
-        if (meant := command_meant(leading_options(arguments)[1])) is not None:
-            what, path = f"{what}. Did you mean '{meant}'?", f"raftctl {meant}"
-        raise UsageError(what, "nothing was done", f"see: {path} --help") from error
     except TyperException as error:
         context = getattr(error, "ctx", None)
         path = context.command_path if context is not None else "raftctl"
-        describe = getattr(error, "format_message", None)
-        message = str(describe()) if describe is not None else str(error)
-        raise UsageError(
-            message[:1].lower() + message[1:].rstrip("."), "nothing was done", f"see: {path} --help"
-        ) from error
+        raise UsageError(problem_text(error), "nothing was done", f"see: {path} --help") from error

@@ -4,7 +4,7 @@ import os
 from operator import itemgetter
 from typing import Annotated, Any, Final
 
-from raftctl.cli.command import CREDENTIALS, Arg, Opt, command
+from raftctl.cli.command import CREDENTIALS, ENDPOINT_FLAGS, Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import ROUND_S, fetch_view, take_details
 from raftctl.cluster.view import find_one_member
@@ -63,7 +63,7 @@ def set_(
     ctx: CommandContext,
     name: Annotated[str, NAME],
     *,
-    endpoint: Annotated[tuple[str, ...], Opt("-e/--endpoint", "A node, host:port; may be repeated.", "HOST:PORT")] = (),
+    endpoint: Annotated[tuple[str, ...], Opt(ENDPOINT_FLAGS, "A node, host:port; may be repeated.", "HOST:PORT")] = (),
     cluster_id: Annotated[
         str | None, Opt("--cluster-id", "The cluster's id; commands then talk to no other cluster.", "ID")
     ] = None,
@@ -206,7 +206,7 @@ def explain(
     ctx: CommandContext,
     *,
     endpoint: Annotated[
-        tuple[str, ...], Opt("-e/--endpoint", "Show what a command would use with it.", "HOST:PORT")
+        tuple[str, ...], Opt(ENDPOINT_FLAGS, "Show what a command would use with it.", "HOST:PORT")
     ] = (),
     context: Annotated[str | None, Opt("--context", "Show what a command would use with it.", "CONTEXT")] = None,
     credentials: Annotated[str | None, CREDENTIALS] = None,

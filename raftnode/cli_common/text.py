@@ -66,6 +66,27 @@ def nearest(name: str, known: Iterable[str]) -> str | None:
     return by_folded[found[0]] if found else None
 
 
+def misspelled(word: str, known: Iterable[str]) -> str | None:
+    """Return the command or option of which `word` is a typo; None if there is none, or more than one.
+
+    A typo is one wrong, missing or extra letter, or two swapped ones. This is stricter than `nearest()`, because a
+    similar word is usually another word: leader and lease. So is a word with another first letter: stop and top.
+    """
+    typed = word.lower().lstrip("-")
+    found = [name for name in known if _is_typo(typed, name.lstrip("-"))]
+    return found[0] if len(found) == 1 else None
+
+
+def _is_typo(typed: str, name: str) -> bool:
+    if len(typed) < 3 or typed[0] != name[:1]:
+        return False
+    one, other = typed, name
+    while one and one[0] == other[:1]:
+        one, other = one[1:], other[1:]
+    is_swapped = one[:2] == other[:2][::-1] and one[2:] == other[2:]
+    return is_swapped or one[1:] in (other, other[1:]) or one == other[1:]
+
+
 def did_you_mean(found: str | None) -> str:
     """Return the question to put before the advice of an error, such as "did you mean 'n2'? If not, "; "" for None."""
     return "" if found is None else f"did you mean '{found}'? If not, "

@@ -8,6 +8,7 @@ import pytest
 
 from raftctl.cli import help_screen, registry
 from raftctl.cli.command import Opt
+from raftctl.cli.parser import sort_words
 from raftctl.main import run
 from raftnode.cli_common.errors import UsageError
 
@@ -54,7 +55,7 @@ def test_a_list_of_commands_fits_on_one_screen(group: str, capsys: pytest.Captur
     """Each command's summary takes one line."""
     assert run([*group.split(), "--help"]) == 0
     shown = capsys.readouterr().out
-    assert len(shown.splitlines()) <= (23 if group else 26)
+    assert len(shown.splitlines()) <= (23 if group else 27)
     # Scripts find the options and the commands by these lines.
     assert "\n  -h, --help  " in shown.partition("\nCommands:\n")[0]
     assert "\nCommands:\n" in shown
@@ -64,3 +65,16 @@ def test_a_list_of_commands_fits_on_one_screen(group: str, capsys: pytest.Captur
         head, _, name = path.rpartition(" ")
         if head == group:
             assert [name, entry.summary] in rows
+
+
+def test_the_first_help_says_how_to_name_a_cluster(capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(["--help"]) == 0
+    shown = capsys.readouterr().out
+    assert all(way in shown for way in ("-e HOST:PORT", "--context", "RAFTCTL_ENDPOINTS"))
+
+
+@pytest.mark.parametrize("path", ALL)
+def test_endpoints_is_accepted_wherever_endpoint_is(path: str) -> None:
+    for param in registry.load(path).params:
+        if param.name == "endpoint":
+            assert sort_words([param], ["--endpoints=a:1", "--endpoint", "b:2"]).raw == {"endpoint": ["a:1", "b:2"]}

@@ -103,7 +103,7 @@ def test_a_command_line_that_makes_no_sense_is_exit_2(cli: Cli, line: str) -> No
         (["kv", "put", "k", "-5"], "raftctl kv put -- k -5"),
         (["kv", "put", "k", "-x y", "--timeout", "3s"], "raftctl kv put --timeout 3s -- k '-x y'"),
         (["kv", "cas", "k", "-1", "-2", "-o", "json"], "raftctl kv cas -o json -- k -1 -2"),
-        (["kv", "get", "--key"], "raftctl kv get -- --key"),
+        (["kv", "get", "--key"], "raftctl kv get --help; put -- before a value that begins with a dash\n"),
         (["kv", "put", "k", "--from-file"], "raftctl kv put --help; put -- before a value that begins with a dash\n"),
         (["kv", "put", "k", "--expires=5s"], "raftctl kv put --help; put -- before a value that begins with a dash\n"),
         (["kv", "delete", "-f"], "raftctl kv delete --help; put -- before a value that begins with a dash\n"),

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.cli_common.text import nearest
+from raftnode.cli_common.text import misspelled, nearest
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
@@ -88,36 +88,24 @@ def test_nearest() -> None:
 
 
 @pytest.mark.parametrize(
-    ("line", "meant"),
+    ("word", "meant"),
     [
-        ("kv set a b", "kv put"),
-        ("put a b", "kv put"),
-        ("set a b", "kv put"),
-        ("kv lst", "kv list"),
-        ("kv rm a", "kv delete"),
-        ("-e 127.0.0.1:1 remove n3", "member remove"),
-        ("members list", "member list"),
-        ("endpoint status", "status"),
-        ("cluster status", "status"),
-        ("snapshot create", "snapshot save"),
         ("stauts", "status"),
-        ("logs", "log"),
-        ("use prod", "context use"),
+        ("Statu", "status"),
+        ("statuss", "status"),
+        ("stetus", "status"),
+        ("restart", None),
+        ("leader", None),
+        ("stop", None),
+        ("to", None),
+        ("lok", None),
+        ("", None),
     ],
 )
-def test_an_unknown_command_suggests_what_was_meant(cli: Cli, line: str, meant: str) -> None:
-    """Misspelled, without its group, or as another tool calls it. The next step is its help."""
-    what, _, step = cli(line).err.splitlines()
-    assert f". Did you mean '{meant}'?" in what
-    assert step == f"  see: raftctl {meant} --help"
-
-
-def test_a_word_like_no_command_suggests_none(cli: Cli) -> None:
-    """A wrong guess would lead further away."""
-    for line in ("xyzzy", "kv xyzzy"):
-        assert "Did you mean" not in cli(line).err
+def test_a_typo_is_one_slip_from_exactly_one_name(word: str, meant: str | None) -> None:
+    assert misspelled(word, ["status", "lease", "top", "log", "lock"]) == meant
 
 
 @pytest.mark.parametrize("line", ["a.b", "kv a.b"])
 def test_an_unknown_command_is_named_as_it_was_typed(cli: Cli, line: str) -> None:
-    assert "no such command 'a.b'" in cli(line).err
+    assert f"no such command '{line}'" in cli(line).err

@@ -1,0 +1,335 @@
+"""Translates a wrong command line into the one that was meant: a habit from another tool, or a typo.
+
+The words are rewritten by `OTHER_NAMES` until no entry matches. Then each unknown option is replaced. The result is
+suggested only if every word has found a place and the whole line parses. It is never run.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final, NamedTuple
+
+from raftctl.cli import registry
+from raftctl.cli.command import COMMON_PARAMS, Command, Opt, Param
+from raftctl.cli.parser import fill_bare, parse
+from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import misspelled
+
+OTHER_NAMES: Final = {
+    "status": (
+        "list|ls|topology|leader|info|cluster-info|stat|stats|state",
+        "cluster|member status|info|state|leader",
+        "get nodes|node|no",
+        "operator autopilot state",
+        "status --cluster",
+    ),
+    "status --output wide": ("describe nodes|node|cluster", "describe nodes|node *"),
+    "top": ("top nodes|node", "cluster top"),
+    "whoami": ("auth whoami",),
+    "doctor": ("alarm list", "cluster doctor"),
+    "metrics": ("cluster metrics",),
+    "cluster": ("endpoint|endpoints",),
+    "cluster init": ("cluster create|new", "init"),
+    "cluster up": ("cluster start|run", "start"),
+    "cluster down": ("cluster stop", "stop"),
+    "cluster list": ("cluster ls",),
+    "cluster plan": ("cluster diff",),
+    "cluster plan -f *": ("diff -f=*|--filename=*",),
+    "cluster health": ("cluster health --cluster", "member health"),
+    "cluster verify": ("cluster hashkv", "cluster verify --cluster"),
+    "cluster bench": ("check perf", "benchmark"),
+    "member": ("members|node|nodes|peer|peers",),
+    "member list": (
+        "members|nodes|peers $",
+        "member ls",
+        "cluster|get|list|show members|peers",
+        "cluster|catalog|list|show nodes",
+        "operator raft list-peers",
+    ),
+    "member add": ("cluster add", "add member|node"),
+    "member remove": ("member rm|delete|del", "cluster remove", "delete|remove member|node|nodes", "force-leave"),
+    "member remove *": ("operator raft remove-peer -address=*|-id=*",),
+    "member drain": ("cordon", "member cordon"),
+    "member undrain": ("uncordon", "member uncordon"),
+    "member transfer": (
+        "move-leader|step-down",
+        "switchover|failover $",
+        "member|cluster move-leader|step-down|switchover|failover|transfer-leader",
+        "operator raft transfer-leader",
+        "member transfer --force",
+    ),
+    "member transfer *": ("member transfer --candidate=*|-id=*|--to=*", "switchover|failover * --candidate=*"),
+    # patronictl's argument is the cluster, not the new leader.
+    "member transfer --help": ("switchover|failover *",),
+    "log range": ("log list|ls|show|get",),
+    "log info": ("log status",),
+    "log tail --follow": ("log follow|watch",),
+    "snapshot": ("snap",),
+    "snapshot save": ("snapshot create|take|backup", "backup"),
+    "snapshot list": ("snapshot ls", "snapshots $"),
+    "snapshot inspect": ("snapshot status|info|show",),
+    "events list": ("events ls|show", "get events"),
+    "events list --type leader.changed": ("history",),
+    "events tail": ("logs $",),
+    "events tail --node *": ("logs *",),
+    "events tail --follow": (
+        "monitor",
+        "events follow|watch",
+        "events|logs $ -f|--follow|-w|--watch",
+        "get events -w|--watch",
+    ),
+    "events tail --follow --node *": ("logs * -f|--follow",),
+    "bundle create": ("bundle save|make", "debug"),
+    "kv": ("key|keys",),
+    "kv get": ("kv read|cat|show", "get|read", "kv get --print-value-only"),
+    "kv list": (
+        "kv ls|keys|scan|range",
+        "keys $",
+        "get|list keys",
+        "kv get|list --prefix|--recurse|--recursive|-recurse",
+    ),
+    "kv list *": ("kv get|list --prefix=*",),
+    "kv list --keys-only": ("kv get -keys",),
+    "kv list --start *": ("kv get * --from-key",),
+    "kv watch": ("kv subscribe|follow|tail", "kv watch --prefix"),
+    "kv put": ("kv set|write|insert|store|update", "set|write"),
+    "kv put --expected-revision *": ("kv put -cas -modify-index=*",),
+    "kv delete": ("kv del|rm|remove|unset", "delete|del|rm"),
+    "kv cas": ("kv swap",),
+    "kv incr": ("kv inc|increment",),
+    "kv txn": ("kv transaction|multi|batch",),
+    "kv history": ("kv versions|revisions",),
+    "kv export": ("kv dump", "export"),
+    "kv import": ("kv load",),
+    "kv usage": ("kv du|size",),
+    "lease list": ("lease ls", "get leases", "leases $"),
+    "lease show": ("lease timetolive|get|describe", "lease show --keys"),
+    "lease revoke": ("lease delete|del|rm|remove",),
+    "lock --wait *": ("lock -timeout=*",),
+    "context": ("ctx",),
+    "context list": ("context ls", "contexts $", "config get-contexts|view"),
+    "context set": ("context add|create|new", "config set-context"),
+    "context delete": ("context rm|remove|del", "config delete-context"),
+    "context use": ("context switch|select", "config use-context"),
+    "context show": ("context current", "config current-context"),
+    "config effective": ("config show|list|get $", "show-config $"),
+    "tls init": ("tls ca create",),
+    # raftctl has nothing like these, though a command has such a word or a similar one, or would take it for a key.
+    "": (
+        "create|replace|update|inspect|gateway|client|token|usage|leave|locks",
+        "get|delete|set all|pod|pods|po|deployment|deployments|deploy|service|services|svc|namespace|namespaces|ns",
+        "get|delete|set secret|secrets|configmap|configmaps|cm|job|jobs|ingress|endpoints|pv|pvc|image|env",
+    ),
+    "--endpoint": ("--http-addr", "--server"),
+    "--timeout": ("--command-timeout", "--request-timeout"),
+    "--output": ("-w", "--write-out", "-f", "--format"),
+    "--output wide": ("--detailed", "--wide", "--extended"),
+    "--watch": ("-w", "-W"),
+    "--follow": ("-w", "--watch"),
+    "--lines": ("--tail",),
+    "--file": ("-f", "--from-file"),
+    "--cluster-file": ("--file", "--filename"),
+    "--address": ("--peer-urls",),
+    "--revision": ("--rev",),
+    "--count": ("--count-only",),
+    "--keys-only": ("--keys",),
+    "--prefix": ("--recurse", "--recursive", "-r"),
+    "--consistency local": ("--stale", "--consistency=s"),
+    "--consistency linearizable": ("--consistent", "--consistency=l"),
+    "--dry-run": ("--dry-run=client", "--dry-run=server"),
+}
+"""Our commands and options, each with its names in other tools.
+
+The name of a command is a pattern for the first words of a line. Of several that match, the longest one counts:
+
+- `a|b` is one of these words.
+- `*` is any argument. It replaces the `*` in our command; without one there, it is dropped.
+- `$` means that no argument follows directly.
+- `-x` is an option anywhere in the line, which is dropped. `-x=*` has a value, which counts as the `*`.
+
+The name of an option has no pattern. A long one also matches with one dash, as consul writes it.
+"""
+
+_NOT_TYPOS: Final = ("--user", "--key")
+"""Options of other tools that are one letter away from an unrelated one of ours."""
+
+_NEEDS_ONE_OF: Final = {"kv put": {"value", "file"}, "snapshot save": {"file", "to"}}
+"""The commands that parse without these parameters, but then refuse to run."""
+
+
+class Guess(NamedTuple):
+    """What a command line means."""
+
+    path: str
+    """The command or the group; "" if neither is known."""
+    arguments: list[str] | None = None
+    """The other words of a valid command line; None if there is no such line."""
+
+
+def guess(words: Sequence[str]) -> Guess:
+    """Return what a wrong command line means."""
+    cut = words.index("--") if "--" in words else len(words)
+    line = translate_command(_command_first(words[:cut]))
+    found = registry.find(line)
+    if found is None:
+        return Guess(line[0] if line and line[0] in registry.GROUPS else "")
+    path, given = found
+    command = registry.load(path)
+    arguments = _translate_options(command, given, words[cut + 1 :])
+    return Guess(path, arguments if arguments is not None and _is_valid(command, arguments) else None)
+
+
+def _command_first(words: Sequence[str]) -> list[str]:
+    """Return the words with the leading options at the end. All options that may stand there have a value."""
+    start = 0
+    while start < len(words) and words[start].startswith("-"):
+        is_attached = "=" in words[start] or _attached(COMMON_PARAMS, words[start])
+        start += 1 if is_attached else 2
+    return [*words[start:], *words[:start]] if start < len(words) else []
+
+
+def translate_command(words: list[str]) -> list[str]:
+    """Return the words with our name of their command; no words if raftctl has nothing like it."""
+    while words and (better := _next_translation(words)) is not None:
+        words = better
+    return words
+
+
+def _next_translation(words: list[str]) -> list[str] | None:
+    """Return the words after one step of the translation; None if no step is left."""
+    first, *rest = words
+    first_words = [path for path in registry.COMMANDS if " " not in path] + list(registry.GROUPS)
+    verbs = [path.split()[1] for path in registry.COMMANDS if path.startswith(f"{first} ")]
+    # With a verb of ours after it, a word is a group, as in `logs tail`.
+    group = misspelled(first, registry.GROUPS)
+    if group is not None and group != first and rest and f"{group} {rest[0]}" in registry.COMMANDS:
+        return [group, *rest]
+    if matches := list(_matches(words)):
+        return max(matches, key=lambda match: match[0])[1]
+    if first in first_words:
+        verb = misspelled(rest[0], verbs) if rest and rest[0] not in verbs else None
+        return None if verb is None else [first, verb, *rest[1:]]
+    named = [path for path in registry.COMMANDS if path.endswith(f" {first}")]
+    meant = named[0] if len(named) == 1 else misspelled(first, first_words)
+    return None if meant is None else [*meant.split(), *rest]
+
+
+def _matches(words: Sequence[str]) -> Iterator[tuple[int, list[str]]]:
+    """Give the length of each pattern that matches, and the words as it rewrites them."""
+    for ours, patterns in OTHER_NAMES.items():
+        if ours.startswith("-"):
+            continue
+        for pattern in map(str.split, patterns):
+            if (found := _match(pattern, words)) is not None:
+                value, rest = found
+                start = [value if word == "*" else word for word in ours.split()]
+                yield len(pattern), [*start, *rest] if ours else []
+
+
+def _match(pattern: Sequence[str], words: Sequence[str]) -> tuple[str, list[str]] | None:
+    """Return the value of a pattern's `*`, and the words that remain; None if it does not match."""
+    rest, option_value, value = list(words), "", ""
+    for part in pattern:
+        if part.startswith("-"):
+            if (taken := _take_option(part.split("|"), rest)) is None:
+                return None
+            option_value = taken or option_value
+    for part in pattern:
+        has_argument = bool(rest) and not rest[0].startswith("-")
+        if part == "*" and has_argument:
+            value = rest.pop(0)
+        elif has_argument and rest[0] in part.split("|"):
+            rest.pop(0)
+        elif not part.startswith("-") and (part != "$" or has_argument):
+            return None
+    return option_value or value, rest
+
+
+def _take_option(spellings: Sequence[str], words: list[str]) -> str | None:
+    """Remove one of these options from `words`. Return its value, "" for a flag; None if it is not there."""
+    for at, word in enumerate(words):
+        name, equals, value = word.partition("=")
+        if word in spellings:
+            del words[at]
+            return ""
+        if f"{name}=*" not in spellings:
+            continue
+        if equals and value not in ("true", "false"):
+            del words[at]
+            return value
+        if not equals and at + 1 < len(words) and not words[at + 1].startswith("-"):
+            del words[at]
+            return words.pop(at)
+    return None
+
+
+def _translate_options(command: Command, given: Sequence[str], literal: Sequence[str]) -> list[str] | None:
+    """Return the arguments and our options; None if an option has no counterpart. `literal` followed `--`."""
+    words = list(given)
+    arguments: list[str] = []
+    options: list[str] = []
+    while words:
+        word = words.pop(0)
+        if word == "-" or not word.startswith("-"):
+            arguments.append(word)
+        elif (option := _translate_option(command, word, words)) is not None:
+            options += option
+        else:
+            return None
+    if command.runs_program:
+        # Without --, an option may belong to the program, and a second key would be run.
+        return None if len(arguments) > 1 else [*arguments, *options, *(["--", *literal] if literal else [])]
+    return [*options, "--", *arguments, *literal] if literal else [*arguments, *options]
+
+
+def _translate_option(command: Command, word: str, following: list[str]) -> list[str] | None:
+    """Return our option with its value, which may be taken from `following`; None if there is no such option."""
+    params = _options(command.params)
+    name, equals, attached = word.partition("=")
+    name = f"-{name}" if len(name) > 2 and name[1] != "-" else name
+    for ours in _named(name + equals + attached):
+        if (equals or " " in ours) and ours.split()[0] in params:
+            return ours.split()
+    names = [name] if name in params else _named(name)
+    if not names and name not in _NOT_TYPOS and (meant := misspelled(name, params)):
+        names = [meant]
+    for ours in filter(params.__contains__, names):
+        param = params[ours]
+        if param.kind is bool or (isinstance(param.declaration, Opt) and param.declaration.bare):
+            return [ours + equals + attached]
+        value = attached if equals else next(iter(following), None)
+        if value is None or value not in (param.declaration.choices or [value]):
+            continue
+        if not equals:
+            following.pop(0)
+        return [ours, re.sub(r"\w+://", "", value) if param.declaration.metavar == "HOST:PORT" else value]
+    return [word] if _attached(command.params, word) else None
+
+
+def _named(option: str) -> list[str]:
+    """Return our options that have this name in other tools."""
+    return [ours for ours, theirs in OTHER_NAMES.items() if ours.startswith("-") and option in theirs]
+
+
+def _options(params: Sequence[Param]) -> dict[str, Param]:
+    """Return the options by each of their spellings."""
+    options = [(param, param.declaration) for param in params if isinstance(param.declaration, Opt)]
+    return {name: param for param, option in options for name in (*option.names, option.negative) if name}
+
+
+def _attached(params: Sequence[Param], word: str) -> bool:
+    """Return whether a word is a short option with its value, such as -ojson, and not a long one, such as -force."""
+    param = _options(params).get(word[:2])
+    if param is None or param.kind is bool or len(word) == 2:
+        return False
+    return word[2:] in param.declaration.choices or not re.fullmatch(r"[a-z-]+(=.*)?", word[2:])
+
+
+def _is_valid(command: Command, arguments: Sequence[str]) -> bool:
+    raw = parse(command, fill_bare(command, arguments))
+    if raw is None or (command.path in _NEEDS_ONE_OF and _NEEDS_ONE_OF[command.path].isdisjoint(raw)):
+        return False
+    try:
+        command.bind(raw)
+    except UsageError:
+        return False
+    return True

@@ -1,0 +1,218 @@
+"""First guesses of users of etcdctl, consul, patronictl or kubectl, and typos."""
+
+import shlex
+
+import pytest
+
+from raftctl.cli import registry
+from raftctl.cli.guesses import OTHER_NAMES, translate_command
+from tests.raftctl.conftest import Cli
+from tests.support.fake_node import FakeCluster
+
+ETCDCTL = {
+    "put a b": "kv put a b",
+    "put a 'b c'": "kv put a 'b c'",
+    "put a -- -5": "kv put -- a -5",
+    "put a": "kv put --help",
+    "put a b --lease=1234": "kv put --help",
+    "get a": "kv get a",
+    "get a z": "kv get --help",
+    "get a --rev=4": "kv get a --revision 4",
+    "get a --print-value-only": "kv get a",
+    "get a --consistency=s": "kv get a --consistency local",
+    "get --prefix app/": "kv list app/",
+    "get '' --prefix --keys-only": "kv list '' --keys-only",
+    "get app/ --prefix --count-only -w json": "kv list app/ --count --output json",
+    "get --from-key a": "kv list --start a",
+    "kv get --prefix app/": "kv list app/",
+    "kv get --prefix": "kv list",
+    "kv list --prefix app/": "kv list app/",
+    "kv list --prefix=app/": "kv list app/",
+    "kv list --sort-by=KEY": "kv list --help",
+    "del a": "kv delete a",
+    "del --prefix app/": "kv delete app/ --prefix",
+    "del --from-key a": "kv delete --help",
+    "watch --prefix app/": "kv watch app/",
+    "watch a --rev=4": "kv watch --help",
+    "watch a z": "kv watch --help",
+    "watch a -- echo -w": "kv watch a -- echo -w",
+    "txn -i": "kv txn --help",
+    "endpoint status": "status",
+    "endpoint status --cluster -w table": "status --output table",
+    "--write-out=table endpoint status": "status --output table",
+    "-w table member list": "member list --output table",
+    "--endpoints=127.0.0.1:1 endpoint health": "cluster health --endpoints 127.0.0.1:1",
+    "endpoint hashkv": "cluster verify",
+    "member list -w table": "member list --output table",
+    "member list -w fields": "member list --help",
+    "member add n4 --peer-urls=http://10.0.0.4:7001": "member add n4 --address 10.0.0.4:7001",
+    "move-leader n2": "member transfer n2",
+    "snapshot status a.snap": "snapshot inspect a.snap",
+    "lease timetolive 1f --keys": "lease show 1f",
+    "lease grant 60": "lease --help",
+    "lease keep-alive 1f": "lease --help",
+    "alarm list": "doctor",
+    "alarm disarm": "--help",
+    "check perf": "cluster bench",
+    "defrag": "--help",
+    "compaction 5": "--help",
+    "user add alice": "--help",
+    "role list": "--help",
+    "auth enable": "--help",
+    "gateway start": "--help",
+    "status --command-timeout=3s": "status --timeout 3s",
+    "status --cacert ca.crt": "status --help",
+}
+CONSUL = {
+    "members": "member list",
+    "members -detailed": "member list --output wide",
+    "info": "status",
+    "monitor": "events tail --follow",
+    "leave": "--help",
+    "force-leave n3": "member remove n3",
+    "join 10.0.0.1": "--help",
+    "reload": "--help",
+    "agent -dev": "--help",
+    "debug": "bundle create --help",
+    "catalog nodes": "member list",
+    "operator raft list-peers": "member list",
+    "operator raft remove-peer -address=10.0.0.3:7001": "member remove 10.0.0.3:7001",
+    "operator raft transfer-leader": "member transfer",
+    "operator raft transfer-leader -id n2": "member transfer n2",
+    "kv get -recurse app/": "kv list app/",
+    "kv get -keys app/": "kv list app/ --keys-only",
+    "kv get -stale a": "kv get a --consistency local",
+    "kv list -recurse": "kv list",
+    "kv delete -recurse app/": "kv delete app/ --prefix",
+    "kv put -cas -modify-index=7 a b": "kv put a b --expected-revision 7",
+    "kv put -cas a b": "kv put --help",
+    "kv get -http-addr=127.0.0.1:1 a": "kv get a --endpoint 127.0.0.1:1",
+    "member list -format=json": "member list --output json",
+    "lock -timeout=5s a -- true": "lock a --wait 5s -- true",
+    "lock -shell=false a true": "lock --help",
+    "tls ca create": "tls init",
+}
+PATRONICTL = {
+    "list": "status",
+    "list -f json": "status --output json",
+    "list -W": "status --watch",
+    "list demo": "status --help",
+    "-c patroni.yml list": "status --help",
+    "topology": "status",
+    "history": "events list --type leader.changed",
+    "switchover": "member transfer",
+    "switchover demo": "member transfer --help",
+    "switchover demo --candidate n2 --force": "member transfer n2",
+    "failover --candidate=n2": "member transfer n2",
+    "switchover --scheduled now": "member transfer --help",
+    "restart": "--help",
+    "restart demo n1": "--help",
+    "reinit demo n2": "--help",
+    "pause": "--help",
+    "resume": "--help",
+    "show-config": "config effective",
+    "edit-config": "--help",
+}
+KUBECTL = {
+    "get nodes": "status",
+    "get nodes -o wide": "status -o wide",
+    "get nodes -w": "status --watch",
+    "get pods": "--help",
+    "get events": "events list",
+    "get events --watch": "events tail --follow",
+    "get leases": "lease list",
+    "describe node n1": "status --output wide",
+    "delete node n3": "member remove n3",
+    "delete pod web": "--help",
+    "drain n2": "member drain n2",
+    "drain n2 --dry-run=client": "member drain n2 --dry-run",
+    "cordon n2": "member drain n2",
+    "uncordon n2": "member undrain n2",
+    "apply -f cluster.toml": "cluster apply -f cluster.toml",
+    "diff -f cluster.toml": "cluster plan -f cluster.toml",
+    "create secret": "--help",
+    "logs": "events tail",
+    "logs n1 --tail=5": "events tail --node n1 --lines 5",
+    "logs -f n1": "events tail --follow --node n1",
+    "top nodes": "top",
+    "cluster-info": "status",
+    "auth whoami": "whoami",
+    "config get-contexts": "context list",
+    "config use-context prod": "context use prod",
+    "config current-context": "context show",
+    "config set-context prod --user=alice": "context set --help",
+    "context set prod --user": "context set --help",
+    "config set a b": "config --help",
+    "rollout restart": "--help",
+    "scale --replicas=5": "--help",
+}
+OTHERS = {
+    "cluster status": "status",
+    "-e 127.0.0.1:1 cluster status": "status -e 127.0.0.1:1",
+    "cluster members": "member list",
+    "cluster restart": "cluster --help",
+    "leader": "status",
+    "health": "cluster health",
+    "node list": "member list",
+    "members list": "member list",
+    "remove n3": "member remove n3",
+    "use prod": "context use prod",
+    "set a b": "kv put a b",
+    "kv set a b": "kv put a b",
+    "kv rm a": "kv delete a",
+    "kv put a -f a.txt": "kv put a --file a.txt",
+    "kv status": "kv --help",
+    "lease delete 1f": "lease revoke 1f",
+    "member stop n1": "member --help",
+    "snapshot create a.snap": "snapshot save a.snap",
+    "snapshot create": "snapshot save --help",
+    "snapshot delete a": "snapshot --help",
+    "help put": "kv put --help",
+    "select": "--help",
+    "unlock a": "--help",
+    "xyzzy": "--help",
+}
+TYPOS = {
+    "stauts": "status",
+    "STATUS": "status",
+    "docter": "doctor",
+    "memebr list": "member list",
+    "memebr lst": "member list",
+    "snapshots": "snapshot list",
+    "clutser": "cluster --help",
+    "logs tail": "log tail",
+    "kv lst app/": "kv list app/",
+    "kv put a b --dryrun": "kv put a b --dry-run",
+    "kv list --keysonly": "kv list --keys-only",
+    "status --timout=3s": "status --timeout 3s",
+    "lock a --tll 5s -- true": "lock a --ttl 5s -- true",
+}
+GUESSES = ETCDCTL | CONSUL | PATRONICTL | KUBECTL | OTHERS | TYPOS
+"""Each guess with the one command that its error names. A --help means that there is no suggestion."""
+
+
+@pytest.mark.parametrize("guess", GUESSES)
+def test_a_guess_gets_a_whole_command_or_none(cluster: FakeCluster, cli: Cli, guess: str) -> None:
+    """The fixture checks that each printed command parses. The guess itself is not run."""
+    done = cli(guess)
+    assert (done.error, done.advice) == ("E_USAGE", [GUESSES[guess]])
+    what, _, step = done.err.lower().splitlines()
+    assert "mean" not in what
+    assert "possible" not in what
+    assert ("did you mean" in step) != GUESSES[guess].endswith("--help")
+    assert not any(node.requests for node in cluster.nodes.values())
+
+
+def test_every_name_in_the_table_leads_to_an_end() -> None:
+    """An entry names a command, a group or an option of ours, and no two entries translate into each other."""
+    options = {word for path in registry.COMMANDS for word in _option_names(path)}
+    for ours, theirs in OTHER_NAMES.items():
+        words = shlex.split(ours)
+        assert not words or registry.find(words) or ours in registry.GROUPS or words[0] in options
+        assert {word for word in words if word.startswith("-")} <= {*options, "--help"}
+        for pattern in theirs:
+            translate_command([word.split("|")[0] for word in pattern.split()])
+
+
+def _option_names(path: str) -> list[str]:
+    return [name for param in registry.load(path).params for name in getattr(param.declaration, "names", ())]
