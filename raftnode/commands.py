@@ -14,6 +14,7 @@ import raftnode
 from raftnode.cli_common.errors import EXIT_INTERRUPTED, CommandError, UsageError
 from raftnode.cli_common.journal import at_level
 from raftnode.cli_common.text import printable, quote
+from raftnode.cli_common.usage import corrected, problem_text
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.cluster_file import ClusterFile
@@ -34,12 +35,15 @@ T = TypeVar("T")
 app = typer.Typer(
     name="raftnode",
     no_args_is_help=True,
+    suggest_commands=False,
     add_completion=False,
     rich_markup_mode=None,
     pretty_exceptions_enable=False,
     context_settings={"help_option_names": ["-h", "--help"]},
 )
-config_app = typer.Typer(no_args_is_help=True, rich_markup_mode=None, help="Check or reload a node's settings.")
+config_app = typer.Typer(
+    no_args_is_help=True, suggest_commands=False, rich_markup_mode=None, help="Check or reload a node's settings."
+)
 app.add_typer(config_app, name="config")
 
 
@@ -367,15 +371,12 @@ def _usage_problem(error: TyperException) -> CommandError:
     """Return the error for an invalid command line."""
     context = getattr(error, "ctx", None)
     path = context.command_path if context is not None else "raftnode"
-    describe = getattr(error, "format_message", None)
-    message = str(describe()) if describe is not None else str(error)
+    message = problem_text(error)
     if type(error).__name__ == "NoArgsIsHelpError":
-        typer.echo(message, err=True)
+        typer.echo(str(error), err=True)
         message = "a command is missing"
     usage = " ".join(context.get_usage().split()) if context is not None else "Usage: raftnode COMMAND"
-    return UsageError(
-        message[:1].lower() + message[1:].rstrip("."),
-        usage[:1].lower() + usage[1:],
-        f"see: {path} --help",
-        code="E_USAGE",
-    )
+    step = f"see: {path} --help"
+    if context is not None and (meant := corrected(context, sys.argv[1:])) is not None:
+        step = f"did you mean: raftnode {' '.join(map(quote, meant))}"
+    return UsageError(message, usage[:1].lower() + usage[1:], step, code="E_USAGE")

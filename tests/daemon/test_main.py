@@ -803,3 +803,21 @@ def test_help_may_be_asked_for_with_h(raftnode: Command) -> None:
     assert raftnode("-h") == 0
     assert "Run one node" in raftnode.out
     assert raftnode("join", "-h") == 0
+
+
+@pytest.mark.parametrize(
+    ("words", "step"),
+    [
+        ("rnu --data-dir d", "did you mean: raftnode run --data-dir d"),
+        ("run --datadir=d", "did you mean: raftnode run --data-dir=d"),
+        ("config chekc --data-dir d", "did you mean: raftnode config check --data-dir d"),
+        ("jion", "see: raftnode --help"),
+        ("rnu --help", "see: raftnode --help"),
+        ("reformat", "see: raftnode --help"),
+        ("run --wal-dir d", "see: raftnode run --help"),
+    ],
+)
+def test_only_a_typo_gets_a_suggestion_which_is_a_whole_command(raftnode: Command, words: str, step: str) -> None:
+    assert raftnode(*words.split()) == 2
+    what, _, last = raftnode.err.splitlines()
+    assert ("mean" in what, "Possible" in what, last.strip()) == (False, False, step)
