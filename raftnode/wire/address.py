@@ -47,6 +47,11 @@ def correct_address(text: str) -> str:
         host, port = (f"[{found[1]}]", found[2]) if found else ("", "")
     else:
         host, _, port = text.partition(":")
+    if host.isdigit():
+        # A number alone is a port on this machine.
+        return next(filter(_read_address, [f"127.0.0.1:{host}"]), "")
+    if re.fullmatch(r"[0-9.]+", host) and host.count(".") != 3:
+        return ""
     if not re.fullmatch(r"[\w.-]+|\[.*\]", host):
         return ""
     return next(filter(_read_address, (f"{host}:{port}", f"{host}:{_PORT}")), "")
