@@ -16,7 +16,7 @@ TEMPORARY_ERRNOS: Final = (errno.EAGAIN, errno.ENOMEM, errno.ENFILE, errno.ETXTB
 
 
 @contextlib.contextmanager
-def explained(program: str, *, exists: bool = False) -> Iterator[None]:
+def explained(program: str) -> Iterator[None]:
     """Turn the system's error for a program that cannot be run into one for the user."""
     try:
         yield
@@ -27,9 +27,10 @@ def explained(program: str, *, exists: bool = False) -> Iterator[None]:
             raise CannotRunError(f"cannot run {name} now", why, advice) from error
         if not isinstance(error, FileNotFoundError):
             raise CannotRunError(f"cannot run {name}", why, "check its permissions, and its first line") from error
-        if exists:
+        # The system reports a missing interpreter with the same error as a missing program.
+        if (path := which(program)) is not None:
             advice = "check its first line"
-            if _first_line(program).endswith(b"\r\n"):
+            if _first_line(path).endswith(b"\r\n"):
                 why, advice = "its first line has a Windows line ending (CRLF)", "save it with Unix line endings"
             raise NoProgramError(f"there is no interpreter for {name}", why, advice) from error
         if "/" not in program:
@@ -38,10 +39,10 @@ def explained(program: str, *, exists: bool = False) -> Iterator[None]:
         raise NoProgramError(f"there is no program {name}", why, "check its name and its path") from error
 
 
-def _first_line(program: str) -> bytes:
+def _first_line(path: str) -> bytes:
     """Return the first line of a program; nothing if it cannot be read."""
     try:
-        with open(which(program) or program, "rb") as file:
+        with open(path, "rb") as file:
             return file.readline(4096)
     except OSError:
         return b""

@@ -131,7 +131,7 @@ class Runner:
         """Start the program and the renewals. If that fails, or a signal came first, release the lock."""
         program = self._words[0]
         try:
-            with explained(program, exists=True):
+            with explained(program):
                 environment = environment_for(self._ctx, held.key, held.token)
                 self._signals.check()
                 tree = ProcessTree(self._words, environment, held.lease.until)

@@ -57,7 +57,7 @@ class Program:
 
     def _run(self, variables: dict[str, str], value: bytes) -> int:
         environment = self._environment | member_variables(self._ctx) | variables
-        with explained(self._words[0], exists=True), _as_standard_input(value):
+        with explained(self._words[0]), _as_standard_input(value):
             tree = ProcessTree(self._words, environment, kill_at=math.inf)
         with tree:
             while (code := tree.wait(CLOCK_POLL_S)) is None:

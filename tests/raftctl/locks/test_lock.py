@@ -208,11 +208,19 @@ def test_a_key_that_never_expires_is_named(cluster: FakeCluster, cli: Cli) -> No
     assert cli("lock cron/report").err == ""
 
 
+@pytest.mark.parametrize("program", ["no-such-program", "./no/such/program"])
+def test_a_program_that_is_gone_does_not_lack_an_interpreter(program: str) -> None:
+    """It may be removed while the command waits for the lock, or for a change."""
+    with pytest.raises(NoProgramError) as caught, explained(program):
+        raise FileNotFoundError
+    assert caught.value.what == f"there is no program {program}"
+
+
 def test_a_script_with_line_ends_of_windows_is_named(tmp_path: Path) -> None:
     """Its first line looks right in an editor."""
     script = tmp_path / "job"
     script.write_bytes(b"#!/bin/sh\r\ntrue\r\n")
     script.chmod(0o755)
-    with pytest.raises(NoProgramError) as caught, explained(str(script), exists=True):
+    with pytest.raises(NoProgramError) as caught, explained(str(script)):
         raise FileNotFoundError
     assert "Windows" in caught.value.why
