@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import stat
 import sys
 from typing import IO, Any, Final, TypeVar
 
@@ -10,7 +12,9 @@ from raftctl.cli.context import CommandContext
 from raftctl.output.text import bytes_field, escape_bytes, escape_key
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import ConflictError, InternalError, UsageError
+from raftnode.cli_common.text import path_word
 from raftnode.wire import kv, legacy
+from raftnode.wire.files import expand_home
 
 R = TypeVar("R")
 
@@ -66,6 +70,27 @@ def take_value(text: str | None, file: str | None, *, hex_: bool) -> bytes:
             code="E_TOO_LARGE",
         )
     return value
+
+
+def file_meant(text: str | None) -> str | None:
+    """Return the file that consul would read for this value, as --file takes it; None if there is none.
+
+    That is an existing FILE for @FILE, and - if standard input is a pipe or a file. Nothing is opened or read.
+    """
+    if text == "-":
+        return text if _has_input() else None
+    if text is None or not text.startswith("@"):
+        return None
+    path = expand_home(text[1:])
+    return path_word(path) if os.path.exists(path) and not os.path.isdir(path) else None
+
+
+def _has_input() -> bool:
+    """Return whether standard input is open, and neither a terminal nor /dev/null."""
+    try:
+        return sys.stdin is not None and not stat.S_ISCHR(os.fstat(sys.stdin.fileno()).st_mode)
+    except OSError:
+        return False
 
 
 def standard_input() -> IO[bytes]:

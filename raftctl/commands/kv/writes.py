@@ -5,10 +5,11 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES
+from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_key
 from raftctl.store.requests import DRY_RUN, key_to_write, no_such_key, resolve_key, write
-from raftctl.store.values import decode_key, decode_text, key_record, take_value
+from raftctl.store.values import decode_key, decode_text, file_meant, key_record, take_value
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.config.values import WHOLE_MAX
@@ -46,6 +47,9 @@ def put(
 
     If the condition is false, the exit code is 8.
 
+    VALUE is always stored as it is. If it is `-` with input in a pipe, or `@FILE` for an existing file, a warning has
+    the command with --file.
+
     A key keeps its time to live (TTL), and each write restarts it. But a write detaches a key from its lease.
 
     Example: raftctl kv put greeting hello
@@ -57,6 +61,7 @@ def put(
     if ttl is not None:
         change = kv.PutExpiring(name, content, kv.whole_ms(ttl), expected_revision)
     result = _write(ctx, change, kv.PutResult, locked=locked, dry_run=dry_run)
+    _warn_of_file(ctx, value, expected_revision=None if expected_revision is None else result.revision)
     _emit(ctx, "kv.put", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
@@ -150,6 +155,7 @@ def cas(
     wanted = None if expected is None else decode_text(expected, hex_=hex_, what="expected value")
     name = key_to_write(ctx, name, hex_=hex_, must_exist=not absent)
     result = _write(ctx, kv.CompareAndSet(name, wanted, content), kv.PutResult, locked=locked, dry_run=dry_run)
+    _warn_of_file(ctx, value, expected=value, absent=False)
     _emit(ctx, "kv.cas", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
@@ -170,6 +176,23 @@ def incr(
     name = key_to_write(ctx, decode_key(key, hex_=hex_), hex_=hex_)
     result = _write(ctx, kv.Increment(name, by), kv.IncrementResult, locked=locked, dry_run=dry_run)
     _emit(ctx, "kv.incr", name, result.revision, dry_run=dry_run, value=result.value)
+
+
+def _warn_of_file(ctx: CommandContext, value: str | None, **condition: object) -> None:
+    """Warn if a value that was stored as text seems to name a file, also with -o json.
+
+    `condition` has the parameters with which the command can replace that value.
+    """
+    file = file_meant(value)
+    if file is None:
+        return
+    changes = condition
+    if ctx.option("dry_run"):
+        # Nothing was written, so the condition stays. With --absent, the value was in the place of EXPECTED.
+        changes = {"expected": None} if ctx.option("absent") else {}
+    source = "standard input" if file == "-" else "the file"
+    warning = f"warning: the value is the text {value!r}; to store the content of {source}: "
+    note(ctx.render(warning + ctx.command_line(value=None, file=file, **changes)))
 
 
 def _write(ctx: CommandContext, change: "KeyWrite", expected: type[R], *, locked: bool, dry_run: bool) -> R:

@@ -1,6 +1,8 @@
 """First guesses of users of etcdctl, consul, patronictl or kubectl, and typos."""
 
+import os
 import shlex
+from pathlib import Path
 
 import pytest
 
@@ -216,3 +218,48 @@ def test_every_name_in_the_table_leads_to_an_end() -> None:
 
 def _option_names(path: str) -> list[str]:
     return [name for param in registry.load(path).params for name in getattr(param.declaration, "names", ())]
+
+
+@pytest.mark.parametrize(
+    ("line", "meant"),
+    [
+        ("kv put k @a.txt", "kv put --file a.txt k"),
+        ("kv put k @a.txt -o json", "kv put --file a.txt --output json k"),
+        ("kv put k @a.txt --expected-revision 0", "kv put --file a.txt --expected-revision 1 k"),
+        ("kv cas k --absent @a.txt", "kv cas --file a.txt k @a.txt"),
+        ("kv put k @a.txt --dry-run", "kv put --file a.txt --dry-run k"),
+        ("kv cas k --absent @a.txt --dry-run", "kv cas --absent --file a.txt --dry-run k"),
+        ("kv put k @alice", None),
+        ("kv put k @.", None),
+        ("kv put k @", None),
+    ],
+)
+def test_a_value_that_names_a_file_is_stored_with_a_warning(
+    cluster: FakeCluster, cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str, meant: str | None
+) -> None:
+    """consul reads the file. The printed command works after the write, whose condition is no longer true."""
+    monkeypatch.chdir(tmp_path)
+    Path("a.txt").write_text("content")
+    done = cli(line)
+    assert (done.code, done.advice) == (0, [meant] if meant else [])
+    if meant and "--dry-run" not in line:
+        assert cli("kv get k --raw").out == "@a.txt"
+        assert cli(meant).code == 0
+        assert cli("kv get k --raw").out == "content"
+
+
+def test_a_dash_is_stored_with_a_warning_that_leaves_the_pipe_alone(
+    cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The pipe is open and empty at first, so a read would hang."""
+    reading, writing = os.pipe()
+    with open(reading) as pipe, open(writing, "wb", buffering=0) as source, open(os.devnull) as nothing:
+        monkeypatch.setattr("sys.stdin", pipe)
+        assert cli("kv put k -").advice == ["kv put --file - k"]
+        source.write(b"next line\n")
+        assert cli("kv put k -").advice == ["kv put --file - k"]
+        assert pipe.readline() == "next line\n"
+        assert cli("kv get k --raw").out == "-"
+        for stdin in (nothing, None):
+            monkeypatch.setattr("sys.stdin", stdin)
+            assert cli("kv put k -").err == ""
