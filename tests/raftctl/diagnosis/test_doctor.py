@@ -913,16 +913,19 @@ def well(cluster: FakeCluster) -> FakeCluster:
     return cluster
 
 
-def test_doctor_is_silent_where_all_is_well(cli: Cli, well: FakeCluster) -> None:
+def test_doctor_says_in_a_line_that_all_is_well(cli: Cli, well: FakeCluster) -> None:
     """Exit 0; a program gets an object without findings."""
     done = cli("doctor")
-    assert (done.code, done.out, done.err) == (0, "", "")
+    assert (done.code, done.out, done.err.count("\n")) == (0, "", 1)
+    assert done.err.startswith("cluster demo  HEALTHY")
+    assert cli("doctor -o json").err == cli("doctor -o name").err == ""
     assert cli("doctor -o json").json == {"schema": "raftctl.doctor/1", "worst": None, "findings": []}
     assert cli("doctor -o name").out == cli("doctor -o jsonl").out == ""
     # The nodes no reachable node has recorded a backup.
     well.events.clear()
     noted = cli("doctor")
     assert (noted.code, noted.out, noted.err.startswith("note: ")) == (0, "", True)
+    assert noted.err.endswith(done.err)
     assert cli("doctor -o name").out == "backup.none\n"
 
 
@@ -934,7 +937,7 @@ def test_doctor_reads_events_once_also_those_after_a_gap(cli: Cli, well: FakeClu
         if node == 1 and isinstance(request, wire.GetEvents) and not request.cursor
         else None
     )
-    assert cli("doctor").err == ""
+    assert cli("doctor -o json").json["findings"] == []
     assert well.count(wire.GetEvents) == 3 + 2 + 2
 
 

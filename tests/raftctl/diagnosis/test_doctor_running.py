@@ -67,7 +67,7 @@ def examine(cli: Cli, here: Here) -> tuple[Outcome, dict[str, Any]]:
 def test_a_node_that_follows_a_leader_is_well(cli: Cli, here: Here) -> None:
     """Empty output and exit 0 mean that it said so."""
     done = cli("doctor --data-dir", str(here.directory))
-    assert (done.code, done.out, done.err) == (0, "", "")
+    assert (done.code, done.out, done.err) == (0, "", f"no problems found in {here.directory}\n")
     assert here.node.requests
 
 
