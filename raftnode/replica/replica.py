@@ -469,6 +469,7 @@ class Replica:
             self.node.tick(as_of=self._stall_detector.turn_at)
         more = self._drain_ready()
         self._transitions.notice()
+        self.events.record_due()
         self.requests.end_turn()
         now = self.clock()
         self._timers.expire(now)

@@ -2,6 +2,7 @@
 
 status.py    the node's present state
 events.py    the record of what happened
+repeats.py   the limit on events that recur
 audit.py     the events for refusals and for changes of the cluster
 outages.py   the events for times without writes
 """

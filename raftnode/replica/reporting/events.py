@@ -14,10 +14,10 @@ from typing import Final
 import msgspec
 
 from raftnode.config.values import rfc3339
+from raftnode.replica.reporting.repeats import EventValue as EventValue
+from raftnode.replica.reporting.repeats import Occurrence, Repeats
 from raftnode.storage.event_files import EventFiles, KeptEvent, StoredEvent
 from raftnode.wire.client import EventRecord
-
-EventValue = str | int | float | bool | list[int] | None
 
 EVENTS_PER_BOOT: Final = 1_000_000_000
 """The number of sequences for one run's events, enough for three years with ten events a second."""
@@ -49,6 +49,7 @@ class EventLog:
         self._files = EventFiles() if files is None else files
         # A start on a full disk is not counted, so the next run has the same number. It continues that run's sequence.
         self._last = max(boot * EVENTS_PER_BOOT, self._files.last_sequence)
+        self._repeats = Repeats()
         self._saved = True
         self._term = 0
         """The highest term of this run's events."""
@@ -56,22 +57,37 @@ class EventLog:
         self.alive_until = self._files.alive_until
 
     def emit(self, type: str, term: int, **data: EventValue) -> None:
-        """Record that `type` (dotted: "leader.changed") happened in `term`."""
-        record = self.keep(type, term, **data)
-        if self._sink is not None:
-            self._sink(record)
+        """Record that `type` (dotted: "leader.changed") happened in `term`. A recurring event may be held back."""
+        event = Occurrence(type, term, data, self._wall_clock())
+        if not self._repeats.hold(event):
+            self._record_all([*self._repeats.release(), event])
+
+    def record_due(self) -> None:
+        """Record the held events if they are due. Called in each turn."""
+        if self._repeats.held and self._repeats.is_due(self._wall_clock()):
+            self._record_all(self._repeats.release())
+
+    def keep(self, type: str, term: int, **data: EventValue) -> EventRecord:
+        """Record an event that the sink already has."""
+        self._record_all(self._repeats.release())
+        return self._append(Occurrence(type, term, data, self._wall_clock()))
+
+    def _record_all(self, events: list[Occurrence]) -> None:
+        for event in events:
+            record = self._append(event)
+            if self._sink is not None:
+                self._sink(record)
         if self._saved and self._files.problem:
             self._saved = False
             self.emit("events.not_saved", self._term, reason=self._files.problem)
         self._saved = not self._files.problem
 
-    def keep(self, type: str, term: int, **data: EventValue) -> EventRecord:
-        """Record an event that the sink already has."""
+    def _append(self, event: Occurrence) -> EventRecord:
         self._last += 1
         # An event about a log entry has the entry's term, which may be old.
-        self._term = max(self._term, term)
+        self._term = max(self._term, event.term)
         record = EventRecord(
-            self._cursor(self._last), rfc3339(self._wall_clock()), self._node_name, type, term, dict(data)
+            self._cursor(self._last), rfc3339(event.at), self._node_name, event.type, event.term, dict(event.data)
         )
         self._files.append(StoredEvent(*msgspec.structs.astuple(record)))
         return record
