@@ -32,6 +32,7 @@ from raftctl.cluster.view import (
 )
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise
+from raftnode.client.connections.membership import find_leader
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
 from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
@@ -155,12 +156,6 @@ def view_of(statuses: Sequence[NodeStatus], answers: Answers[StatusResult], now:
         heard=answers.heard,
         foreign_ids=answers.foreign_ids,
     )
-
-
-def find_leader(statuses: Sequence[NodeStatus]) -> NodeStatus | None:
-    """Return the leader: the node that says so itself, in the highest term of all answers."""
-    top = max((s.term for s in statuses), default=0)
-    return next((s for s in statuses if s.role == "leader" and s.term == top), None)
 
 
 def _member(

@@ -80,7 +80,7 @@ def read_parts(
             ) from error
         count += len(items)
         yield kv.ListResult(items, not pages.page.is_last, pages.page.revision or 0)
-    check_complete(ctx, unapplied, found=count > 0)
+    check_complete(ctx, cluster, consistency, unapplied, found=count > 0)
 
 
 class Timed(NamedTuple, Generic[L]):

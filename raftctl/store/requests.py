@@ -49,9 +49,14 @@ def read(cluster: Cluster, query: kv.KvQuery, expected: type[R], consistency: st
     return kv_result(answer.result, expected), answer.unapplied
 
 
-def check_complete(ctx: CommandContext, unapplied: int, *, found: bool) -> None:
-    """Warn that a local read may lack entries. Raises ConditionFalse if it found nothing: the key may exist."""
+def check_complete(ctx: CommandContext, cluster: Cluster, consistency: str, unapplied: int, *, found: bool) -> None:
+    """Warn if a local read came from a node without a leader.
+
+    Raises ConditionFalse if it found nothing, and the node has `unapplied` entries: they may have the key.
+    """
     if not unapplied:
+        if consistency == "local" and (reason := cluster.dispatcher().stale_reason):
+            ctx.note(f"this may be stale: {reason}")
         return
     why = f"the node has no leader, and has not applied the last {unapplied} of its log entries"
     if found:

@@ -14,7 +14,7 @@ from raftnode.client.dispatch.network import ClientNetwork
 from raftnode.client.errors import NotDone
 from raftnode.client.keys.paging import Paginator
 from raftnode.client.keys.reading import expect
-from raftnode.client.stats import LOGGER
+from raftnode.client.stats import LOGGER, log_warning
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, GetCaller, Read, Request
 from raftnode.wire.identity import parse_identity
@@ -38,6 +38,8 @@ class Store:
         self.stats = network.guard.stats
         self.stats.log_to(logging.getLogger(LOGGER).info)
         self._caller_name: str | None = "" if network.guard.trust is None else None
+        self._is_stale = False
+        """Whether the last local read came from a node without a leader."""
 
     def deadline(self, timeout: Duration | None) -> Deadline:
         """Return the deadline of a call that begins now."""
@@ -62,7 +64,16 @@ class Store:
         request, deadline = Read(0, kv.encode(query), consistency), self.deadline(timeout)
         with self.stats:
             answer = await with_permit(self.dispatcher, partial(self.dispatcher.call, request, deadline), deadline)
+            if consistency is Consistency.LOCAL:
+                self._warn_if_stale()
             return expect(answer.result, expected)
+
+    def _warn_if_stale(self) -> None:
+        """Log a warning when local reads begin to come from a node without a leader."""
+        reason = self.dispatcher.stale_reason
+        if reason and not self._is_stale:
+            log_warning(f"local reads may be stale: {reason}")
+        self._is_stale = bool(reason)
 
     async def call(self, request: Request[T], timeout: Duration | None) -> T:
         """Send any request to a node that can answer it."""

@@ -21,8 +21,8 @@ x-node: &node
   depends_on:
     setup: {condition: service_completed_successfully}
   healthcheck:
-    # The node answers, and the cluster has a leader.
-    test: [CMD-SHELL, "raftctl wait --leader --timeout 5s -e $$HOSTNAME:7001 --credentials /data/tls"]
+    # The node answers and is a member that is up, and the cluster has a leader.
+    test: [CMD-SHELL, "raftctl wait --leader --up $$HOSTNAME --timeout 5s -e $$HOSTNAME:7001 --credentials /data/tls"]
     interval: 10s
     timeout: 10s
     start_period: 30s

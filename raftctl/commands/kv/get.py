@@ -79,7 +79,7 @@ def _present(
             time = None
             result, unapplied = read(cluster, kv.Get(wanted), kv.GetResult, consistency)
     item = result.item
-    check_complete(ctx, unapplied, found=item is not None)
+    check_complete(ctx, cluster, consistency, unapplied, found=item is not None)
     if item is None and consistency == "local":
         raise NotFound(
             f"the node that answered has no key '{escape_key(wanted)}'",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from typing import NamedTuple
 
 from raftnode.wire.client import NodeStatus
@@ -39,3 +40,17 @@ class Membership(NamedTuple):
 def gets_entries(status: NodeStatus) -> bool:
     """Return whether a node can receive new entries, as far as its own status shows. A removed node has no leader."""
     return status.role == "leader" or (status.leader_address != "" and status.storage_state != "full")
+
+
+def find_leader(statuses: Collection[NodeStatus]) -> NodeStatus | None:
+    """Return the status of the node that says it leads, unless a node that it has not removed has a higher term."""
+    leader = max((status for status in statuses if status.role == "leader"), key=lambda s: s.term, default=None)
+    if leader is None or any(status.term > leader.term and not _is_removed(status, leader) for status in statuses):
+        return None
+    return leader
+
+
+def _is_removed(node: NodeStatus, leader: NodeStatus) -> bool:
+    """Return whether the leader's configuration lacks the node, and is not older than the node's own."""
+    is_listed = any(member.id == node.node_id for member in leader.members)
+    return not is_listed and node.configuration_index <= leader.configuration_index

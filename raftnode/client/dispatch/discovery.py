@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.membership import find_leader
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import HEAD_START_S, Answers, Round
 from raftnode.client.dispatch.network import ClientNetwork
@@ -362,10 +363,9 @@ class KnownNodes:
 
 
 def confirmed_leader(found: StatusAnswers) -> str:
-    """Return the address of a node that says it leads, in the highest term of all answers; "": none."""
-    top = max((a.status.term for a in found.answers.values()), default=0)
-    leading = (address for address, a in found.answers.items() if a.status.role == "leader" and a.status.term == top)
-    return next(leading, "")
+    """Return the address of the leader, if it has answered itself; "": none."""
+    leader = find_leader([answer.status for answer in found.answers.values()])
+    return next((address for address, answer in found.answers.items() if answer.status is leader), "")
 
 
 def reported_leader(found: StatusAnswers) -> str:
@@ -403,8 +403,7 @@ def _suffices(found: StatusAnswers) -> bool:
 
 def has_leader_and_majority(statuses: Sequence[NodeStatus]) -> bool:
     """Return whether the leader and a majority of its voters have answered: then its view of the others is current."""
-    top = max((s.term for s in statuses), default=0)
-    leader = next((s for s in statuses if s.role == "leader" and s.term == top), None)
+    leader = find_leader(statuses)
     if leader is None:
         return False
     voters = {m.id for m in leader.members if m.kind in ("voter", "outgoing")}

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
@@ -104,6 +104,8 @@ class Dispatcher:
         """The address of the last node that answered a request for any node."""
         self._check_node_at = 0.0
         """When to ask that node for its status, on the monotonic clock."""
+        self._leaderless = ("", "")
+        """The address of the last node that was checked, and why it knows no leader; "": it knows one."""
 
     @property
     def endpoints(self) -> list[str]:
@@ -320,8 +322,19 @@ class Dispatcher:
         """The address of the last node that answered such a request, or of the first to try; "": unknown."""
         return self._node
 
+    @property
+    def stale_reason(self) -> str:
+        """Why the answers of `node` may be arbitrarily old; "": it had a leader when it was last checked."""
+        address, reason = self._leaderless
+        if address != self._node or not reason:
+            return ""
+        return f"{address} has no leader ({reason}), and no better node answers"
+
     async def call_any(self, request: Request[T], deadline: Deadline, poll: LongPoll | None = None) -> T:
         """Send a request that any node can answer to a node that is up, and return the answer.
+
+        A node that gets entries is preferred. Only a first GetStatus goes to the endpoint's node in any case, because
+        it asks which node that is.
 
         For a long poll, the deadline only limits the search for a node, and starts again when its node is lost.
 
@@ -333,7 +346,9 @@ class Dispatcher:
         backoff = Backoff()
         while True:
             preferred = self._node
-            address = preferred or await self._find_any(deadline, poll, tried)
+            address, is_checked = (preferred, True) if preferred else await self._find_any(deadline, poll, tried)
+            if not is_checked and poll is None and not isinstance(request, GetStatus):
+                address, is_checked = await self._best_node(address, deadline, tried), True
             if poll is not None and not self._node:
                 # The answer may take long, and other long polls need not search until then.
                 self.start_at(address)
@@ -353,6 +368,8 @@ class Dispatcher:
             # Another call may have chosen a better node while this one waited.
             if not self._node:
                 self.start_at(address)
+                if not is_checked:
+                    self._check_node_at = time.monotonic()
             if not isinstance(answer, Failed):
                 return answer
             if not answer.code.is_temporary:
@@ -361,18 +378,29 @@ class Dispatcher:
             await self._pause(backoff, deadline, answer.message, f"{address}: {answer.message}")
 
     async def _check_node(self, deadline: Deadline) -> None:
-        """Prefer another node if this one gets no entries: its keys and its list of members become stale."""
-        address, self._check_node_at = self._node, time.monotonic() + CHECK_NODE_S
+        """Move to a better node, if there is one. Other calls skip the check only if the last one is recent."""
+        address, now = self._node, time.monotonic()
+        if now < self._check_node_at + CHECK_NODE_S:
+            self._check_node_at = now + CHECK_NODE_S
+        best = await self._best_node(address, deadline)
+        if best != address or self._node == address:
+            self.start_at(best)
+
+    async def _best_node(self, address: str, deadline: Deadline, tried: Container[str] = ()) -> str:
+        """Return `address`, unless its node gets no entries and another node does that was not `tried`."""
         status = await self.status_of(address, deadline)
-        if status is None or gets_entries(status):
-            return
+        if status is None:
+            return address
+        self._leaderless = address, "" if status.leader_id else status.no_leader_reason or "the reason is unknown"
+        if gets_entries(status):
+            return address
 
         def fit(found: StatusAnswers) -> list[str]:
-            return [other for other, answer in found.answers.items() if gets_entries(answer.status)]
+            return [a for a, answer in found.answers.items() if a not in tried and gets_entries(answer.status)]
 
         limit = deadline.capped(deadline.remaining() / 4)
-        if better := fit(await self.ask_others(address, GetStatus(0), limit, lambda found: bool(fit(found)))):
-            self.start_at(better[0])
+        better = fit(await self.ask_others(address, GetStatus(0), limit, lambda found: bool(fit(found))))
+        return better[0] if better else address
 
     def _lose_node(self, address: str) -> None:
         if self._node == address:
@@ -411,8 +439,10 @@ class Dispatcher:
             limit = IdleDeadline(wait_s + ATTEMPT_S, poll.until or Deadline(math.inf))
         return await self.network.call(address, request, limit, DIAL_S, poll)
 
-    async def _find_any(self, deadline: Deadline, poll: LongPoll | None, tried: Mapping[str, int]) -> str:
-        """Return the address of a node that answers. For a long poll, prefer a node that knows a leader.
+    async def _find_any(self, deadline: Deadline, poll: LongPoll | None, tried: Mapping[str, int]) -> tuple[str, bool]:
+        """Return the address of a node that answers, and whether it gets entries.
+
+        For a long poll, prefer a node that knows a leader.
 
         A node may give its status at once, and be slow with everything else. So prefer a node that was not `tried`, or
         the one with the fewest tries.
@@ -432,7 +462,7 @@ class Dispatcher:
             found = await (look() if poll is None else self.network.scope().poll_searches.do(look, deadline))
             if poll is not None and self._node and (found is None or not found.answers):
                 # The time ended in the queue, but a long poll before this one has found a node.
-                return self._node
+                return self._node, True
             if found is None:
                 raise await self._nodes.no_leader(deadline, "", "no node answers")
             self._note_leader(found)
@@ -441,7 +471,8 @@ class Dispatcher:
             if poll is not None:
                 poll.is_cut_off = not able
             if able or found.answers:
-                return min(able or found.answers, key=lambda address: tried.get(address, 0))
+                address = min(able or found.answers, key=lambda address: tried.get(address, 0))
+                return address, gets_entries(found.answers[address].status)
             await self._pause(backoff, deadline, "", "no node answers")
 
     async def _sleep(self, backoff: Backoff, deadline: Deadline) -> bool:

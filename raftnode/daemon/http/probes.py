@@ -70,6 +70,8 @@ class Probes:
         lag = node.leader_commit - node.last_applied
         if self._replica.is_stopping:
             return _answer(503, "the node is stopping")
+        if reason := self._replica.address_book.shut_out:
+            return _answer(503, reason)
         if node.leader_id is None:
             return _answer(503, "the node knows no leader")
         if self._replica.durability.cannot_store:

@@ -100,10 +100,14 @@ class AddressBook:
         """Why the members refuse this node: it was removed, or has lost its data; empty: they do not refuse it."""
 
     @property
+    def leader_id(self) -> NodeId | None:
+        """The leader that sends this node entries. The core still names one for a while after a removal."""
+        return None if self.shut_out else self._node.leader_id
+
+    @property
     def no_leader_reason(self) -> str:
         """Why no leader is known; empty if one is."""
-        reason = self._node.status().no_leader_reason
-        return self.shut_out or reason if reason else ""
+        return self.shut_out or self._node.status().no_leader_reason
 
     @property
     def own_name(self) -> str:

@@ -70,6 +70,7 @@ class StatusReport(Component):
             # Only here, because without a standing, clients take a recent contact as a sign that the member is up.
             members = [_with_health(self._with_calls(member), member_health.get(member.id)) for member in members]
         oldest, limit = self._snapshots.retention.oldest, self._snapshots.retention.limit
+        leader = self._address_book.leader_id
         return NodeStatus(
             cluster_id=identity.cluster_id,
             cluster_name=identity.cluster_name,
@@ -80,8 +81,8 @@ class StatusReport(Component):
             version=self._settings.version,
             role=core.role.value,
             term=core.current_term,
-            leader_id=core.leader_id,
-            leader_address=self._address_book.address_of(core.leader_id),
+            leader_id=leader,
+            leader_address=self._address_book.address_of(leader),
             commit_index=core.commit_index,
             applied_index=core.applied_index,
             first_log_index=self._log.first_index,
@@ -97,7 +98,7 @@ class StatusReport(Component):
             no_leader_reason=self._address_book.no_leader_reason,
             counters=dict(self._counters),
             cannot_dial=dict(self._connectivity.cannot_dial),
-            leader_contact_ms=None if core.leader_id is None else self._heard_ms(core.leader_id),
+            leader_contact_ms=None if leader is None else self._heard_ms(leader),
             tls=self._process.tls_status(),
             reload_failures=self._process.reload_failures(),
             priority=self._settings.priority,
