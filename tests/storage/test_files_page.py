@@ -243,6 +243,7 @@ FILE_STRUCTS: list[tuple[str, type[msgspec.Struct]]] = [
     *((struct.__name__, struct) for struct in (types.SnapshotPoint, types.LogEntry)),
     ("SnapshotHead", snapshot_file.SnapshotHead),
     ("Watermark", watermark.Watermark),
+    ("ConfigurationEntry", membership.ConfigurationEntry),
 ]
 """Configuration, KeyValue and Record are in protocol.md, which tests/wire/test_protocol_page.py checks."""
 

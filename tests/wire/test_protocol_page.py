@@ -21,7 +21,8 @@ from tests.wire.strategies import wire_structs
 
 PAGE = reference("protocol")
 STRUCTS = structs("protocol")
-NOT_ON_THE_WIRE = {"HardState", "SnapshotMeta", "SnapshotPoint", "ConfChange", "Request"}
+NOT_ON_THE_WIRE = {"HardState", "SnapshotMeta", "SnapshotPoint", "ConfChange", "Request", "ConfigurationEntry"}
+"""A ConfigurationEntry travels only as the data of an entry, and is in files.md."""
 
 
 @pytest.mark.parametrize(

@@ -94,7 +94,8 @@ def _to_stop(ctx: CommandContext, file: ClusterFile, names: Sequence[str]) -> li
     for node in unlisted:
         # Several copies of the file on one machine may each have a node of their own.
         if node not in removed and file.node(node.name) is None:
-            ctx.note(f"{node.name} is not in {file.path}, and keeps running; stop it: kill {locked_by(node.data_path)}")
+            pid = locked_by(node.data_path)
+            ctx.note(f"{node.name} is not in {file.path}, and keeps running; stop it: kill {pid}")
     listed = [name for name in names if file.node(name) or all(node.name != name for node in removed)]
     return [*(nodes_here(file, file.pick(listed)) if listed or not names else ()), *removed]
 

@@ -6,6 +6,7 @@ Another node may not know yet that the node has joined.
 from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
+from raftnode.client.connections.membership import find_leader
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.wire.client import GetStatus, NodeStatus
@@ -40,5 +41,5 @@ def ask_up_to_leader(endpoints: Sequence[str], seconds: float, trust: "TlsConfig
 
 def settled_leader(statuses: Iterable[NodeStatus], cluster_id: str) -> NodeStatus | None:
     """Return the cluster's leader if its list of members is committed. An uncommitted removal may be rolled back."""
-    leaders = (s for s in statuses if s.role == "leader" and s.cluster_id == cluster_id)
-    return next((s for s in leaders if s.configuration_index <= s.commit_index), None)
+    leader = find_leader([status for status in statuses if status.cluster_id == cluster_id])
+    return leader if leader is not None and leader.configuration_index <= leader.commit_index else None
