@@ -26,7 +26,7 @@ from raftnode.config.values import parse_positive_duration
 from raftnode.provisioning.format import format_node
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.data_dir import read_identity
-from raftnode.wire.address import parse_address, parse_member_address, parse_node_name, split_endpoints
+from raftnode.wire.address import parse_address, parse_member_address, parse_node_name, same_address, split_endpoints
 from raftnode.wire.files import expand_home
 from raftnode.wire.identity import NODE
 
@@ -94,15 +94,20 @@ def format_command(
     """Create the data directory for a voter of a new cluster.
 
     The command never overwrites data, and may run before every start. If the directory is already this node's, it
-    succeeds and changes nothing, even if the members have changed. Once the cluster has run, it refuses a new node or
-    one that has lost its data with exit code 6, and prints the 'raftnode join' command for it.
+    succeeds and changes nothing, even if the members have changed. The file must still list the node.
+
+    A node that comes later, or has lost its data, must run 'raftnode join' instead. If another node shows that the
+    cluster has run, format refuses such a node with exit code 6. If none answers, it cannot know that.
+
+    The file has a [cluster] with a name and an id, and a [[node]] with an id, a name and an address for each member:
+    see node.toml(5).
 
     Example: raftnode format --cluster-file cluster.toml --name n1 --data-dir /var/lib/raftnode
     """
-    from raftnode.daemon.start_check import check_first_start, has_run
+    from raftnode.daemon.start_check import ask_peers, check_first_start
 
     cluster = ClusterFile.load(cluster_file)
-    path, identity, changed = format_node(cluster, name, data_dir, check_first_start, has_run=has_run)
+    path, identity, changed = format_node(cluster, name, data_dir, check_first_start, ask_peers=ask_peers)
     node = f"node {identity.node_id} ({identity.node_name}) of cluster {identity.cluster_name}"
     say = "formatted" if changed else "was already formatted:"
     _say(f"{say} {path}: {node} {identity.cluster_id}; changed: {str(changed).lower()}")
@@ -163,11 +168,14 @@ def join(
     if not endpoints:
         raise typer.BadParameter("give at least one HOST:PORT", param_hint="--cluster")
     request = JoinRequest(endpoints, name, address, data_dir, observer, seconds, credentials)
-    node_id, changed, is_member, access, is_embedded = join(request)
+    node_id, changed, is_member, access, is_embedded, listed = join(request)
     say = "joined as" if changed else "is already a member, as" if is_member else "joined earlier as"
     _say(f"{name} {say} node {node_id}, in {data_dir}; changed: {str(changed).lower()}")
     if not is_member:
         _say(f"no leader answered, so it may have been removed since; see: raftctl member list {request.options}")
+    if listed and not same_address(listed, address):
+        move = f"raftctl member update {quote(name)} --address {quote(address)} {request.options}"
+        _say(f"its address is {listed}, and --address does not change that; to move it: {move}")
     own = data_dir / data_files.TLS
     if credentials is not None and not (own / "node.crt").exists():
         _say_certificate_is_missing(name, own, credentials, is_embedded=is_embedded)

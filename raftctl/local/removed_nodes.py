@@ -16,7 +16,6 @@ from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.dispatch.leader_search import ask_up_to_leader, settled_leader
 from raftnode.config import data_files
 from raftnode.config.cluster_file import NODE_ID_MAX, ClusterFile, ClusterNode
-from raftnode.provisioning.claim import is_of_cluster
 from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S
 from raftnode.provisioning.peer_records import readable_identity
 from raftnode.storage.data_dir import NodeIdentity
@@ -48,18 +47,14 @@ def unlisted_nodes(file: ClusterFile) -> list[ClusterNode]:
     return [
         ClusterNode(identity.node_id, identity.node_name, identity.address, path)
         for path, identity in found
-        if identity is not None
-        and identity.machine is None
-        and cluster_id in ("", identity.cluster_id)
-        and is_of_cluster(file, identity.cluster_id, identity.cluster_name)
+        if identity is not None and identity.machine is None and identity.cluster_id == cluster_id
     ]
 
 
 def non_members(file: ClusterFile, nodes: Sequence[ClusterNode], trust: TlsConfig | None) -> list[ClusterNode]:
     """Return those of these local nodes that were removed, and those without data that are not members."""
     identities = {node: readable_identity(Path(node.data_path)) for node in (*file.nodes, *nodes)}
-    known = (identity.cluster_id for node in nodes if (identity := identities[node]))
-    cluster_id = cluster_id_here(file) or next(known, "")
+    cluster_id = cluster_id_here(file)
     own = {node.data_path for node, i in identities.items() if i and i.cluster_id == cluster_id}
     # Starting a node whose directory is damaged, or of another cluster, reports that.
     judged = [n for n in nodes if n.data_path in own or not os.path.exists(Path(n.data_path, data_files.IDENTITY))]

@@ -91,6 +91,8 @@ class Joined(NamedTuple):
     """The SHA-256 of the leader's access.toml; "": it has none, or did not answer."""
     is_embedded: bool = False
     """Whether a program runs the node, and not `raftnode run`."""
+    listed_address: str = ""
+    """The address that the leader has for a node that joined earlier; "": unknown."""
 
 
 def join(request: JoinRequest) -> Joined:
@@ -99,7 +101,8 @@ def join(request: JoinRequest) -> Joined:
     trust = _trust(request)
     if identity is not None:
         leader = _check_same(request, trust, identity)
-        return Joined(identity.node_id, False, leader is not None, _access_of(leader), identity.machine is not None)
+        listed, is_embedded = _listed_address(leader, identity), identity.machine is not None
+        return Joined(identity.node_id, False, leader is not None, _access_of(leader), is_embedded, listed)
     lost = ""
 
     def left() -> tuple[str, str, str]:
@@ -167,10 +170,9 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
     cluster_id, name = identity.cluster_id, identity.node_name
     statuses = ask_up_to_leader(request.endpoints, MEMBERSHIP_CHECK_S, trust)
     leader = settled_leader(statuses.values(), cluster_id)
-    member = next((m for m in leader.members if m.id == identity.node_id), None) if leader else None
     claim = Claim(request.name, request.address)
     try:
-        found = difference(claim, identity, request.data_dir, member.address if member else "")
+        found = difference(claim, identity, request.data_dir, _listed_address(leader, identity))
     except DataDirError as error:
         raise data_dir_problem(error) from error
     if found:
@@ -189,7 +191,7 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
                 f"give the node a new --data-dir; or, if no node needs the old one, {_move(request.data_dir)}",
                 code="E_DATA_DIR",
             )
-    if leader is not None and member is None:
+    if leader is not None and all(member.id != identity.node_id for member in leader.members):
         raise errors.RefusedError(
             f"{name} was removed from the cluster, and {request.data_dir} holds its old data",
             f"node {identity.node_id} cannot rejoin; {name} can join as a new member, without its old data",
@@ -197,6 +199,10 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
             code="E_MEMBER_REMOVED",
         )
     return leader
+
+
+def _listed_address(leader: NodeStatus | None, identity: NodeIdentity) -> str:
+    return next((m.address for m in (leader.members if leader else ()) if m.id == identity.node_id), "")
 
 
 def _move(data_dir: Path) -> str:

@@ -1,7 +1,7 @@
 """Finds out what keeps a node from starting: its address, its ports, its files for TLS, or lost data."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -20,6 +20,7 @@ from raftnode.provisioning.lost_data import (
     AS_NEW_MEMBER,
     PEER_QUERY_TIMEOUT_S,
     LostData,
+    PeerRecord,
     check_never_ran,
     lost_data,
     no_data_advice,
@@ -108,9 +109,9 @@ def check_first_start(cluster: ClusterFile, node: ClusterNode, path: Path, tls: 
     check_never_ran(find_lost_data(cluster, node, path, tls), "formatting")
 
 
-def has_run(cluster: ClusterFile, node: ClusterNode, path: Path) -> bool:
-    """Return whether another voter than `node` has data of the cluster."""
-    return any(record.has_data for record in find_lost_data(cluster, node, path).peer_records.values())
+def ask_peers(cluster: ClusterFile, node: ClusterNode, path: Path) -> Iterable[PeerRecord]:
+    """Return what the other voters than `node` have, as far as they answer or are on this machine."""
+    return find_lost_data(cluster, node, path).peer_records.values()
 
 
 def lost_while_running(lost: DataDirLost, identity: NodeIdentity) -> CommandError:

@@ -1,12 +1,13 @@
 """Writes data directories: the identity of a node, its first configuration, and a node.toml to edit."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 
 from raftnode.cli_common.errors import CommandError, ConflictError, InternalError, NotFound, RefusedError, UsageError
-from raftnode.cli_common.text import did_you_mean, nearest
+from raftnode.cli_common.text import did_you_mean, name_list, nearest
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
@@ -14,6 +15,7 @@ from raftnode.config.settings import template
 from raftnode.config.system import locked_directory
 from raftnode.core.errors import StorageError
 from raftnode.provisioning.claim import Claim, difference
+from raftnode.provisioning.lost_data import PeerRecord
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.data_dir import (
     DataDirDamaged,
@@ -33,12 +35,12 @@ def format_node(
     data_dir: Path | None,
     check: Callable[[ClusterFile, ClusterNode, Path], None] | None = None,
     machine: StoredMachine | None = None,
-    has_run: Callable[[ClusterFile, ClusterNode, Path], bool] = lambda cluster, node, path: False,
+    ask_peers: Callable[[ClusterFile, ClusterNode, Path], Iterable[PeerRecord]] = lambda cluster, node, path: (),
 ) -> tuple[Path, NodeIdentity, bool]:
     """Format the data directory of the node `name`; return (directory, identity, whether it was written now).
 
     A directory that is this member's is left alone. `check` may refuse a new one. `machine` is that of an embedded
-    node. `has_run` finds out from the other nodes whether a cluster has run. Raises CommandError.
+    node. `ask_peers` finds out what the other voters have. Raises CommandError.
     """
     node = cluster.node(name)
     if node is None:
@@ -80,7 +82,8 @@ def format_node(
             return path, identity, True
         claim = Claim(node.name, node.address, cluster.name, cluster.given_id, node.id, cluster.voters)
         own = replace(cluster, id=present.cluster_id, given_id=present.cluster_id)
-        found = difference(claim, present, path, is_formed=lambda: has_run(own, node, path))
+        peers = cache(lambda: [peer for peer in ask_peers(own, node, path) if peer.has_data])
+        found = difference(claim, present, path, is_formed=lambda: bool(peers()))
     if found:
         raise ConflictError(
             f"{path} is formatted for another node or cluster",
@@ -89,8 +92,26 @@ def format_node(
             "correct the file, or use another --data-dir; format never overwrites a directory",
             code="E_DATA_DIR",
         )
+    if present.capacity == "voter" and set(present.configuration.voters) != {voter.id for voter in cluster.voters}:
+        _check_one_cluster(cluster, present, peers())
     leave_template(path)
     return path, present, False
+
+
+def _check_one_cluster(cluster: ClusterFile, identity: NodeIdentity, peers: Iterable[PeerRecord]) -> None:
+    """Raise ConflictError if nodes were formatted from a later file while no founder answered, and elected a leader."""
+    rivals = {
+        peer.node_id for peer in peers if peer.founders not in (frozenset(), frozenset(identity.configuration.voters))
+    }
+    if rivals:
+        names = name_list(node.name for node in cluster.nodes if node.id in rivals)
+        raise ConflictError(
+            f"a second cluster with the id {identity.cluster_id} runs at {names}",
+            f"it was formatted with other first members than {identity.node_name}; both would accept writes",
+            "save what was written to the second cluster, stop it, and move its data away; then start this node, and "
+            "add the others with join, not format: see ADD A NODE BY HAND in raft-operations(7)",
+            code="E_DATA_DIR",
+        )
 
 
 @denials_explained()

@@ -37,6 +37,8 @@ class PeerRecord(NamedTuple):
     runs: bool
     has_other_id: bool = False
     """Whether the cluster was formed from an earlier version of a file without an id, and so has another one."""
+    founders: frozenset[int] = frozenset()
+    """The ids of the first members with which the node was formatted; empty: unknown."""
 
     def has_lost(self, node_id: int) -> bool:
         """Return whether this record shows that the node had data, is no member, or would form another cluster."""
@@ -53,7 +55,14 @@ def peer_record_of(status: NodeStatus, cluster_id: str) -> PeerRecord:
     known = {member.id: member.instance_id for member in status.members}
     # A node of 0.1.0 reports its instance id, not a digest.
     instance = "" if status.is_first_release else status.instance_id
-    return PeerRecord(status.node_id, instance, known, status.last_log_index > 0, True, cluster_id != status.cluster_id)
+    # Until the members change, a founder has its first configuration. A node that joins is no voter in its own.
+    is_first = not status.configuration_index and any(
+        m.id == status.node_id and m.kind == "voter" for m in status.members
+    )
+    has_data, has_other_id = status.last_log_index > 0, cluster_id != status.cluster_id
+    return PeerRecord(
+        status.node_id, instance, known, has_data, True, has_other_id, frozenset(known if is_first else ())
+    )
 
 
 @dataclass(frozen=True)

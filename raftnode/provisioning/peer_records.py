@@ -95,4 +95,5 @@ def _peer_record(path: Path, identity: NodeIdentity, cluster_id: str) -> PeerRec
         # It was used, so some data can probably be saved.
         has_data = True
     instance, has_other_id = public_instance(identity.instance_id), identity.cluster_id != cluster_id
-    return PeerRecord(identity.node_id, instance, known, has_data, runs=False, has_other_id=has_other_id)
+    first = frozenset(identity.configuration.voters if identity.capacity == "voter" else ())
+    return PeerRecord(identity.node_id, instance, known, has_data, False, has_other_id, first)

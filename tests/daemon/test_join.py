@@ -5,6 +5,7 @@ import hashlib
 import os
 import subprocess
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import msgspec
@@ -13,7 +14,7 @@ import pytest
 from raftnode import commands
 from raftnode.cli_common.errors import ConflictError, NotAllowedError, RefusedError, UsageError
 from raftnode.daemon.join import JoinRequest, join
-from raftnode.storage.data_dir import format_data_dir, read_identity
+from raftnode.storage.data_dir import DataDir, format_data_dir, read_identity
 from raftnode.wire import client as wire
 from raftnode.wire.tls import Credentials
 from tests.support.certificates import authority
@@ -157,3 +158,16 @@ def test_a_member_keeps_its_directory_at_another_address(cluster: FakeCluster, t
     cluster.members = [msgspec.structs.replace(m, address="[0::1]:2") if m.id == 4 else m for m in cluster.members]
     for asked in (moved, dataclasses.replace(first, address="localhost:1")):
         assert join(asked)[:3] == (4, False, True)
+
+
+def test_another_address_in_the_boot_line_does_not_move_a_member(
+    cluster: FakeCluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    authority().issue(tmp_path / "data" / "tls", "raft://demo/node/n4")
+    commands.join(cluster.endpoints, "n4", "127.0.0.1:1", tmp_path / "data")
+    with closing(DataDir.open(tmp_path / "data")) as data_dir:
+        data_dir.next_boot()
+    commands.join(cluster.endpoints, "n4", "localhost:1", tmp_path / "data")
+    assert "member update" not in "".join(capsys.readouterr())
+    commands.join(cluster.endpoints, "n4", "127.0.0.1:2", tmp_path / "data")
+    assert "raftctl member update n4 --address 127.0.0.1:2 -e" in "".join(capsys.readouterr())

@@ -2,7 +2,7 @@
 
 import os
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, nullcontext
 from dataclasses import replace
 from pathlib import Path
 
@@ -11,8 +11,12 @@ import pytest
 from raftnode.cli_common.errors import ConflictError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
 from raftnode.config.data_files import WATERMARK_BOOT
+from raftnode.core.membership import make_configuration
 from raftnode.provisioning import format as formats
+from raftnode.provisioning.lost_data import PeerRecord, peer_record_of
 from raftnode.storage.data_dir import DataDir, NodeIdentity, format_data_dir
+from raftnode.wire.client import MemberStatus
+from tests.support.fake_node import make_status
 
 
 def test_commands_that_format_one_directory_at_the_same_time_agree(
@@ -78,7 +82,39 @@ def test_a_directory_that_has_run_stays_its_members(
 def test_a_founder_may_start_first_after_the_others_have_grown_the_cluster(tmp_path: Path) -> None:
     first, grown = file_of(N1, N2), file_of(N1, N2, ClusterNode(3, "n3", "[::1]:7003", None))
     formats.format_node(first, "n1", tmp_path)
-    assert not formats.format_node(grown, "n1", tmp_path, has_run=lambda cluster, *_: cluster.id == first.id)[2]
+    n2 = PeerRecord(2, "", {}, has_data=True, runs=True, founders=frozenset((1, 2)))
+    assert not formats.format_node(grown, "n1", tmp_path, ask_peers=lambda own, *_: [n2] * (own.id == first.id))[2]
+
+
+@pytest.mark.parametrize(
+    ("kind", "configuration_index", "last_log_index", "is_rival"),
+    [("voter", 0, 5, True), ("voter", 4, 5, False), ("learner", 0, 5, False), ("voter", 0, 0, False)],
+    ids=["formatted later", "joined", "still joining", "no leader yet"],
+)
+def test_a_founder_does_not_start_beside_a_second_cluster_with_its_id(
+    tmp_path: Path, kind: str, configuration_index: int, last_log_index: int, is_rival: bool
+) -> None:
+    """n2 and n3 were added to the file, and formatted while n1 was down. Both sides acknowledged writes."""
+    formats.format_node(file_of(N1, given_id="id"), "n1", tmp_path)
+    with closing(DataDir.open(tmp_path)) as data_dir:
+        data_dir.next_boot()
+    grown = file_of(N1, N2, ClusterNode(3, "n3", "[::1]:7003", None), given_id="id")
+    members = [MemberStatus(n.id, n.name, n.address, kind if n is N2 else "voter") for n in grown.nodes]
+    n2 = make_status(
+        2, members, cluster_id="id", configuration_index=configuration_index, last_log_index=last_log_index
+    )
+    with (
+        pytest.raises(ConflictError, match="a second cluster with the id id runs at n2") if is_rival else nullcontext()
+    ):
+        formats.format_node(grown, "n1", tmp_path, ask_peers=lambda *_: [peer_record_of(n2, "id")])
+
+
+def test_the_leader_chooses_the_id_of_a_node_that_joins_whatever_the_file_says(tmp_path: Path) -> None:
+    file = file_of(N1, N2, given_id="id")
+    own = {"node_id": 7, "node_name": "n2", "address": N2.address, "capacity": "learner"}
+    configuration = make_configuration([1], learners=[7])
+    format_data_dir(tmp_path, cluster_id="id", cluster_name="demo", configuration=configuration, **own)
+    assert formats.format_node(file, "n2", tmp_path)[1].node_id == 7
 
 
 def test_another_spelling_is_the_same_address_before_the_first_start_too(tmp_path: Path) -> None:

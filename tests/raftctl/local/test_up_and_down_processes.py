@@ -10,6 +10,7 @@ import pytest
 
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.processes import lock_held
+from raftnode import commands
 from raftnode.client.deadline import Deadline
 from raftnode.testing.nodes import READY_SECONDS
 from tests.raftctl.conftest import Cli
@@ -114,5 +115,22 @@ def test_down_spares_a_removed_node_of_another_cluster(cli: Cli, made: Path, tmp
     other.write_text(other.read_text().replace(f'id = "{load_cluster_file(str(other)).id}"', ""))
     assert cli("cluster up -f", str(made)).code == 0
     assert cli("member remove n3 --yes -e", endpoints(made)).code == 0
-    got = cli("cluster down -f", str(other))
-    assert (got.code, got.err, running(made)) == (0, "", ["n1", "n2", "n3"])
+    for _ in range(2):
+        got = cli("cluster down -f", str(other))
+        assert (got.code, got.err, running(made)) == (0, "", ["n1", "n2", "n3"])
+        # Then only the name is left to go by.
+        shutil.rmtree(other.parent / "data", ignore_errors=True)
+
+
+def test_a_node_that_joined_after_the_last_known_change_is_a_member(cli: Cli, made: Path) -> None:
+    """n4 has never run, and only n3 is on its machine, whose log ends before n4 was added."""
+    assert cli("cluster up -f", str(made)).code == 0
+    assert cli("member drain n2 -e", endpoints(made)).code == 0
+    assert cli("member undrain n2 -e", endpoints(made)).code == 0
+    assert cli("cluster down --node n3 -f", str(made)).code == 0
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    commands.join(endpoints(made), "n4", address, made.parent / "data" / "n4", timeout=f"{READY_SECONDS}s")
+    assert cli("cluster down -f", str(made)).code == 0
+    text = made.read_text().replace("data/n1", "elsewhere/n1").replace("data/n2", "elsewhere/n2")
+    made.write_text(f'{text}[[node]]\nid = 4\nname = "n4"\naddress = "{address}"\ndata_dir = "data/n4"\n')
+    assert cli("cluster up --dry-run -o json --node n4 -f", str(made)).json["would_start"] == ["n4"]
