@@ -59,7 +59,7 @@ def test_a_late_first_start_works_and_a_wiped_node_comes_back_only_as_a_new_memb
             assert not (tmp_path / "b").exists()
 
             await a.remove_member("b")
-            with pytest.raises(NodeFailed, match="b has lost its data"):
+            with pytest.raises(NodeFailed, match=r"b is not a member.*join="):
                 await start(nodes, "b", **given["b"])
             b = await start(nodes, "b", join=nodes.members["a"], address=nodes.members["b"], **given["b"])
             await a.add_member("b", nodes.members["b"])
