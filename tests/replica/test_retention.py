@@ -3,6 +3,7 @@
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -15,6 +16,7 @@ from raftnode.storage.wal_open import segment_path
 from raftnode.wire import client as wire
 from raftnode.wire.digests import log_digest_input
 from tests.support.replicas import DATA, SETTINGS, Cluster, add_learner, change, local_value, put, remove
+from tests.support.scale import CLOCK_SEEDS
 
 RETAIN = 40.0
 WRITES = 10
@@ -82,6 +84,14 @@ class Lone:
         self.node.fs.capacity_bytes = (used + PAST_MARGIN_BYTES + 4 * snapshot + size) * 10 // 9
 
 
+@pytest.fixture
+def short_confirmation(monkeypatch: pytest.MonkeyPatch) -> float:
+    """As with the defaults, it is a small part of RETAIN."""
+    monkeypatch.setattr("raftnode.replica.snapshots.retention.CONFIRM_SECONDS", 4.0)
+    return 4.0
+
+
+@pytest.mark.usefixtures("short_confirmation")
 def test_the_past_covers_its_time_with_few_snapshots_through_backups_and_restarts() -> None:
     lone, times = Lone(), {0: 0.0}
     for number in range(40):
@@ -158,17 +168,54 @@ def test_the_status_says_whether_the_present_survives_the_next_snapshot(budget: 
     assert (status.retains_past, lone.past < status.applied_index) == (expected, expected)
 
 
-@pytest.mark.parametrize("at_start", [False, True])
-def test_a_clock_that_was_ahead_is_named_as_the_cause(at_start: bool) -> None:
+@pytest.mark.parametrize(("restarts", "seconds", "is_cut"), [(False, 9, False), (True, 3, False), (True, 9, True)])
+def test_a_clock_that_is_ahead_for_long_cuts_only_what_an_earlier_run_has_left(
+    short_confirmation: float, restarts: bool, seconds: float, is_cut: bool
+) -> None:
     lone = Lone()
     newest = lone.back_up(3)
     lone.node.set_clock(wall_offset=1e6)
-    if at_start:
+    if restarts:
         lone.restart()
-    lone.cluster.run_for(3)
+    lone.cluster.run_for(seconds)
     lone.node.set_clock(wall_offset=0)
     lone.cluster.run_for(2)
-    assert (lone.past, lone.causes, lone.limit) == (newest, ["clock"], "clock")
+    assert (lone.past, lone.causes, lone.limit) == ((newest, ["clock"], "clock") if is_cut else (0, [], ""))
+
+
+@pytest.mark.parametrize("seed", range(CLOCK_SEEDS))
+def test_a_clock_that_jumps_and_returns_neither_cuts_nor_pins_the_past(short_confirmation: float, seed: int) -> None:
+    """Snapshots get wrong times, and the node restarts, also while its clock is wrong."""
+    rng, lone, times = Random(seed), Lone(), {0: 0.0}
+
+    def back_up() -> None:
+        index = lone.back_up()
+        times[index] = lone.cluster.clock.now
+        if rng.random() < 0.15:
+            lone.restart()
+
+    for _ in range(25):
+        if rng.random() < 0.3:
+            lone.node.set_clock(wall_offset=rng.choice([-1e7, -2 * RETAIN, 1e7]))
+            back_up()
+            lone.cluster.run_for(1.5)
+            lone.node.set_clock(wall_offset=0)
+        lone.cluster.run_for(3)
+        back_up()
+        lone.cluster.run_for(3)
+        assert not lone.past or RETAIN - 1 <= lone.cluster.clock.now - times[lone.past] <= 2 * RETAIN
+    assert (lone.past > 0, lone.causes) == (True, [])
+
+
+def test_a_short_retain_is_also_the_time_for_which_an_inherited_base_must_look_old() -> None:
+    lone = Lone()
+    newest = lone.back_up(3)
+    lone.node.set_clock(wall_offset=1e6)
+    lone.restart()
+    lone.cluster.run_for(RETAIN - 5)
+    assert lone.past == 0
+    lone.cluster.run_for(7)
+    assert lone.past == newest
 
 
 def test_clients_read_the_archive_like_the_rest_of_the_log() -> None:

@@ -42,6 +42,16 @@ def absence(world: "PastWorld") -> bool:
     return True
 
 
+def wrong_boot(world: "PastWorld") -> bool:
+    """A machine boots with its clock far ahead, which is corrected a while later."""
+    if not world.dead():
+        return False
+    node = world.cluster.nodes[world.rng.choice(world.dead())]
+    node.set_clock(wall_offset=1e6)
+    world.cluster.clock.after(world.rng.choice([0.1, 0.3, 0.6]), node.set_clock)
+    return True
+
+
 def low_disk(world: "PastWorld") -> bool:
     """A disk's free space lies near the point where backups stop, or where the past shrinks, for a while."""
     node = world.some_node()
@@ -106,7 +116,8 @@ class PastWorld(DamagedWorld):
         # Any four consecutive seeds have each combination of wrong clocks and small disks.
         clocks, disks = seed % 2, seed // 2 % 2
         self._faults |= {
-            "clock jump": (150 * clocks, clock_jump),
+            "clock jump": (100 * clocks, clock_jump),
+            "wrong boot": (100 * clocks, wrong_boot),
             "clock skew": (6 * clocks, clock_skew),
             "full disk": (25 * disks, full_disk),
             "low disk": (45 * disks, low_disk),
@@ -134,6 +145,7 @@ class PastWorld(DamagedWorld):
             patch.setattr(catch_up, "ENTRIES_AT_ONCE", self.rng.choice([1, 3, 50]))
             patch.setattr(catch_up, "WINDOW_REQUESTS", self.rng.choice([2, 16]))
             patch.setattr(disk_space, "PAST_MARGIN_BYTES", MARGIN_BYTES)
+            patch.setattr(retention, "CONFIRM_SECONDS", 0.05)
             patch.setattr(retention, "REVIEW_SECONDS", 0.05)
             patch.setattr(retention, "INDEXING_REST_SECONDS", 0.001)
             yield
@@ -148,7 +160,7 @@ class PastWorld(DamagedWorld):
     def _fault(self) -> None:
         super()._fault()
         past = self.past
-        past.has_wrong_clock = bool(self.happened["clock jump"] or self.happened["clock skew"])
+        past.has_wrong_clock = any(self.happened[fault] for fault in ("clock jump", "clock skew", "wrong boot"))
         for node in self.cluster.nodes.values():
             if node.id in self.flipped:
                 past.causes[node.id].add(PastLimit.DAMAGE)

@@ -173,6 +173,9 @@ OPERATOR_SEEDS = counted(4, 60)
 OPERATOR_STORIES = scaled(2, 4)
 """The stories of each team. A seed's first stories are the same in both runs."""
 
+CLOCK_SEEDS = counted(8, 400)
+"""Logs and retained pasts whose clocks jump and return (tests/raftctl/log, tests/replica/test_retention.py)."""
+
 BOOT_SEEDS = counted(3, 40)
 """Histories of members whose nodes run their boot lines after each step (tests/provisioning)."""
 

@@ -34,6 +34,9 @@ INDEXING_REST_SECONDS: Final = 0.02
 URGENT_REST_SECONDS: Final = 0.002
 """The pause between two steps of indexing, if a review needs a place in the archive; the second on a low disk."""
 
+CONFIRM_SECONDS: Final = 3600.0
+"""How long a base must look too old before it counts as that. A wrong clock is usually corrected sooner."""
+
 STEPS: Final = 4
 """Bases are apart by at least this fraction of the time, or of the budget."""
 
@@ -50,6 +53,10 @@ class Base:
     stored: StoredSnapshot | None
     known_since: float
     """When this process took or found it, on the monotonic clock."""
+    is_inherited: bool = False
+    """Whether it was found at the start, so that only the time of day gives its whole age."""
+    looks_old_since: float = math.inf
+    """Since when the time of day has called it too old without a break, on the monotonic clock."""
     age_then: float = 0.0
     """Its age at `known_since`, according to the time of day."""
     position: int = -1
@@ -64,13 +71,21 @@ class Base:
             return 0.0
 
 
-def young_enough(bases: Sequence[Base], since: float) -> Sequence[Base]:
-    """Return the bases from the oldest that is needed to replay the time after `since`. The oldest comes first."""
-    first = 0
-    # The base itself must be old too, because the clock may have gone backwards.
-    while first + 1 < len(bases) and max(bases[first].time, bases[first + 1].time) <= since:
-        first += 1
-    return bases[first:]
+def count_old(bases: Sequence[Base], retain: float, now: float, time_of_day: float) -> int:
+    """Return how many of the first bases are older than `retain`, and note which ones look so. `now` is monotonic.
+
+    A base is old if a later one is. The time of day counts only for what an earlier process has left, and only once it
+    has said the same for a while. A time in the future, or before that of an earlier base, says nothing.
+    """
+    count, latest = 0, -math.inf
+    for number, base in enumerate(bases, 1):
+        is_credible = base.is_inherited and latest <= base.time <= time_of_day
+        latest = base.time if is_credible else latest
+        looks_old = is_credible and base.time <= time_of_day - retain
+        base.looks_old_since = min(base.looks_old_since, now) if looks_old else math.inf
+        if now - base.known_since >= retain or now - base.looks_old_since >= min(retain, CONFIRM_SECONDS):
+            count = number
+    return count
 
 
 def within_budget(
@@ -78,11 +93,11 @@ def within_budget(
 ) -> list[Base]:
     """Return the oldest base that fits into `budget` with the archive after it, and a few later bases."""
     chosen: list[Base] = []
-    room = 0
+    room, interval = 0, seconds / STEPS
     for base in bases:
         if not chosen:
             room = budget - log_bytes(base)
-        elif base.time - chosen[-1].time < seconds / STEPS and base.position - chosen[-1].position < budget / STEPS:
+        elif base.position - chosen[-1].position < budget / STEPS and abs(base.time - chosen[-1].time) < interval:
             continue
         if size(base) <= room:
             chosen.append(base)
@@ -170,7 +185,7 @@ class Retention(Component):
             self._give_up()
 
     def _found(self, index: int, created_at: str, stored: StoredSnapshot | None) -> Base:
-        base = Base(index, created_at, stored, self._clock())
+        base = Base(index, created_at, stored, self._clock(), is_inherited=True)
         base.age_then = max(self._wall_clock() - base.time, 0.0)
         return base
 
@@ -275,13 +290,14 @@ class Retention(Component):
             return False
         self.size_bytes = end - begin + sum(map(self._snapshot_bytes, self._pinned))
         budget = self._budget = self._find_budget()
-        since = self._wall_clock() - settings.snapshot_retain
-        wanted = young_enough(self._bases, since)
+        old = self._bases[: count_old(self._bases, settings.snapshot_retain, self._clock(), self._wall_clock())]
+        # The last old base is needed to replay the time after it.
+        wanted = self._bases[max(len(old) - 1, 0) :]
         chosen = within_budget(
             wanted, budget, settings.snapshot_retain, lambda base: max(end - base.position, 0), self._snapshot_bytes
         )
 
-        start = self._archive_start(chosen, since)
+        start = self._archive_start(chosen, old)
         if start is None or not wal.discard_archive(start):
             return False
         # Without a pin, the store could remove a base that `oldest` still names: it counts damaged files for `keep`.
@@ -295,7 +311,7 @@ class Retention(Component):
             self._note_cut(oldest, PastLimit.BUDGET)
         return True
 
-    def _archive_start(self, chosen: Sequence[Base], since: float) -> int | None:
+    def _archive_start(self, chosen: Sequence[Base], old: Sequence[Base]) -> int | None:
         """Return after which entry the archive should begin; None: the archive needs more steps of indexing.
 
         Entries before the oldest base cannot be replayed, but can be read. They stay if they fit into the budget.
@@ -305,7 +321,7 @@ class Retention(Component):
             return archive.end.index
         base = chosen[0]
         starts = [max(base.index - self._settings.snapshot_trailing, archive.start.index), base.index]
-        if base.time > since:
+        if base not in old:
             # An earlier base was lost, for example to damage. The entries after that are not too old.
             starts.insert(0, archive.start.index)
         room = self._budget - sum(map(self._snapshot_bytes, chosen))
