@@ -1,15 +1,16 @@
-"""The time range of --since and --until."""
+"""The times that an operator types: --since, --until and --at."""
 
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.output.output import note
 from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import quote
 from raftnode.config.values import parse_duration
 
 WHEN: Final = "10m, 03:10, yesterday, 2026-11-23T03:10:00Z"
@@ -29,6 +30,20 @@ _TIME_OF_DAY: Final = re.compile(r"(\d?\d):(\d\d)(?::(\d\d))?")
 _DAY: Final = re.compile(rf"(today|yesterday)(?:[ T]{_TIME_OF_DAY.pattern})?", re.IGNORECASE)
 """Without a time of day, it is where the day begins."""
 _CURSOR: Final = re.compile(r"\d{1,19}:\d{1,19}(,\d{1,19}:\d{1,19})*", re.ASCII)
+_TWO_NUMBERS: Final = re.compile(r"(\d?\d)\.(\d\d)")
+"""A number of seconds, but much of Europe writes a time or a date like this."""
+_OTHER_SEPARATOR: Final = re.compile(
+    r"(?P<start>(?P<day>[\d-]{7,9}\d\D)\d\d(?::\d\d(?=[.,]))?)[.,-](?P<end>\d\d(?!\d).*)"
+)
+"""A date with a time such as 14.30 or 14-15, which Python reads as 14:00 with a fraction or with a zone."""
+_HAS_TIME: Final = re.compile(r":|\d[ T]\d", re.IGNORECASE)
+
+
+class _Reading(NamedTuple):
+    """One of several meanings of a text, and a text that has only this one."""
+
+    meaning: str
+    spelling: str
 
 
 @dataclass(frozen=True)
@@ -47,7 +62,13 @@ def chosen_range(ctx: CommandContext, since: str | None, until: str | None, *, c
     """Return the range of the two options, and say in which zone a time without one is. Raises UsageError."""
     range = parse_range(since, until, ctx.now, cursors=cursors)
     for option, text, moment in (("--since", since, range.since), ("--until", until, range.until)):
-        if text is not None and moment is not None:
+        if text is None or moment is None:
+            continue
+        parsed = _parse(option, text, ctx.now, range.since if option == "--until" else None)
+        if readings := _readings(text, parsed, ctx.now):
+            taken = f"{option} {quote(text)} is taken as {readings[0].meaning}"
+            note(f"warning: {taken}; {_how_to_write(option, readings)}")
+        else:
             _note_zone(option, text, moment)
     return range
 
@@ -57,11 +78,44 @@ def chosen_moment(ctx: CommandContext, text: str) -> float:
     if text.isdigit() and not _DATE.fullmatch(text):
         why = "it may be a revision or a number of seconds"
         raise UsageError(f"--at cannot be {text}", why, f"write --revision {text}, or --at {text}s")
+    if readings := _readings(text, _parse("--at", text, ctx.now), ctx.now):
+        why = "it may be " + ", or ".join(reading.meaning for reading in readings)
+        raise UsageError(f"--at {quote(text)} is ambiguous", why, _how_to_write("--at", readings), code="E_AMBIGUOUS")
     moment = _moment("--at", text, ctx.now)
     if moment > ctx.now:
         raise UsageError(f"--at {text} is in the future", f"the local time is {_local(ctx.now)}", f"write {WHEN}")
     _note_zone("--at", text, moment)
     return moment
+
+
+def _readings(text: str, parsed: datetime | float, now: float) -> list[_Reading]:
+    """Return what a text may mean, beginning with `parsed`; nothing if it has only one meaning."""
+    if not isinstance(parsed, datetime):
+        if not (found := _TWO_NUMBERS.fullmatch(text)):
+            return []
+        one, other = int(found[1]), int(found[2])
+        age = _Reading(f"{float(text):g} seconds ago", f"{text}s")
+        if one < 24 and other < 60:
+            return [age, _Reading("a time of day", f"{found[1]}:{found[2]}")]
+        date = f"{datetime.fromtimestamp(now).year}-{other:02}-{one:02}"
+        return [age, _Reading("a date", date)] if one <= 31 and 1 <= other <= 12 else []
+    if found := _OTHER_SEPARATOR.fullmatch(text):
+        meant = f"{found['start']}:{found['end']}"
+        return [_Reading(parsed.timetz().isoformat(), parsed.isoformat()), _Reading(meant[len(found["day"]) :], meant)]
+    first, second = parsed.timestamp(), parsed.replace(fold=1).timestamp()
+    # A day has only one beginning, and the second pass may still be ahead.
+    if first == second or first <= now < second or not _HAS_TIME.search(text):
+        return []
+    sides = ("before", "after") if first < second else ("after", "before")
+    local = [datetime.fromtimestamp(moment).astimezone() for moment in (first, second)]
+    return [
+        _Reading(f"{each:%H:%M} {side} the clocks change", each.isoformat())
+        for each, side in zip(local, sides, strict=True)
+    ]
+
+
+def _how_to_write(option: str, readings: Sequence[_Reading]) -> str:
+    return "; ".join(f"for {meaning}, write {option} {quote(spelling)}" for meaning, spelling in readings)
 
 
 def _note_zone(option: str, text: str, moment: float) -> None:
@@ -101,6 +155,14 @@ def format_cursor(positions: dict[int, int]) -> str:
 
 def _moment(option: str, text: str, now: float, begin: float | None = None, *, cursors: bool = False) -> float:
     """Return the seconds since the epoch. A time without a zone is local. `begin`: what --since means, for --until."""
+    parsed = _parse(option, text, now, begin, cursors=cursors)
+    return parsed.timestamp() if isinstance(parsed, datetime) else parsed
+
+
+def _parse(
+    option: str, text: str, now: float, begin: float | None = None, *, cursors: bool = False
+) -> datetime | float:
+    """Return a time as it was typed, or the moment of an age. Raises UsageError."""
     if re.fullmatch("0[0-9]{3}", text):
         raise UsageError(
             f"{option} {text} may be a time or a number of seconds",
@@ -109,17 +171,20 @@ def _moment(option: str, text: str, now: float, begin: float | None = None, *, c
         )
     try:
         if _DATE.fullmatch(text):
-            return datetime.fromisoformat(text.upper()).timestamp()
+            moment = datetime.fromisoformat(text.upper())
+            # The first and the last years have no timestamp.
+            moment.timestamp()
+            return moment
         today = datetime.fromtimestamp(now)
         if found := _DAY.fullmatch(text):
             day, *time = found.groups()
-            return (_at(today, time) - timedelta(days=day.lower() == "yesterday")).timestamp()
+            return _at(today, time) - timedelta(days=day.lower() == "yesterday")
         if found := _TIME_OF_DAY.fullmatch(text):
             moment = _at(today, found.groups())
             before = moment - timedelta(days=1)
             is_near = option == "--until" and moment - today <= AHEAD
-            is_today = moment <= today or is_near or (begin is not None and before.timestamp() < begin)
-            return (moment if is_today else before).timestamp()
+            is_today = moment.timestamp() <= now or is_near or (begin is not None and before.timestamp() < begin)
+            return moment if is_today else before
         return now - parse_duration(text)
     except (ValueError, OverflowError):
         cursor = ", or the cursor of an event" if cursors else ""
@@ -129,9 +194,9 @@ def _moment(option: str, text: str, now: float, begin: float | None = None, *, c
 
 
 def _at(day: datetime, time: Sequence[str | None]) -> datetime:
-    """Return this hour, minute and second of a day."""
+    """Return this hour, minute and second of a day; the first one, if the clocks change."""
     hour, minute, second = (int(part or 0) for part in time)
-    return day.replace(hour=hour, minute=minute, second=second, microsecond=0)
+    return day.replace(hour=hour, minute=minute, second=second, microsecond=0, fold=0)
 
 
 def _lacks_zone(text: str) -> bool:

@@ -1,0 +1,70 @@
+"""A typed time with two meanings is refused by --at. --since and --until take one, and warn."""
+
+import re
+import shlex
+import time
+from collections.abc import Iterator
+from datetime import datetime
+
+import pytest
+
+from raftctl.cli.time_range import parse_range
+from tests.raftctl.conftest import Cli
+from tests.raftctl.past import LoggedCluster
+
+NIGHT = datetime.fromisoformat("2026-10-25T05:00:00+01:00").timestamp()
+"""Summer time has ended at 03:00."""
+
+
+@pytest.fixture(autouse=True)
+def berlin(monkeypatch: pytest.MonkeyPatch, logged: LoggedCluster) -> Iterator[None]:
+    logged.write_at(1)
+    with monkeypatch.context() as patch:
+        patch.setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3")
+        patch.setattr(time, "time", lambda: NIGHT)
+        time.tzset()
+        yield
+    time.tzset()
+
+
+@pytest.mark.parametrize(
+    ("text", "spellings"),
+    [
+        ("14.30", ["14.30s", "14:30"]),
+        ("3.10", ["3.10s", "3:10"]),
+        ("24.10", ["24.10s", "2026-10-24"]),
+        ("2026-10-24 14.30", ["2026-10-24T14:00:00.300000", "2026-10-24 14:30"]),
+        ("2026-10-24T14,30Z", ["2026-10-24T14:00:00.300000+00:00", "2026-10-24T14:30Z"]),
+        ("2026-10-24 14:30.15", ["2026-10-24T14:30:00.150000", "2026-10-24 14:30:15"]),
+        ("2026-10-23_14-15", ["2026-10-23T14:00:00-15:00", "2026-10-23_14:15"]),
+        ("02:30", ["2026-10-25T02:30:00+02:00", "2026-10-25T02:30:00+01:00"]),
+        ("today 02:00", ["2026-10-25T02:00:00+02:00", "2026-10-25T02:00:00+01:00"]),
+        ("2026-10-25 02:59:59", ["2026-10-25T02:59:59+02:00", "2026-10-25T02:59:59+01:00"]),
+        ("2026-03-29 02:30", ["2026-03-29T03:30:00+02:00", "2026-03-29T01:30:00+01:00"]),
+    ],
+)
+def test_both_readings_are_named_with_a_spelling_that_works(cli: Cli, text: str, spellings: list[str]) -> None:
+    for command in ("kv export", "kv restore k --overwrite --yes", "snapshot save -"):
+        got = cli(f"{command} -o json --at", text)
+        assert (got.code, got.out, got.error) == (2, "", "E_AMBIGUOUS")
+    assert [shlex.split(found)[0] for found in re.findall(r"write --at ([^;\"]+)", got.err)] == spellings
+    assert [cli("kv export --at", spelling).code for spelling in spellings] == [0, 0]
+    assert parse_range(text, None, NIGHT) == parse_range(spellings[0], None, NIGHT)
+    for option in ("--since", "--until"):
+        got = cli("log range", option, text)
+        assert (got.code, " is taken as " in got.err, spellings[1] in got.err) == (0, True, True)
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["0.5", "1.50h", "03:00", "01:59:59", "today", "2026-10-25", "2026-10-24 14:30:15.25", "2026-10-24T14:30-05:00"],
+)
+def test_other_times_have_one_meaning(cli: Cli, text: str) -> None:
+    assert cli("kv export --at", text).code == 0
+    assert "warning" not in cli("log range --since", text).err
+
+
+def test_an_hour_that_is_being_repeated_means_today() -> None:
+    """At 02:10 of the second pass, 02:30 was 40 minutes ago, and not yesterday."""
+    now = datetime.fromisoformat("2026-10-25T02:10:00+01:00").timestamp()
+    assert parse_range("02:30", None, now).since == now - 40 * 60
