@@ -7,7 +7,7 @@ from typing import Final
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
 from raftctl.exports.export_sources import Exporter, history_lister
-from raftctl.log.batches import warn_if_inside_deletion
+from raftctl.log.batches import warn_if_inside_deletion, warn_of_unchecked
 from raftctl.log.moment import Moment, moment_of, revision_at
 from raftctl.log.reach import Past, from_any_member
 from raftctl.log.replay import Replay, lister, replay_to
@@ -112,7 +112,7 @@ class PastExport:
             warn_if_inside_deletion(source, list_keys, self._prefix, revision)
             return moment_of(source, revision)
         except CommandError as error:
-            note(f"warning: cannot check whether revision {revision} lies inside a deletion: {error.what}")
+            warn_of_unchecked(revision, error)
             return Moment(revision)
 
     def _follows_full_batch(self, revision: int) -> bool:

@@ -10,6 +10,7 @@ from raftctl.log.source import LogSource, pages_backward
 from raftctl.offline.log_entries import command_of
 from raftctl.output.output import note
 from raftctl.store.paging import Lister
+from raftnode.cli_common.errors import CommandError
 from raftnode.wire import kv
 from raftnode.wire.gateway import GATEWAYS_MAX, OWN
 from raftnode.wire.txn import DeleteRange
@@ -50,9 +51,19 @@ def unfinished_deletion(source: LogSource, list_keys: Lister, prefix: bytes, rev
 
 
 def warn_if_inside_deletion(source: LogSource, list_keys: Lister, prefix: bytes, revision: int) -> None:
-    """Warn if a revision lies between two batches of a deletion. The arguments are those of `unfinished_deletion()`."""
-    if first := unfinished_deletion(source, list_keys, prefix, revision):
+    """Warn if a revision lies between two batches of a deletion, or if the log cannot be read to check that."""
+    try:
+        first = unfinished_deletion(source, list_keys, prefix, revision)
+    except CommandError as error:
+        warn_of_unchecked(revision, error)
+        return
+    if first:
         note(
             f"warning: revision {revision} lies inside a deletion, which had already removed some of its keys",
             f"for the state before it, use --revision {first - 1}",
         )
+
+
+def warn_of_unchecked(revision: int, error: CommandError) -> None:
+    """Warn that an error has prevented that check. The state of the revision does not depend on it."""
+    note(f"warning: cannot check whether revision {revision} lies inside a deletion: {error.what}")

@@ -74,9 +74,13 @@ def save_past(
     time_ = 0.0 if at is None else chosen_moment(ctx, at)
 
     def build(past: Past) -> tuple[Rebuilt, Moment]:
-        replay = replay_to(ctx, past, revision or revision_at(ctx, past, time_))
-        source, end = past.source, replay.position
-        warn_if_inside_deletion(source, lister(replay.store), b"", end.index)
+        source, wanted = past.source, revision or revision_at(ctx, past, time_)
+        past.base_of(wanted)
+        # A replay takes long, and the log may be compacted meanwhile. Nothing after it may need the log.
+        moment = moment_of(source, wanted)
+        replay = replay_to(ctx, past, wanted)
+        end = replay.position
+        warn_if_inside_deletion(source, lister(replay.store), b"", wanted)
         state = Rebuilt(
             node=source.node,
             cluster_id=source.cluster_id or "",
@@ -88,7 +92,7 @@ def save_past(
             last_index=source.last_index,
             damage=(),
         )
-        return state, moment_of(source, end.index)
+        return state, moment
 
     if data_dir is None:
         with ctx.cluster() as cluster:
