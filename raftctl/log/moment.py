@@ -1,12 +1,13 @@
 """The options --at and --revision: the revision of a time, and the time of a revision."""
 
-from itertools import takewhile
+import math
 from typing import Final, NamedTuple
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.log.reach import Past
 from raftctl.log.source import PART_ENTRIES, LogSource
+from raftctl.log.times import Doubt, Mark, first_from, last_up_to
 from raftctl.offline.log_entries import stamp, timestamp
 from raftctl.output.text import shown_time
 from raftnode.cli_common.advice import advise
@@ -15,6 +16,9 @@ from raftnode.config.values import rfc3339
 from raftnode.wire.client import LogEntryView
 
 AT: Final = Opt("--at", "Use the state of this time or age, such as 03:10 or 10m.", "WHEN")
+
+NEIGHBORS: Final = 1000
+"""How many more entries the search for a time reads on each side."""
 
 
 class Moment(NamedTuple):
@@ -37,76 +41,60 @@ def require_one(**options: object) -> None:
 
 def moment_of(source: LogSource, revision: int) -> Moment:
     """Return a revision with the time of its last command, or of its snapshot. Raises CommandError."""
-    if view := _last_command(source, revision):
+    if view := _first_command(source, range(revision, source.first_index - 1, -1)):
         return Moment(revision, timestamp(stamp(view).time_ms))
     return Moment(revision, dict(source.snapshots()).get(revision))
 
 
-def _last_command(source: LogSource, revision: int) -> LogEntryView | None:
-    for index in range(revision, source.first_index - 1, -1):
-        if (view := next(source.read(index, index))).entry.is_command:
-            return view
-    return None
+def _first_command(source: LogSource, indexes: range) -> LogEntryView | None:
+    """Return the first command at these indexes. It is usually the first entry, so each is read alone."""
+    views = (next(source.read(index, index)) for index in indexes)
+    return next((view for view in views if view.entry.is_command), None)
 
 
 def revision_at(ctx: CommandContext, past: Past, time: float) -> int:
-    """Return the last command that was written up to a time. Raises CommandError, also if that is ambiguous.
-
-    The times of entries come from the leaders' clocks, and decide. Those of snapshots come from the member's clock, and
-    only choose the entries to read. A clock that went backwards may have shown this time more than once. So this reads
-    past the last snapshot that is not later, and on to a base where the entries are later.
-    """
-    source, limit_ms, progress = past.source, round(time * 1000), ctx.progress()
-    what = f"the state of {shown_time(rfc3339(time))}"
-    fitting = [index for index, taken in past.bases.items() if taken <= rfc3339(time)]
-    ends = [index for index in past.bases if index > max(fitting, default=past.oldest)]
-    last_before = past.oldest if past.oldest in fitting else -1
-    first_after = last_after = last_untimed = 0
-    begin = _first_to_read(past, fitting, limit_ms)
-    for end in (*ends, source.committed_to):
-        for view in source.read(begin, end):
-            # A change of members has a time too, but it changes no key.
-            index, time_ms = view.entry.index, stamp(view).time_ms if view.entry.is_command else 0
-            if time_ms > limit_ms:
-                first_after, last_after = first_after or index, index
-            elif time_ms:
-                last_before = index
-            elif view.entry.is_command and not first_after:
-                last_untimed = index
-            if not index % PART_ENTRIES:
-                progress(f"looking for the time: entry {index} of {source.committed_to}")
-        if 0 < first_after < end and last_before < last_after:
-            break
-        begin = end + 1
-    if last_before < 0 or 0 < first_after == last_before:
+    """Return the last command that was written up to a time. Raises CommandError, also if that is ambiguous."""
+    limit_ms, what = round(time * 1000), f"the state of {shown_time(rfc3339(time))}"
+    marks = _commands_around(ctx, past, limit_ms)
+    before, after = last_up_to(marks, limit_ms), first_from(reversed(marks), limit_ms + 1)
+    is_reached = any(mark.time_ms and mark.time_ms <= limit_ms for mark in marks)
+    if not (is_reached or past.bases[past.oldest] <= rfc3339(time)) or after.position == past.oldest:
         raise past.gone(what)
-    if 0 < first_after < last_before:
-        raise _ambiguous(what, "the leaders' clocks went backwards", first_after - 1, last_before)
-    if last_untimed > last_before:
-        raise _ambiguous(what, "a leader before 0.5.0 recorded no times", last_before, last_untimed)
-    if not last_before:
-        why = f"the first write is {moment_of(source, first_after)}" if first_after else "nothing was written yet"
+    certain = before.position or past.oldest
+    possible = max((mark.position for mark in marks if mark.position < (after.position or math.inf)), default=certain)
+    if possible > certain:
+        raise UsageError(
+            f"{what} is ambiguous",
+            f"{(before.doubt or Doubt.CLOCK).value}, so it lies between the revisions {certain} and {possible}",
+            advise("choose one with --revision; see them", "log range", certain + 1, possible),
+            code="E_AMBIGUOUS",
+        )
+    if not certain:
+        first = after.position
+        why = f"the first write is {moment_of(past.source, first)}" if first else "nothing was written yet"
         raise NotFound(f"{what} is empty", why, "use a later time")
-    return last_before
+    return certain
 
 
-def _first_to_read(past: Past, fitting: list[int], limit_ms: int) -> int:
-    """Return a command that is not later than a time, at a base before the first later one; else the oldest entry.
+def _commands_around(ctx: CommandContext, past: Past, limit_ms: int) -> list[Mark]:
+    """Return the commands around a time. The commands at the bases and at both ends of the log choose the part to read.
 
-    `fitting` are the bases whose snapshots are not later.
+    The times of snapshots play no part: they come from the member's clock, and those of entries from the leaders'.
     """
-    earlier = list(takewhile(fitting.__contains__, past.bases))
-    for base in reversed(earlier[1:]):
-        view = _last_command(past.source, base)
-        if view and view.entry.index > past.oldest and 0 < stamp(view).time_ms <= limit_ms:
-            return view.entry.index
-    return max(past.source.first_index, past.oldest)
-
-
-def _ambiguous(what: str, why: str, first: int, last: int) -> UsageError:
-    return UsageError(
-        f"{what} is ambiguous",
-        f"{why}, so it lies between the revisions {first} and {last}",
-        advise("choose one with --revision; see them", "log range", first + 1, last),
-        code="E_AMBIGUOUS",
-    )
+    source, progress, now_ms = past.source, ctx.progress(), round(ctx.now * 1000)
+    first, last = max(source.first_index, past.oldest), source.committed_to
+    found = [_first_command(source, range(first, last + 1))]
+    found += [_first_command(source, range(end, first - 1, -1)) for end in sorted({*past.bases, last})]
+    samples = [Mark.of(view, limit_ms, now_ms) for view in found if view]
+    begin = last_up_to((mark for mark in samples if mark.position <= max(past.bases)), limit_ms).position or first
+    end = first_from(reversed(samples), limit_ms + 1).position or last
+    # Only its neighbors show that the time of a sample is wrong.
+    begin, end = max(begin - NEIGHBORS, first), min(end + NEIGHBORS, last)
+    marks = []
+    for view in source.read(begin, end):
+        # A change of members has a time too, but it changes no key.
+        if view.entry.is_command:
+            marks.append(Mark.of(view, limit_ms, now_ms))
+        if not view.entry.index % PART_ENTRIES:
+            progress(f"looking for the time: entry {view.entry.index} of {end}")
+    return marks

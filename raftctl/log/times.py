@@ -1,11 +1,15 @@
-"""Finds entries by their time.
+"""Places a time of day in the log, whose order is that of the indexes.
 
-A clock may be set back, and each leader has its own. So the times in a log are not sorted, and cannot be bisected.
+Each leader has its own clock, and a clock may be wrong for a while. So an entry's time proves something only if the
+entries around it agree. If the times fall, either the earlier ones were ahead or the later ones are behind, and the log
+does not show which. A time in the future was ahead for sure, and counts as unknown.
 """
 
 import math
 from collections.abc import Iterable
-from typing import NamedTuple
+from enum import Enum
+from itertools import chain
+from typing import Final, NamedTuple
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.time_range import Range
@@ -14,79 +18,87 @@ from raftctl.offline.log_entries import stamp
 from raftctl.output.output import note
 from raftnode.wire.client import LogEntryView
 
+SKEW_MS: Final = 1000
+"""Times that fall by less are no sign of a wrong clock: the clocks of two leaders differ a little."""
 
-class _Mark(NamedTuple):
-    """What the search needs of an entry. A `time_ms` of 0 is unknown."""
+AHEAD_MS: Final = 60_000
+"""How far a leader's clock may be ahead of this machine's before its times count as being in the future."""
+
+
+class Doubt(Enum):
+    """Why a command may lie on either side of a time."""
+
+    UNTIMED = "a leader before 0.5.0 recorded no times"
+    CLOCK = "a leader's clock was wrong"
+
+
+class Mark(NamedTuple):
+    """What a search needs of an entry. A `time_ms` of None is unknown, and `doubt` says why if it is a command."""
 
     position: int
-    time_ms: int
-    is_command: bool
+    time_ms: float | None
+    doubt: Doubt | None = None
+
+    @classmethod
+    def of(cls, view: LogEntryView, limit_ms: float, now_ms: float) -> "Mark":
+        """Return the mark of an entry for a search of `limit_ms`. Only a limit in the future trusts such times."""
+        time_ms = stamp(view).time_ms
+        if not time_ms:
+            return cls(view.entry.index, None, Doubt.UNTIMED if view.entry.is_command else None)
+        return cls(view.entry.index, None if limit_ms <= now_ms + AHEAD_MS < time_ms else time_ms, Doubt.CLOCK)
 
 
-class _Edge(NamedTuple):
-    """The first entry that may lie in a period, in the direction of a search."""
+class Edge(NamedTuple):
+    """How far the entries certainly lie on one side of a time."""
 
     position: int | None
-    """None: no entry may lie in it."""
-    has_untimed_command: bool
-    """Whether a command is included only because its time is unknown."""
-    passed_earlier: bool
-    """Whether the search passed an entry from before the period."""
+    """The last such entry in the direction of the search; None: there is none."""
+    doubt: Doubt | None
+    """Why the next commands may lie on that side too; None: the next time is on the other side."""
+
+
+def last_up_to(marks: Iterable[Mark], limit_ms: float) -> Edge:
+    """Return the last of `marks` that was certainly written up to a time. Stops at the first later time."""
+    position, doubt, latest = None, None, -math.inf
+    for mark in marks:
+        if mark.time_ms is not None and mark.time_ms > limit_ms:
+            break
+        if mark.time_ms is not None and mark.time_ms > latest - SKEW_MS:
+            position, doubt, latest = mark.position, None, max(latest, mark.time_ms)
+        else:
+            doubt = doubt or mark.doubt
+    return Edge(position, doubt)
+
+
+def first_from(marks_backward: Iterable[Mark], limit_ms: float) -> Edge:
+    """Return the first entry that was certainly written at a time or later. The last entry comes first."""
+    mirrored = (mark if mark.time_ms is None else mark._replace(time_ms=-mark.time_ms) for mark in marks_backward)
+    return last_up_to(mirrored, -limit_ms)
 
 
 def indexes_between(ctx: CommandContext, source: LogSource, first: int, last: int, times: Range) -> tuple[int, int]:
     """Return the part of `first`..`last` from the first to the last entry that may lie within `times`.
 
-    The entries between these two belong to it, whatever their times say. A missing bound leaves that end as it is.
-    Raises CommandError.
+    A missing bound leaves that end as it is. Raises CommandError.
     """
-    since = -math.inf if times.since is None else round(times.since * 1000)
-    until = math.inf if times.until is None else round(times.until * 1000)
-    now, begin, is_uncertain = round(ctx.now * 1000), first, False
+    now, doubts = round(ctx.now * 1000), []
     if times.since is not None:
+        since = round(times.since * 1000)
         may_be_cut = 1 < first == source.begins_at()
-        edge = _find_edge(map(_mark, source.read(first, last)), -math.inf, now, since, until)
-        if may_be_cut and not edge.passed_earlier:
+        marks = (Mark.of(view, since, now) for view in source.read(first, last))
+        # No entry was written after now.
+        before = last_up_to(chain(marks, [Mark(max(first - 1, last), now)]), since - 1)
+        if before.position is not None:
+            first = before.position + 1
+        elif may_be_cut:
             ctx.note(f"the log may not reach back that far: it begins at entry {first}")
-        if edge.position is None:
-            return max(first, last + 1), last
-        begin, is_uncertain = edge.position, edge.has_untimed_command
+        doubts.append(before.doubt)
     if times.until is not None:
-        marks = (mark for page in pages_backward(source, first, last) for mark in reversed(list(map(_mark, page))))
-        edge = _find_edge(marks, now, -math.inf, since, until)
-        last = edge.position or begin - 1
-        is_uncertain |= edge.has_untimed_command
-    if is_uncertain:
-        note("warning: commands without a time may lie outside the period; leaders before 0.5.0 record none")
-    return begin, last
-
-
-def _mark(view: LogEntryView) -> _Mark:
-    return _Mark(view.entry.index, stamp(view).time_ms, view.entry.is_command)
-
-
-def _find_edge(marks: Iterable[_Mark], previous: float, final: float, since: float, until: float) -> _Edge:
-    """Return the first of `marks` that may lie in the period. They may run forward or backward.
-
-    Entries without a time lie between the times of their neighbors. `previous` and `final` are the times that stand for
-    the missing neighbors of the first and the last mark.
-    """
-
-    def overlaps(one: float, other: float) -> bool:
-        return min(one, other) < until and max(one, other) >= since
-
-    untimed: int | None = None  # the first entry after the one with the time `previous`, if it has no time
-    has_command = passed_earlier = False
-    for index, time_ms, is_command in marks:
-        if not time_ms:
-            untimed, has_command = untimed or index, has_command or is_command
-        elif untimed and overlaps(previous, time_ms):
-            return _Edge(untimed, has_command, passed_earlier)
-        elif since <= time_ms < until:
-            return _Edge(index, False, passed_earlier)
-        else:
-            previous, untimed, has_command = time_ms, None, False
-            passed_earlier |= time_ms < since
-    if untimed and overlaps(previous, final):
-        return _Edge(untimed, has_command, passed_earlier)
-    return _Edge(None, False, passed_earlier)
+        until = round(times.until * 1000)
+        views = (view for page in pages_backward(source, first, last) for view in reversed([*page]))
+        after = first_from((Mark.of(view, until, now) for view in views), until)
+        last = last if after.position is None else after.position - 1
+        doubts.append(after.doubt)
+    if first <= last and (doubt := next(filter(None, doubts), None)):
+        note(f"warning: some of these entries may lie outside the period: {doubt.value}")
+    return first, last

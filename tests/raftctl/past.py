@@ -40,7 +40,7 @@ class LoggedCluster(FakeCluster):
 
     @property
     def _time_ms(self) -> int:
-        return 0 if self.second is None else (BEGIN + self.second) * 1000
+        return 0 if self.second is None else round((BEGIN + self.second) * 1000)
 
     def status(self, node_id: int) -> wire.NodeStatus:
         return replace(

@@ -109,9 +109,8 @@ def range_(
     `ts` and `by`, or null. For "billing via n1-gateway", `by` is the gateway, and `client` is the name that it gave.
     The entry that ends a joint consensus has neither.
 
-    --since and --until take the times of `events list`. They select everything from the first to the last entry of
-    that period, so a clock that went backwards hides nothing. An entry without a time is shown if it may lie in the
-    period, judging by the entries around it.
+    --since and --until take the times of `events list`. They select everything from the first to the last entry that
+    may lie in that period. An entry without a time, or with one from a wrong clock, is judged by the entries around it.
 
     With --data-dir, every entry is shown. Those not marked COMMITTED (in JSON, `committed` is null instead of true) may
     still be replaced. If the directory is damaged, the entries before the damage are shown, and the exit code is 3.

@@ -29,13 +29,13 @@ def indexes(cli: Cli, line: str) -> list[int]:
         (range(12), f"--since {at(0)}", list(range(1, 13))),
         ([1, 8, 2, 3], f"--since {at(7)}", [2, 3, 4]),
         ([1, 8, 2, 9], f"--until {at(3)}", [1, 2, 3]),
-        ([9, 1, 2, None, 3, 9], f"--since {at(2)} --until {at(4)}", [3, 4, 5]),
+        ([9, 1, 2, None, 3, 9], f"--since {at(2)} --until {at(4)}", [1, 2, 3, 4, 5]),
         ([1, None], f"--since {at(2)}", [2]),
         ([1, None], "--since 9000-01-01", []),
         ([None, 1, None, None, 5], f"--since {at(2)}", [3, 4, 5]),
         ([1, None, None, 5, None], f"--until {at(2)}", [1, 2, 3]),
         ([None, 1, None, 5, None], f"--since {at(2)} --until {at(4)}", [3]),
-        ([5, None, 1], f"--since {at(2)} --until {at(4)}", [2]),
+        ([5, None, 1], f"--since {at(2)} --until {at(4)}", [1, 2, 3]),
         ([None, None], f"--since {at(2)} --until {at(4)}", [1, 2]),
     ],
 )
@@ -64,8 +64,8 @@ def test_an_entry_without_a_time_shows_none_and_a_period_warns_of_it(logged: Log
     logged.write_at(None, 1, 5, 10**12)
     assert [line["ts"] for line in cli("log tail").lines] == [None, at(1), at(5), None]
     assert cli("log range 2 2").out.split()[-1] == at(1)
-    assert "without a time" in cli(f"log range --since {at(0)} --until {at(2)}").err
-    assert "without a time" in cli(f"log range --since {at(2)} --until {at(9)}").err
+    assert "recorded no times" in cli(f"log range --since {at(0)} --until {at(2)}").err
+    assert "recorded no times" in cli(f"log range --since {at(2)} --until {at(9)}").err
     assert cli(f"log range --since {at(2)}").err == ""
 
 

@@ -23,6 +23,7 @@ BATCH = kv.DeletePrefix(b"a/", 2)
 def keys(logged: LoggedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftctl.log.batches.GAP_MAX", GAP)
     monkeypatch.setattr("raftctl.exports.deletion_search.GAP_MAX", GAP)
+    monkeypatch.setattr("raftctl.log.moment.NEIGHBORS", PAGE)
     for module in ("exports.deletion_search", "log.source", "log.key_ranges"):
         monkeypatch.setattr(f"raftctl.{module}.PART_ENTRIES", PAGE)
     logged.raise_level(4)
@@ -100,14 +101,14 @@ def test_a_bad_older_snapshot_does_not_stop_an_undo(logged: LoggedCluster, cli: 
 
 
 @pytest.mark.parametrize("second", [50, 450, 500, 501, 1000, 2000])
-@pytest.mark.parametrize(("skew", "intervals_max"), [(0, 1), (150, 3), (-150, 4)])
-def test_a_time_costs_its_interval_and_the_skew_of_the_members_clock(
-    logged: LoggedCluster, cli: Cli, second: int, skew: int, intervals_max: int
+@pytest.mark.parametrize("skew", [0, 150, -150])
+def test_a_time_costs_its_interval_whatever_the_members_clock_says(
+    logged: LoggedCluster, cli: Cli, second: int, skew: int
 ) -> None:
     """The leader's history has the keys, so nothing is replayed."""
     fill(logged, 10, skew=skew)
     assert cli(f"kv export k --at {at(second)}").lines[1]["value"] == str(min(second, 1000))
-    assert logged.entries_read <= intervals_max * INTERVAL + 3 * GAP
+    assert logged.entries_read <= INTERVAL + 3 * GAP + 2 * PAGE
 
 
 @pytest.mark.parametrize("before_snapshot", [[], [300], [300, 150]])

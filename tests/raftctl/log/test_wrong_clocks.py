@@ -1,0 +1,86 @@
+"""--at, --since and --until after a leader's clock was wrong once."""
+
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+
+from raftctl.log.replay import replay_to
+from raftnode.wire import client as wire
+from tests.raftctl.conftest import Cli
+from tests.raftctl.past import LoggedCluster, at
+from tests.support.scale import CLOCK_SEEDS
+
+DAY, YEAR = 86_400, 365 * 86_400
+FUTURE = 100 * YEAR
+
+
+@pytest.fixture(autouse=True)
+def few_neighbors(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftctl.log.moment.NEIGHBORS", 1)
+
+
+def state_at(cli: Cli, second: float) -> str:
+    got = cli(f"kv export --at {at(second)}")
+    return got.error or got.lines[1]["value"]
+
+
+def shown(cli: Cli, options: str) -> list[int]:
+    return [line["index"] for line in cli(f"log range {options} -o jsonl").lines]
+
+
+@pytest.mark.parametrize("seed", range(CLOCK_SEEDS))
+def test_a_wrong_clock_gives_no_wrong_state_and_hides_no_entry(logged: LoggedCluster, cli: Cli, seed: int) -> None:
+    """Entry n is written at second 10 n. Some in the middle have a wrong time, and so may their snapshots."""
+    rng = Random(seed)
+    offset = (-YEAR, FUTURE, DAY, -DAY)[seed % 4]
+    wrong = range(begin := rng.randint(2, 8), begin + rng.randint(1, 3))
+    for index in range(1, 13):
+        logged.write_at(10 * index + offset * (index in wrong))
+        if rng.random() < 0.3:
+            logged.take_snapshot()
+    for index in range(1, 13):
+        found = state_at(cli, 10 * index + 5)
+        is_clear = index >= wrong.stop if offset < 0 else offset == FUTURE and not wrong.start - 1 <= index < wrong.stop
+        assert found in ((str(index),) if is_clear else (str(index), "E_AMBIGUOUS")), (index, wrong)
+        entries = shown(cli, f"--since {at(10 * index - 1)} --until {at(10 * index + 1)}")
+        assert index in entries, (index, wrong)
+        assert entries == [index] or offset != FUTURE or index in wrong or index in (wrong.start - 1, wrong.stop)
+
+
+@pytest.mark.parametrize("snapshots", [(), (100,), (50,), (100, 50)])
+def test_the_last_write_came_after_the_clock_was_set_back(logged: LoggedCluster, cli: Cli, snapshots: tuple) -> None:
+    for second in (10, 100, 50):
+        logged.write_at(second)
+        if second in snapshots:
+            logged.take_snapshot()
+    got = cli(f"kv export --at {at(120)}")
+    assert (got.error, "clock was wrong, so it lies between the revisions 2 and 3" in got.err) == ("E_AMBIGUOUS", True)
+    assert shown(cli, f"--since {at(120)}") == [3]
+    assert "may lie outside the period: a leader's clock was wrong" in cli(f"log range --since {at(120)}").err
+
+
+def test_clocks_that_differ_a_little_leave_later_times_clear(logged: LoggedCluster, cli: Cli) -> None:
+    logged.write_at(100, 99.5)
+    assert (state_at(cli, 120), shown(cli, f"--since {at(120)}")) == ("2", [])
+
+
+def test_a_time_in_the_future_finds_the_entries_that_have_it(logged: LoggedCluster, cli: Cli) -> None:
+    logged.write_at(1, FUTURE, FUTURE + 10)
+    assert shown(cli, f"--since {at(FUTURE + 5)}") == [3]
+
+
+@pytest.mark.parametrize("code", [wire.ErrorCode.COMPACTED, wire.ErrorCode.REFUSED])
+def test_a_finished_replay_needs_the_log_no_more(
+    logged: LoggedCluster, cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, code: wire.ErrorCode
+) -> None:
+    def replay_and_lose_the_log(*arguments: Any) -> Any:
+        replay = replay_to(*arguments)
+        logged.interfere = lambda _, request: wire.Failed(0, code, "gone") if isinstance(request, wire.GetLog) else None
+        return replay
+
+    logged.write_at(1, 2, 3)
+    monkeypatch.setattr("raftctl.log.rebuilt_snapshot.replay_to", replay_and_lose_the_log)
+    saved = cli(f"snapshot save {tmp_path}/s --revision 2 -o json").json
+    assert (saved["revision"], saved["ts"], saved["created_at"]) == (2, at(2), at(2))
