@@ -41,11 +41,14 @@ class DirectCalls:
 
     def _differs(self, machine: Machine, copied: Machine) -> bool:
         """Return whether the copy has other data in an undeclared attribute, which `_content()` does not show."""
-        return not self._version.has_own_dump and any(
-            any(find_dropped(getattr(copied, name), getattr(machine, name)))
-            for name, codec in codecs_of(type(machine)).items()
-            if not codec.is_plain(getattr(copied, name))
-        )
+        if self._version.has_own_dump:
+            return False
+        for name, codec in codecs_of(type(machine)).items():
+            one, other = getattr(copied, name), getattr(machine, name)
+            # The copy may lack callbacks and empty groups, which count in only one direction.
+            if not codec.is_plain(one) and any(find_dropped(one, other)) and any(find_dropped(other, one)):
+                return True
+        return False
 
     def _content(self, machine: Machine) -> list[bytes]:
         return list(map(bytes, machine.dump())) if self._version.has_own_dump else [encode(machine)]

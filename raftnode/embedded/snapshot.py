@@ -1,6 +1,7 @@
 """Writes and reads a machine's part of a snapshot. Its format is in raftnode.wire.calls."""
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
+from functools import partial
 from itertools import chain
 from typing import Final
 
@@ -68,7 +69,7 @@ class Dump:
                 copy = run(state.frozen_copy)
                 self.reads_state = copy is None
                 pieces = run((state if copy is None else copy).dump)
-            elif slots := run(filled_slots, state).keys() - local_slots:
+            elif slots := run(partial(filled_slots, state, strict=False)).keys() - local_slots:
                 raise ValueError(str(Dropped(f".{min(slots)}", None)))
             else:
                 pieces = run(dump_fields, state, level, losses, keep_alive)

@@ -2,10 +2,14 @@
 
 `equality` finds every difference in supported types, and its verdicts are replicated, so they cannot change. This
 module asks only whether data is missing, and looks into objects of any class.
+
+Two things that loading does not restore are not data: callbacks, and the empty groups of an index. Everything that
+loading creates must still be in the original, with the same data.
 """
 
 import asyncio
 import copy
+import dataclasses
 import enum
 import itertools
 import logging
@@ -15,11 +19,12 @@ import socket
 import threading
 import weakref
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Executor
 from datetime import datetime
 from decimal import Decimal
-from types import CellType, FunctionType, MappingProxyType, MemberDescriptorType, ModuleType
+from functools import partial
+from types import CellType, FunctionType, MappingProxyType, MemberDescriptorType, MethodType, ModuleType
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -49,6 +54,15 @@ _SEQUENCES: Final = (list, tuple, deque)
 _SETS: Final = (set, frozenset)
 _MAPPINGS: Final = (dict, MappingProxyType)
 _COLLECTIONS: Final = (*_SEQUENCES, *_SETS, *_MAPPINGS)
+_WEAK_COLLECTIONS: Final = (weakref.WeakSet, weakref.WeakKeyDictionary, weakref.WeakValueDictionary)
+
+_PYDANTIC_MARKER: Final = "__pydantic_initialised__"
+"""pydantic 1 sets it in the `__init__()` of a dataclass, which loading does not call."""
+
+_CALLBACK_DEPTH_MAX: Final = 20
+"""Anything deeper counts as data, and so does a cycle."""
+
+_ATTRIBUTE: Final = ".{}"
 
 _Child = tuple[str, object, Any, Any]
 """A format and its argument, which describe a step, and then the original and the loaded value behind that step."""
@@ -59,6 +73,8 @@ class Dropped(NamedTuple):
 
     place: str
     loaded: object
+    is_private: bool = False
+    """Whether an attribute on the way to the place begins with `_`."""
 
     def __str__(self) -> str:
         return (
@@ -67,41 +83,136 @@ class Dropped(NamedTuple):
         )
 
 
-def find_dropped(value: object, loaded: object, first_index: int = 0) -> Iterator[Dropped]:
-    """Give the places at which `loaded` lacks data of `value`. A list `value` begins at `first_index`."""
+def find_dropped(value: object, loaded: object, first_index: int = 0, *, strict: bool = False) -> Iterator[Dropped]:
+    """Give the places at which `loaded` lacks data of `value`. A list `value` begins at `first_index`.
+
+    If `strict`, callbacks and empty groups count too, because a copy must keep them.
+    """
     # Attributes may form cycles and long chains. `seen` keeps temporary objects alive, so that their ids stay unique.
-    seen: dict[tuple[int, int], object] = {}
-    queue: deque[tuple[Any, Any, Any]] = deque([(None, value, loaded)])
+    seen: dict[tuple[int, int, bool], object] = {}
+    queue: deque[tuple[Any, Any, Any, bool]] = deque([(None, value, loaded, True)])
     while queue:
-        trail, one, other = queue.popleft()
-        if (key := (id(one), id(other))) in seen:
+        trail, one, other, is_state = queue.popleft()
+        if (key := (id(one), id(other), is_state)) in seen:
+            continue
+        if not strict and _is_registered_callback(one, other):
+            continue
+        if (inner := _pair_children(one, other, 0 if trail else first_index, strict, is_state)) is None:
+            yield _dropped(trail, other)
             continue
         seen[key] = one, other
-        if (inner := _pair_children(one, other, 0 if trail else first_index)) is None:
-            yield Dropped(_place(trail), other)
-            continue
         for form, step, left, right in inner:
             if left is not right and not (type(left) is type(right) in (str, int) and left == right):
-                queue.append(((trail, form, step), left, right))
+                in_state = is_state and (form != _ATTRIBUTE or step in _state_fields(type(one)))
+                queue.append(((trail, form, step), left, right, in_state))
 
 
-def _place(trail: Any) -> str:
-    text = ""
+def _dropped(trail: Any, loaded: object) -> Dropped:
+    text, is_private = "", False
     while trail:
         trail, form, step = trail
         # The inside of a library's object means nothing to the user.
         text = form.format(step) + text if form else ""
-    return text
+        is_private = is_private or (form == _ATTRIBUTE and step.startswith("_"))
+    return Dropped(text, loaded, is_private)
 
 
-def _pair_children(one: Any, other: Any, first_index: int) -> Iterable[_Child] | None:
-    """Return the children of two values side by side; None: the values themselves have different data."""
+@per_class
+def _state_fields(cls: type) -> frozenset[str]:
+    """Return the fields in which an empty group is data. A class with slots must also declare its private index."""
+    if dataclasses.is_dataclass(cls):
+        return frozenset(each.name for each in dataclasses.fields(cls) if each.init or not each.name.startswith("_"))
+    if hasattr(cls, "__attrs_attrs__"):
+        return frozenset(name for name in fields_of(cls) or () if not name.startswith("_"))
+    return frozenset(fields_of(cls) or ())
+
+
+def _is_registered_callback(one: Any, other: Any) -> bool:
+    """Return whether `one` is only callbacks, in a place that loading leaves empty or gives a default callback."""
+    if other is None or other is ABSENT:
+        return bool(_count_callbacks(one))
+    if not (callable(one) and callable(other)) or _origin(one) == _origin(other):
+        return False
+    if all(fields_of(type(getattr(each, "__self__", None))) is not None for each in (one, other)):
+        return False  # `self._state = self._closed` is data.
+    return bool(_count_callbacks(one) and _count_callbacks(other))
+
+
+def _items_with_data(one: Any, other: Any, is_state: bool) -> Any:
+    """Return the items of `one` without the callbacks and empty groups that `other` lacks."""
+    if isinstance(one, _MAPPINGS):
+        kept = dict(one)
+        for key, item in one.items():
+            count = None if key in other else _count_callbacks({key: item})
+            if count or (count == 0 and not is_state):
+                del kept[key]
+        return kept
+    # A callback that loading creates too may hold data, so it is compared.
+    defaults = {_origin(each) for each in other if callable(each)}
+    members = [each for each in one if not _count_callbacks(each) or _origin(each) in defaults]
+    return set(members) if isinstance(one, _SETS) else members
+
+
+def _origin(callback: Any) -> tuple[type, str | None]:
+    """Return what is equal for the callbacks that two runs of `__post_init__()` create."""
+    target = callback() if isinstance(callback, weakref.ref) else callback
+    function = target.func if isinstance(target, partial) else target
+    return type(target), getattr(function, "__qualname__", None)
+
+
+def _count_callbacks(value: Any, depth: int = 0) -> int | None:
+    """Return the number of callbacks in a value, so 0 for empty groups; None: it has data. Keys are only labels."""
+    if depth > _CALLBACK_DEPTH_MAX:
+        return None
+    count = partial(_count_callbacks, depth=depth + 1)
+    if isinstance(value, FunctionType | MethodType | partial):
+        return 1
+    if isinstance(value, weakref.ref):
+        # The program owns a listener, but a record or a collection may be a part of the state.
+        target = value()
+        return None if isinstance(target, _COLLECTIONS) or fields_of(type(target)) is not None else 1
+    if isinstance(value, _WEAK_COLLECTIONS):
+        return None if count(_content(value)) is None else 1
+    if isinstance(value, _COLLECTIONS):
+        return None if stored_attributes(value) else _count_in_items(value, count)
+    if not callable(value) or isinstance(value, type):
+        return None
+    # A callable object with data cannot be told from other data.
+    for name, item in stored_attributes(value).items():
+        if not (name.startswith("__") or item is None or isinstance(item, RESOURCES)) and count(item) is None:
+            return None
+    return 1
+
+
+def _count_in_items(collection: Any, count: Callable[[Any], int | None]) -> int | None:
+    total = 0
+    if isinstance(collection, _MAPPINGS):
+        for key, item in _without_defaults(collection).items():
+            # `{callback: None}` is an ordered set.
+            found = count(key if item is None and callable(key) else item)
+            if found is None:
+                return None
+            total += found
+        return total
+    for member in collection:
+        # An empty list in a list is data, because it has a position.
+        if not (found := count(member)):
+            return None
+        total += found
+    return total
+
+
+def _pair_children(one: Any, other: Any, first_index: int, strict: bool, is_state: bool) -> Iterable[_Child] | None:
+    """Return the children of two values side by side; None: the values themselves have different data.
+
+    `is_state` means that only `_state_fields()` lead to them.
+    """
     if isinstance(one, enum.Enum) or isinstance(other, enum.Enum):
         return () if one == other else None
     if fields_of(type(one)) is not None:
         return None if fields_of(type(other)) is None else _pair_attributes(one, other)
     if isinstance(one, _COLLECTIONS):
-        items = _pair_items(one, other, first_index)
+        items = _pair_items(one, other, first_index, strict, is_state)
         return None if items is None else itertools.chain(items, _pair_attributes(one, other))
     if isinstance(one, _LEAVES):
         if not (isinstance(other, _LEAVES) and _is_equal_leaf(one, other)):
@@ -125,18 +236,27 @@ def _pair_attributes(one: object, other: object) -> Iterator[_Child]:
     left, right = stored_attributes(one), stored_attributes(other)
     for name in left | right:
         yield (
-            ".{}",
+            _ATTRIBUTE,
             name,
-            left[name] if name in left else getattr(type(one), name, ABSENT),
-            right[name] if name in right else getattr(type(other), name, ABSENT),
+            left[name] if name in left else _class_default(type(one), name),
+            right[name] if name in right else _class_default(type(other), name),
         )
 
 
-def _pair_items(one: Any, other: Any, first_index: int) -> Iterable[_Child] | None:
+def _class_default(cls: type, name: str) -> object:
+    default = getattr(cls, name, ABSENT)
+    return ABSENT if isinstance(default, MemberDescriptorType) else default
+
+
+def _pair_items(one: Any, other: Any, first_index: int, strict: bool, is_state: bool) -> Iterable[_Child] | None:
     if type(one) is type(other) and len(one) != len(other) and isinstance(one, defaultdict | Counter):
         one, other = _without_defaults(one), _without_defaults(other)
     family = _SEQUENCES if isinstance(one, _SEQUENCES) else _MAPPINGS if isinstance(one, _MAPPINGS) else _SETS
-    if not isinstance(other, family) or len(one) != len(other):
+    if not isinstance(other, family):
+        return None
+    if len(one) > len(other) and not strict:
+        one = _items_with_data(one, other, is_state)
+    if len(one) != len(other):
         return None
     if family is _SEQUENCES:
         return zip(itertools.repeat("[{}]"), itertools.count(first_index), one, other)
@@ -145,7 +265,7 @@ def _pair_items(one: Any, other: Any, first_index: int) -> Iterable[_Child] | No
 
 def _without_defaults(mapping: Any) -> dict[Any, Any]:
     """Return the items that differ from a missing one. Any reader of a defaultdict adds the others."""
-    factory = getattr(mapping, "default_factory", int)
+    factory: Any = int if isinstance(mapping, Counter) else getattr(mapping, "default_factory", None)
     has_empty_default = factory in (int, float, list, set, dict)
     return {key: item for key, item in mapping.items() if not (has_empty_default and item == factory())}
 
@@ -173,6 +293,12 @@ def _content(value: Any) -> object:
             return None if value == CellType() else value.cell_contents
         case weakref.ref():
             return value()
+        case weakref.WeakSet():
+            return set(map(weakref.ref, value))
+        case weakref.WeakKeyDictionary():
+            return {weakref.ref(key): item for key, item in value.items()}
+        case weakref.WeakValueDictionary():
+            return {key: weakref.ref(item) for key, item in value.items()}
         case threading.Event() | asyncio.Event():
             return value.is_set()
     if type(value).__module__ == "itertools":
@@ -200,7 +326,7 @@ def _layout(cls: type) -> tuple[tuple[str, ...], frozenset[str]]:
         for name, each in vars(base).items()
         if isinstance(each, MemberDescriptorType)
     ]
-    ignored = ignored_attributes(cls)
+    ignored = ignored_attributes(cls) | {_PYDANTIC_MARKER}
     return tuple(name for name in dict.fromkeys((*(fields_of(cls) or ()), *slots)) if name not in ignored), ignored
 
 
@@ -240,7 +366,9 @@ def whole_copy(value: T) -> T:
             copied = copies.get(id(each), each)
             for name, item in stored_attributes(each).items():
                 found = getattr(copied, name, ABSENT)
-                if found is not copies.get(id(item), item) and (found is ABSENT or any(find_dropped(item, found))):
+                if found is not copies.get(id(item), item) and (
+                    found is ABSENT or any(find_dropped(item, found, strict=True))
+                ):
                     set_attribute(copied, name, copy.deepcopy(item, copies))
     return result
 
@@ -253,15 +381,18 @@ def set_attribute(owner: object, name: str, item: object) -> None:
         vars(owner)[name] = item
 
 
-def filled_slots(machine: msgspec.Struct) -> dict[str, Any]:
-    """Return the slots of a machine's base classes in which a new machine has other data."""
+def filled_slots(machine: msgspec.Struct, *, strict: bool = True) -> dict[str, Any]:
+    """Return the slots of a machine's base classes in which a new machine has other data.
+
+    If `strict`, callbacks count too.
+    """
     if _layout(type(machine))[0] == machine.__struct_fields__:
         return {}
     new = stored_attributes(type(machine)())
     return {
         name: item
         for name, item in stored_attributes(machine).items()
-        if name not in machine.__struct_fields__ and any(find_dropped(item, new.get(name, ABSENT)))
+        if name not in machine.__struct_fields__ and any(find_dropped(item, new.get(name, ABSENT), strict=strict))
     }
 
 

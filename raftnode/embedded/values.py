@@ -210,10 +210,12 @@ def refuse_dropped(value: object, loaded: object, use: Use, first_index: int) ->
     """Raise ValueError if loading drops data.
 
     An argument is the same on all nodes, and its attributes may be the caller's own, or be recomputed. So it is refused
-    only if the command would find an empty or zero attribute in place of the caller's data.
+    only if the command would find an empty or zero attribute in place of the caller's data. A private attribute
+    is often a cache, so it is never a reason.
     """
     for dropped in find_dropped(value, loaded, first_index):
-        if use is Use.STATE or (isinstance(dropped.loaded, _MAY_BE_EMPTY) and not dropped.loaded):
+        is_empty = isinstance(dropped.loaded, _MAY_BE_EMPTY) and not dropped.loaded
+        if use is Use.STATE or (is_empty and not dropped.is_private):
             raise ValueError(str(dropped))
 
 

@@ -2,6 +2,7 @@
 
 import array
 import asyncio
+import contextlib
 import hashlib
 import io
 import itertools
@@ -14,9 +15,9 @@ import weakref
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, make_dataclass
 from decimal import Decimal
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from pathlib import Path
 from types import MappingProxyType, SimpleNamespace
 from typing import Any, NamedTuple
@@ -347,3 +348,180 @@ def test_an_upgrade_keeps_a_slot_of_the_machine(namespace: dict) -> None:
     adapter.apply(1, exact(Notes).encode(Notes.add, (5,), {}))
     assert call(adapter, Machine.upgrade) == 2
     assert adapter.machine.notes == [5]
+
+
+class Listener:
+    def __init__(self) -> None:
+        self.seen = [5]
+
+    def notify(self) -> None: ...
+
+
+class Relay:
+    def __init__(self, target: object) -> None:
+        self.target = target
+
+    def __call__(self) -> None: ...
+
+
+@dataclass(frozen=True)
+class Discount:
+    percent: int = 5
+
+    def __call__(self) -> None: ...
+
+
+LISTENER, DISCOUNT = Listener(), Discount()
+CALLBACKS = {
+    "built-in": print,
+    "closure": closure(),
+    "method": LISTENER.notify,
+    "built-in method": [5].append,
+    "partial": partial(print, 5),
+    "cached function": cache(closure),
+    "object": Relay(print),
+    "weak method": weakref.WeakMethod(LISTENER.notify),
+    "weak listener": weakref.ref(LISTENER),
+    "dead reference": weakref.ref(Listener()),
+}
+NO_DATA = {
+    **{name: (list, [callback]) for name, callback in CALLBACKS.items()},
+    "set": (set, {print, len}),
+    "tuple": (tuple, (print,)),
+    "by name": (dict, {"a": print}),
+    "by event": (lambda: {"a": []}, {"a": [print], "b": [len], "c": []}),
+    "as keys": (dict, {print: None}),
+    "WeakSet": (weakref.WeakSet, weakref.WeakSet([LISTENER, closure])),
+    "weak values": (weakref.WeakValueDictionary, weakref.WeakValueDictionary(a=LISTENER)),
+    "weak keys": (weakref.WeakKeyDictionary, weakref.WeakKeyDictionary({LISTENER: print})),
+    "in place of None": (lambda: None, print),
+    "list in place of None": (lambda: None, [print]),
+    "in place of a default": (closure, print),
+    "beside a default": (lambda: [closure()], [closure(), print]),
+    "beside restored data": (lambda: [5], [5, print]),
+    "inside an object": (lambda: SimpleNamespace(handlers=[]), SimpleNamespace(handlers=[print])),
+    "empty group": (lambda: {"a": {1}}, {"b": set(), "a": {1}}),
+    "only empty groups": (dict, {"a": [], "b": deque()}),
+    "nested groups": (lambda: {"a": {"x": [1]}}, {"a": {"x": [1], "y": []}, "b": {"z": []}}),
+    "nested counts": (lambda: defaultdict(Counter), defaultdict(Counter, a=Counter(x=0))),
+}
+DATA = {
+    "beside a callback": (list, [print, 5]),
+    "in a pair with a callback": (list, [(5, print)]),
+    "in a group with a callback": (dict, {"a": [print, 5]}),
+    "under a callback": (dict, {print: 5}),
+    "under a listener": (weakref.WeakKeyDictionary, weakref.WeakKeyDictionary({LISTENER: 5})),
+    "beside an empty group": (dict, {"a": [], "b": {"c": [0]}}),
+    "replaced by a callback": (lambda: 5, print),
+    "removed beside a callback": (lambda: [5], [print, len]),
+    "in a default beside a callback": (lambda: [partial(print, 1)], [partial(print, 5), len]),
+    "callable dataclass": (list, [DISCOUNT]),
+    "callable object": (list, [Relay(5)]),
+    "class": (list, [int]),
+    "weak record": (weakref.WeakSet, weakref.WeakSet([DISCOUNT])),
+    "zero": (dict, {"a": 0}),
+    "None": (dict, {"a": None}),
+    "empty rows": (list, [[], []]),
+    "removed group": (lambda: {"a": []}, {}),
+    "emptied group": (lambda: {"a": [1]}, {"a": [], "b": []}),
+    "groups that loading does not create": (lambda: None, {"a": []}),
+}
+
+
+def replaced(make: Callable[[], object], extra: object) -> Any:
+    record = with_attribute(lambda _: make())()
+    record._extra = extra
+    return record
+
+
+@at_each_level
+@pytest.mark.parametrize("name", NO_DATA)
+def test_callbacks_and_empty_groups_do_not_fail_the_snapshot(name: str, level: int) -> None:
+    record = replaced(*NO_DATA[name])
+    adapter = holding(list[type(record)], [record], level)
+    restarted = loaded(adapter.snapshot(), adapter.cls)
+    assert restarted.machine.value == [record]
+    assert restarted.digest() == adapter.digest()
+
+
+@at_each_level
+@pytest.mark.parametrize("name", DATA)
+def test_data_among_callbacks_and_empty_groups_fails_the_snapshot(name: str, level: int) -> None:
+    record = replaced(*DATA[name])
+    with pytest.raises(StateNotSaved, match=r"value\[0\]\._extra"):
+        holding(list[type(record)], [record], level).digest()
+
+
+def test_a_method_that_stands_for_the_state_of_its_object_fails_the_snapshot() -> None:
+    record = with_attribute(lambda self: self.method)()
+    record._extra = record.__post_init__
+    with pytest.raises(StateNotSaved):
+        holding(type(record), record).digest()
+
+
+def test_a_callback_in_a_slot_does_not_fail_the_snapshot() -> None:
+    record = Slotted()
+    record.note = print
+    holding(Slotted, record).digest()
+    adapter = exact(Notes)
+    call(adapter, Notes.upgrade)
+    adapter.machine.application = print
+    adapter.machine.notes.append(print)
+    adapter.digest()
+
+
+def test_a_slot_that_the_program_has_passed_in_with_a_callback_stays_local() -> None:
+    machine = Notes()
+    machine.notes.append(print)
+    adapter = Adapter(machine)
+    call(adapter, Notes.add, 5)
+    adapter.digest()
+
+
+@pytest.mark.parametrize(("name", "init"), [("groups", True), ("groups", False), ("_groups", True), ("_groups", False)])
+def test_an_empty_group_of_a_field_is_data_unless_the_field_is_a_private_index(name: str, init: bool) -> None:
+    fields = [(name, dict[str, list[int]], field(default_factory=dict, init=init, compare=False))]
+    record = make_dataclass("Record", fields, namespace={"__post_init__": lambda self: setattr(self, name, {})})()
+    getattr(record, name)["a"] = []
+    is_index = name == "_groups" and not init
+    with contextlib.nullcontext() if is_index else pytest.raises(StateNotSaved):
+        holding(type(record), record).digest()
+
+
+def test_the_marker_of_pydantic_1_does_not_fail_the_snapshot() -> None:
+    """The `__init__()` of its dataclasses sets the marker, and loading does not call that."""
+    adapter = holding(Plain, Plain())
+    adapter.machine.value.__pydantic_initialised__ = True
+    adapter.digest()
+    adapter.machine.value._note = 5
+    with pytest.raises(StateNotSaved, match=r"value\._note"):
+        adapter.digest()
+
+
+def test_a_direct_call_reads_a_state_with_a_callback() -> None:
+    adapter = exact(Bank)
+    call(adapter, Bank.pay, 5)
+    adapter.machine.accounts["x"].payments[:] = []
+    adapter.machine.accounts["x"].on_change = print
+    assert adapter.machine.total() == 0
+
+
+@pytest.mark.parametrize(("make", "extra"), [(dict, {"total": 5}), (int, 5), (lambda: {"a": []}, {"a": [5]})])
+def test_a_private_attribute_of_an_argument_causes_only_a_warning(make: Any, extra: object) -> None:
+    record = replaced(make, extra)
+    cls = box(type(record))
+    adapter = exact(cls)
+    assert call(adapter, cls.put, record) == record
+    assert any("argument value" in warning for warning in adapter.warnings())
+
+
+def test_a_private_attribute_of_an_argument_does_not_hide_a_public_one() -> None:
+    @dataclass
+    class Record:
+        def __post_init__(self) -> None:
+            self._count = self.count = 0
+
+    cls, record = box(Record), Record()
+    record._count = record.count = 5
+    with pytest.raises(TypeError, match=r"value\.count"):
+        call(exact(cls), cls.put, record)
