@@ -95,11 +95,12 @@ def test_a_configuration_follows_its_keys(place: Place) -> None:
 
 
 def test_a_nightly_export_can_be_imported_and_a_failed_one_displaces_none(place: Place) -> None:
-    """With the largest key and the largest value."""
+    """With the largest key and the largest value. An export from the future counts as the oldest."""
     place.old.put(b"big/".ljust(kv.KEY_BYTES_MAX, b"\xff"), bytes(kv.VALUE_BYTES_MAX))
     place.old.put("big/small", "")
     (directory := place.path / "ex ports").mkdir()
     (directory / "keys-20000101T000000.000Z.jsonl.gz").touch()
+    (directory / "keys-29990101T000000.000Z.jsonl.gz").touch()
     (kept := directory / "keys-20000102T000000.000Z.jsonl.gz").touch()
     script = "\"$E\"/export-cron.sh 'ex ports' --prefix big/ --keep 2"
     file = place.run(f"{script} 2>/dev/null").strip()

@@ -62,10 +62,11 @@ file=$directory/keys-$(date -u +%Y%m%dT%H%M%S.%3NZ).jsonl.gz
 mv "$part" "$file"
 sync "$directory"
 
-# The new file stays, even if the clock was set back.
-others=()
+# The new file stays. A file with a later name was written while the clock was ahead, so it counts as the oldest.
+earlier=() later=()
 for each in "$directory"/keys-*Z.jsonl.gz; do
-  if [ "$each" != "$file" ]; then others+=("$each"); fi
+  if [[ $each < $file ]]; then earlier+=("$each"); elif [[ $each > $file ]]; then later+=("$each"); fi
 done
+others=("${later[@]}" "${earlier[@]}")
 for ((i = 0; i <= ${#others[@]} - keep; i++)); do rm "${others[i]}"; done
 printf '%s\n' "$file"

@@ -78,7 +78,12 @@ class Backups:
         # Keep the newest backup even if its name is not the last one because the clock was set back.
         others = [path for path in named if os.path.basename(path) != os.path.basename(newest)]
         ours = {path: last for path in others if (last := self._last_index(path)) is not None}
-        old = [*ours][: max(len(ours) + 1 - self.keep, 0)]
+        # Names give the order, because indexes can fall after a restore. But a backup with a later name and fewer
+        # entries than the new one was saved under a clock that was ahead, and would otherwise displace the good ones.
+        later = [path for path in ours if os.path.basename(path) > os.path.basename(newest)]
+        misnamed = {path: ours[path] for path in later if ours[path] < index}
+        by_age = sorted(misnamed, key=lambda path: ours[path]) + [path for path in ours if path not in misnamed]
+        old = by_age[: max(len(ours) + 1 - self.keep, 0)]
         best = max(reversed(ours), key=lambda path: ours[path], default=None)
         if best is None or best not in old or ours[best] <= index:
             return Rotation(old)

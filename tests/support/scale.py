@@ -113,6 +113,12 @@ HISTORIES = counted(2, 240)
 ODD_TIMELINES = counted(60, 3000)
 """Timelines with ten wrong values each that must be told without an error (tests/raftctl/events/test_incidents.py)."""
 
+BACKUP_CLOCK_SEEDS = counted(8, 300)
+"""Series of backups with clocks that jump and return (tests/raftctl/snapshots/test_rotation.py)."""
+
+DOCTOR_CLOCK_SEEDS = counted(4, 120)
+"""Elections with clocks that jump and return (tests/raftctl/diagnosis/test_doctor_clocks.py)."""
+
 HOSTILE_SEEDS = counted(1, 30)
 """Random requests and messages for whole clusters (tests/replica/test_replica_hostile.py)."""
 
