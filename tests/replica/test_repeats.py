@@ -1,5 +1,7 @@
 """A recurring event is recorded at its beginning, now and then while it lasts, and at its end."""
 
+import pytest
+
 from raftnode.config.event_types import EVENT_LEVELS
 from raftnode.config.values import rfc3339
 from raftnode.replica.reporting.events import EventLog
@@ -19,7 +21,7 @@ def wait(log: EventLog, clock: Clock, seconds: float) -> None:
 
 def flapping(rounds: int) -> tuple[EventLog, Clock]:
     clock = Clock(1000.0)
-    log = EventLog("n1", 1, 1, clock)
+    log = EventLog("n1", 1, 1, clock, clock=clock)
     for _ in range(rounds):
         log.emit("peer.disconnected", 1, peer="n2")
         wait(log, clock, 1.0)
@@ -30,7 +32,7 @@ def flapping(rounds: int) -> tuple[EventLog, Clock]:
 
 def test_a_night_of_every_problem_at_once_keeps_its_beginning() -> None:
     clock, types = Clock(1000.0), sorted(EVENT_LEVELS.keys() - NEVER_HELD)
-    log, rounds = EventLog("n1", 1, 1, clock), 12 * 3600 // 20
+    log, rounds = EventLog("n1", 1, 1, clock, clock=clock), 12 * 3600 // 20
     for number in range(rounds):
         for type in types:
             log.emit(type, number, reason=f"try {number}")
@@ -72,12 +74,6 @@ def test_a_problem_that_returns_after_a_quiet_time_is_new() -> None:
     assert recorded(log)[-1].ts == rfc3339(clock.now)
 
 
-def test_a_clock_that_is_set_back_does_not_delay_the_held_events() -> None:
-    log, clock = flapping(ALLOWANCE + 10)
-    wait(log, clock, -900.0)
-    assert len(recorded(log)) == 2 * ALLOWANCE + 2
-
-
 def test_every_change_of_the_members_is_recorded() -> None:
     log = EventLog("n1", 1, 1, lambda: 0.0)
     for index in range(2 * ALLOWANCE):
@@ -94,3 +90,14 @@ def test_a_rare_symptom_of_a_lasting_fault_gets_no_new_allowance() -> None:
             wait(log, clock, QUIET_SECONDS / 3)
         log.emit("node.impaired", 1)
     assert any("repeated" in event.data for event in recorded(log) if event.type == "node.impaired")
+
+
+@pytest.mark.parametrize("jump", [3600.0, -3600.0])
+def test_a_jump_of_the_time_of_day_does_not_end_a_series(jump: float) -> None:
+    clock, wall_clock = Clock(1000.0), Clock(1e9)
+    log = EventLog("n1", 1, 1, wall_clock, clock=clock)
+    for _ in range(ALLOWANCE + 10):
+        log.emit("peer.disconnected", 1, peer="n2")
+        wall_clock.now += jump
+        wait(log, clock, 1.0)
+    assert len(recorded(log)) == ALLOWANCE

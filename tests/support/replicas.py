@@ -261,6 +261,10 @@ class Node:
         """Return what this machine takes for the time of day."""
         return self.clock() + self._wall_offset
 
+    def set_time_of_day(self, seconds: float) -> None:
+        """Set the wall clock. The monotonic clock does not change."""
+        self._wall_offset = seconds - self.clock()
+
     def set_clock(self, *, rate: float = 1.0, jump: float = 0.0, wall_offset: float = 0.0) -> None:
         """Let both clocks go `rate` times as fast from now on, after a jump forward; set the time of day."""
         self._clock_at = (self.cluster.clock.now, self.clock() + jump)
@@ -324,7 +328,7 @@ class Node:
     def _open_events(self, data_dir: DataDir) -> EventLog:
         boot = data_dir.next_boot()
         files = EventFiles(data_dir.events_path, self.fs)
-        events = SelectiveEventLog(f"n{self.id}", self.id, boot, self.wall_clock, files)
+        events = SelectiveEventLog(f"n{self.id}", self.id, boot, self.wall_clock, files, clock=self.clock)
         events.unrecorded = self.cluster.unrecorded
         if data_dir.older_version_ran:
             events.previous_end = "unknown"

@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 
 from raftnode.config.values import rfc3339
+from raftnode.core.clock import BOOT_CLOCK
 from raftnode.replica.reporting.repeats import EventValue as EventValue
 from raftnode.replica.reporting.repeats import Occurrence, Repeats
 from raftnode.storage.event_files import EventFiles, KeptEvent, StoredEvent
@@ -26,7 +27,8 @@ EVENTS_PER_BOOT: Final = 1_000_000_000
 class EventLog:
     """The events of this node that `files` still has. `sink` is called with each new event.
 
-    `boot` counts the runs of this data directory. Times come from `wall_clock`; the calls determine all else.
+    `boot` counts the runs of this data directory. Events get their times from `wall_clock`. The monotonic `clock`
+    decides which events recur.
 
     Attributes:
         previous_end: How the run before this one ended: "stop" (in order), "failure" (the node stopped itself) or
@@ -42,9 +44,12 @@ class EventLog:
         wall_clock: Callable[[], float],
         files: EventFiles | None = None,
         sink: Callable[[EventRecord], None] | None = None,
+        *,
+        clock: Callable[[], float] = BOOT_CLOCK,
     ) -> None:
         self._node_name, self._node_id = node_name, node_id
         self._wall_clock = wall_clock
+        self._clock = clock
         self._sink = sink
         self._files = EventFiles() if files is None else files
         # A start on a full disk is not counted, so the next run has the same number. It continues that run's sequence.
@@ -59,12 +64,12 @@ class EventLog:
     def emit(self, type: str, term: int, **data: EventValue) -> None:
         """Record that `type` (dotted: "leader.changed") happened in `term`. A recurring event may be held back."""
         event = Occurrence(type, term, data, self._wall_clock())
-        if not self._repeats.hold(event):
+        if not self._repeats.hold(event, self._clock()):
             self._record_all([*self._repeats.release(), event])
 
     def record_due(self) -> None:
         """Record the held events if they are due. Called in each turn."""
-        if self._repeats.held and self._repeats.is_due(self._wall_clock()):
+        if self._repeats.held and self._repeats.is_due(self._clock()):
             self._record_all(self._repeats.release())
 
     def keep(self, type: str, term: int, **data: EventValue) -> EventRecord:

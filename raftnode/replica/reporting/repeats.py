@@ -75,7 +75,7 @@ class _Series:
 
 
 class Repeats:
-    """Decides which events are held. Distances in time are absolute, because the clock may be set back."""
+    """Decides which events are held. `now` is on a monotonic clock, because the time of day may jump."""
 
     def __init__(self) -> None:
         self._series: dict[_Key, _Series] = {}
@@ -83,25 +83,25 @@ class Repeats:
         """The newest unrecorded event of each series, oldest first."""
         self._held_since = self._last_held_at = -inf
 
-    def hold(self, event: Occurrence) -> bool:
+    def hold(self, event: Occurrence, now: float) -> bool:
         """Count an event. Return True if it is held, and False if the caller must record it."""
         if event.type in NEVER_HELD:
             return False
         key = (event.type, *(str(event.data.get(field)) for field in _SUBJECT))
-        if self._count(key, event.at) <= _allowance(event):
+        if self._count(key, now) <= _allowance(event):
             return False
         if not self.held:
-            self._held_since = event.at
+            self._held_since = now
         if (earlier := self.held.pop(key, None)) is not None:
             event = event._replace(data={**event.data, "repeated": _omitted(earlier) + 1 + _omitted(event)})
-        self.held[key], self._last_held_at = event, event.at
+        self.held[key], self._last_held_at = event, now
         return True
 
     def _count(self, key: _Key, now: float) -> int:
         """Add an event to its series, and return the length of the series."""
         # A lasting fault also has rare symptoms. With a new allowance each time, they would keep filling the record.
-        if abs(now - self._last_held_at) >= QUIET_SECONDS:
-            self._series = {k: s for k, s in self._series.items() if abs(now - s.last_at) < QUIET_SECONDS}
+        if now - self._last_held_at >= QUIET_SECONDS:
+            self._series = {k: s for k, s in self._series.items() if now - s.last_at < QUIET_SECONDS}
         series = self._series.setdefault(key, _Series(now))
         series.longest_gap = max(series.longest_gap, now - series.last_at)
         series.last_at = now
@@ -110,12 +110,12 @@ class Repeats:
 
     def is_due(self, now: float) -> bool:
         """Return whether the held events have waited for SUMMARY_SECONDS, or all their series seem to have ended."""
-        return abs(now - self._held_since) >= SUMMARY_SECONDS or all(self._has_paused(key, now) for key in self.held)
+        return now - self._held_since >= SUMMARY_SECONDS or all(self._has_paused(key, now) for key in self.held)
 
     def _has_paused(self, key: _Key, now: float) -> bool:
         """Return whether a series is silent for twice its longest gap. A false alarm doubles that, so few occur."""
         series = self._series.get(key)
-        return series is None or abs(now - series.last_at) >= min(2 * series.longest_gap, QUIET_SECONDS)
+        return series is None or now - series.last_at >= min(2 * series.longest_gap, QUIET_SECONDS)
 
     def release(self) -> list[Occurrence]:
         """Return the held events, oldest first, and forget them."""
