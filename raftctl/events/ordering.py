@@ -8,20 +8,23 @@ of the members after the leader that committed it.
 from collections import Counter, deque
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 
-from raftctl.events.fields import node_id_of, seconds_of
+from raftctl.events.fields import INF, node_id_of, seconds_of
 from raftnode.config.event_types import MEMBER_CHANGES
 from raftnode.wire.client import EventRecord
 
 
-def in_order(streams: Iterable[Sequence[EventRecord]], offsets: Mapping[int, float]) -> Iterator[EventRecord]:
+def in_order(
+    streams: Iterable[Sequence[EventRecord]], offsets: Mapping[int, float], future: float = INF
+) -> Iterator[EventRecord]:
     """Yield the events of all `streams` in one order. Each stream has the events of one node.
 
     The order within a stream is kept, even if its clock was wrong. `offsets` comes from `clock_offsets()`.
+    An event that is dated after `future` comes as early as possible, because it would hold back the rest of its stream.
     """
     waiting = [deque(stream) for stream in streams if stream]
     to_come = Counter(proof for stream in waiting for event in stream for proof in _proves(event))
     proved: set[Hashable] = set()
-    times = [_time(stream[0], offsets) for stream in waiting]
+    times = [_time(stream[0], offsets, future) for stream in waiting]
     while waiting:
         ready = [
             index
@@ -34,14 +37,15 @@ def in_order(streams: Iterable[Sequence[EventRecord]], offsets: Mapping[int, flo
         proved.update(_proves(event))
         yield event
         if waiting[index]:
-            times[index] = _time(waiting[index][0], offsets)
+            times[index] = _time(waiting[index][0], offsets, future)
         else:
             del waiting[index], times[index]
 
 
-def _time(event: EventRecord, offsets: Mapping[int, float]) -> tuple[float, int]:
-    """Return an event's time by a right clock. At equal times, the lower node id comes first."""
-    return seconds_of(event) - offsets.get(node_id_of(event), 0.0), node_id_of(event)
+def _time(event: EventRecord, offsets: Mapping[int, float], future: float) -> tuple[bool, float, int]:
+    """Return an event's place by a right clock. At equal times, the lower node id comes first."""
+    seconds = seconds_of(event) - offsets.get(node_id_of(event), 0.0)
+    return seconds <= future, seconds, node_id_of(event)
 
 
 def _proves(event: EventRecord) -> list[Hashable]:

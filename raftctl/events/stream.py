@@ -5,6 +5,7 @@ again. If a member joins or answers again, the stream continues after its last e
 """
 
 import os
+import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -16,8 +17,8 @@ from raftctl.cli.time_range import Range, format_cursor, parse_cursor
 from raftctl.cluster.connection import Cluster, command_error
 from raftctl.cluster.fetch import ROUND_S, clocks_ahead, fetch_view
 from raftctl.cluster.view import Member, View, find_one_member
-from raftctl.events.clocks import clock_offsets
-from raftctl.events.fields import node_id_of, seconds_of, sequence_of
+from raftctl.events.clocks import FUTURE_S, clock_offsets, median_ahead
+from raftctl.events.fields import INF, node_id_of, seconds_of, sequence_of
 from raftctl.events.ordering import in_order
 from raftctl.offline.data_dir import storage_errors
 from raftctl.output.output import note_wrapped
@@ -65,6 +66,8 @@ class Found:
     events: list[StreamedEvent]
     gaps: list[LostEvents]
     clock_offsets: Mapping[int, float] = field(default_factory=dict)
+    future: float = INF
+    """See `EventStream.future`."""
 
 
 def read_range(
@@ -77,13 +80,14 @@ def read_range(
 ) -> Found:
     """Return the events whose type matches `types`. Raises CommandError."""
     offsets: Mapping[int, float] = {}
+    future = INF
     if data_dir is None:
         with ctx.cluster() as cluster:
             stream = EventStream(cluster, types, node, range)
             with or_offline(ctx.command_line(node=None, data_dir="DIR", timeout=None)):
                 stream.find_members()
             found = stream.read_all()
-        offsets = stream.clock_offsets
+        offsets, future = stream.clock_offsets, stream.future
     elif node is None:
         found = read_events(data_dir, types, range)
     else:
@@ -93,7 +97,7 @@ def read_range(
             "use only one of them",
         )
     shown = [item for item in found if isinstance(item, StreamedEvent)]
-    return Found(shown, [item for item in found if isinstance(item, LostEvents)], offsets)
+    return Found(shown, [item for item in found if isinstance(item, LostEvents)], offsets, future)
 
 
 @contextmanager
@@ -124,8 +128,10 @@ def read_events(data_dir: str, types: str, range: Range) -> list[LostEvents | St
     begin = "" if range.since is None else rfc3339(range.since)
     end = "~" if range.until is None else rfc3339(range.until)
     found: list[LostEvents | StreamedEvent] = []
+    now = rfc3339(time.time())
     for kept in files.after(0):
         event = kept.event
+        begin = _since_after(event.ts, begin, now)
         node = int(event.cursor.partition(":")[0])
         if (
             begin <= event.ts <= end
@@ -135,6 +141,14 @@ def read_events(data_dir: str, types: str, range: Range) -> list[LostEvents | St
             record = EventRecord(event.cursor, event.ts, event.node, event.type, event.term, event.data)
             found.append(StreamedEvent(record, event.cursor))
     return found
+
+
+def _since_after(ts: str, since: str, now: str) -> str:
+    """Return what remains of --since after an event at `ts`.
+
+    Once a node's events have reached that time, all its later events count, even if its clock is then set back.
+    """
+    return "" if since <= ts <= now else since
 
 
 PAGE: Final = 1000
@@ -179,6 +193,18 @@ class EventStream:
         self._events: dict[int, list[EventRecord]] = {}
         self.clock_offsets: dict[int, float] = {}
         """How far each wrong clock is ahead, by node id."""
+        self._ahead: dict[int, float] = {}
+        """How far each measured clock is ahead of this machine's, by node id."""
+
+    @property
+    def now(self) -> float:
+        """The time on most nodes' clocks."""
+        return self._cluster.now + median_ahead(self._ahead)
+
+    @property
+    def future(self) -> float:
+        """An event that is dated after this time is in the future. Infinite if the nodes' clocks are unknown."""
+        return self.now + FUTURE_S if self._ahead else INF
 
     def find_members(self, view: View | None = None) -> None:
         """Find the members that answer now, or take them from `view`.
@@ -234,9 +260,8 @@ class EventStream:
                 self._lose(address, found.failures[address], is_last=not is_any_read)
             slow |= {address: waiting[address] for address in late}
             waiting = more
-        if len(self._sources) > 1:
-            # Ask for this last, because a node of 0.1.0 hangs up.
-            self._compare_clocks()
+        # Ask for this last, because a node of 0.1.0 hangs up.
+        self._compare_clocks()
         return self._merged()
 
     def _ask_page(self, sources: dict[str, Member]) -> tuple[Answers[EventsResult], set[str]]:
@@ -317,11 +342,13 @@ class EventStream:
     def _merged(self) -> list[LostEvents | StreamedEvent]:
         """Return the stored events in one order. --since and --until refer to the time on most nodes' clocks."""
         merged: list[LostEvents | StreamedEvent] = [*self._gaps]
-        for event in in_order(self._events.values(), self.clock_offsets):
+        now = rfc3339(self.now)
+        for event in in_order(self._events.values(), self.clock_offsets, self.future):
             node = node_id_of(event)
             self._passed[node] = sequence_of(event)
             ahead = self.clock_offsets.get(node)
             ts = rfc3339(seconds_of(event) - ahead) if ahead else event.ts
+            self._since[node] = _since_after(ts, self._since[node], now)
             is_wanted = not self._types or fnmatchcase(event.type, self._types)
             if is_wanted and ts >= self._since[node] and (not self._until or ts <= self._until):
                 merged.append(StreamedEvent(event, format_cursor(self._passed)))
@@ -332,7 +359,8 @@ class EventStream:
     def _compare_clocks(self) -> None:
         """Measure the errors of the nodes' clocks, and report the wrong ones."""
         addresses = {source.id: address for address, source in self._sources.items()}
-        self.clock_offsets = clock_offsets(clocks_ahead(self._cluster, addresses))
+        self._ahead = clocks_ahead(self._cluster, addresses)
+        self.clock_offsets = clock_offsets(self._ahead)
         for source in self._sources.values():
             if ahead := self.clock_offsets.get(source.id):
                 apart = f"{human_duration(round(abs(ahead), 1))} {'ahead of' if ahead > 0 else 'behind'}"

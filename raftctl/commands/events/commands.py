@@ -102,7 +102,8 @@ def tail(
         last = found if since is not None else found[max(0, len(found) - lines) :]
         if since is None:
             shown = [item.event.ts for item in last if isinstance(item, StreamedEvent)]
-            stream.new_nodes_since = max(shown, default=rfc3339(time.time()))
+            now = rfc3339(stream.now)
+            stream.new_nodes_since = min(max(shown, default=now), now)
         table = EventTable(ctx.output, folds=not type_) if ctx.output.is_terminal_table else None
         table.show(found, last=lines if since is None else None) if table else _emit(ctx, last)
         cluster.end_with(ctx.output.pipe)

@@ -1,13 +1,19 @@
 """The order and the times of events if a node's clock is wrong."""
 
+import time
+
 import pytest
 
 from raftctl.events.clocks import clock_offsets, with_right_times
 from raftctl.events.ordering import in_order
+from raftctl.events.stream import EventStream
 from raftnode.config.values import rfc3339
+from raftnode.wire.details import NodeDetails
 from tests.raftctl.conftest import Cli
 from tests.raftctl.scenarios import scripted_events
 from tests.support.fake_node import FakeCluster
+
+YEAR = 365 * 86400
 
 
 def test_only_a_clock_far_from_the_median_is_corrected() -> None:
@@ -36,3 +42,38 @@ def test_commands_allow_for_a_clock_that_is_ahead(
     assert [(event["node"], event["ts"]) for event in listed.lines] == [("n2", rfc3339(100.0)), ("n1", rfc3339(20.0))]
     assert listed.err.startswith("the clock of n2 is 1m30s ahead of the others")
     assert [found["start"] for found in cli("events explain -o jsonl").lines] == [rfc3339(10.0), rfc3339(20.0)]
+
+
+def script(cluster: FakeCluster, *lines: tuple[float, str]) -> None:
+    """Give the nodes right clocks, and events. Each line begins with the seconds from now."""
+    now = time.time()
+    cluster.details = {node: NodeDetails(clock_ms=round(now * 1000)) for node in cluster.nodes}
+    cluster.events = scripted_events("\n".join(f"{now + seconds} {rest}" for seconds, rest in lines))
+
+
+def test_an_event_in_the_future_does_not_hold_back_the_later_ones_of_its_node(cluster: FakeCluster, cli: Cli) -> None:
+    script(cluster, (YEAR, "n1 1 node.started"), (-900, "n1 1 snapshot.taken"), (-5, "n2 1 storage.full"))
+    assert [event["type"] for event in cli("events tail -n 2").lines] == ["snapshot.taken", "storage.full"]
+
+
+def test_since_shows_the_events_after_the_clock_was_set_back(cluster: FakeCluster, cli: Cli) -> None:
+    types = ["node.started", "snapshot.taken", "snapshot.saved", "storage.full"]
+    script(cluster, *((at, f"n1 1 {type_}") for at, type_ in zip((YEAR, -900, -60, -YEAR), types, strict=True)))
+    assert [event["type"] for event in cli("events list --since 10m -o jsonl").lines] == [types[0], *types[2:]]
+
+
+def test_a_start_in_the_future_is_not_a_downtime_of_a_year(cluster: FakeCluster, cli: Cli) -> None:
+    script(cluster, (-7200, "n1 1 node.stopped"), (YEAR, "n1 1 node.started after=stop"), (-9, "n2 1 snapshot.taken"))
+    got = cli("events explain --since 1h -o json")
+    assert got.json["incidents"] == []
+    assert "n1 recorded events in the future" in got.err
+
+
+def test_an_event_in_the_future_does_not_hide_those_of_a_node_that_returns(
+    cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    streams, read_all = [], EventStream.read_all
+    monkeypatch.setattr(EventStream, "read_all", lambda stream: streams.append(stream) or read_all(stream))
+    script(cluster, (YEAR, "n1 1 node.started"))
+    cli("events tail")
+    assert streams[0].new_nodes_since <= rfc3339(time.time() + 1)
