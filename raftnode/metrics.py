@@ -65,7 +65,7 @@ GAUGES: Final = (
     Gauge("raftnode_log_bytes", "Size of the log's files.", lambda s, d: d.log_bytes),
     Gauge("raftnode_snapshots_bytes", "Size of the stored snapshots.", lambda s, d: d.snapshot_bytes),
     Gauge("raftnode_snapshot_time_seconds", "When the newest snapshot was taken.", lambda s, d: _date(d.snapshot_at)),
-    Gauge("raftnode_backup_time_seconds", "When the node last served a backup.", lambda s, d: _date(d.backup_at)),
+    Gauge("raftnode_backup_time_seconds", "When the node last served a backup.", lambda s, d: _backup_time(d)),
     Gauge("raftnode_disk_free_bytes", "Free space on the data directory's disk.", lambda s, d: d.disk_free_bytes),
     Gauge("raftnode_disk_bytes", "Size of the data directory's disk.", lambda s, d: d.disk_bytes),
     Gauge("raftnode_storage_full", "1 while the node's disk is full.", lambda s, d: int(s.storage_state == "full")),
@@ -236,6 +236,12 @@ def _buckets(durations: Durations) -> list[tuple[str, float]]:
     """Return the buckets in the form of Prometheus: the number of durations up to each limit in seconds."""
     found = [(repr((1 << number) / 1e6), seen) for number, seen in enumerate(accumulate(durations.counts))]
     return [*found[:-1], ("+Inf", sum(durations.counts))]
+
+
+def _backup_time(details: NodeDetails) -> float | None:
+    """Return None for a backup in the future, because its time would silence an alert until then."""
+    saved = _date(details.backup_at)
+    return None if saved is None or saved > details.clock_ms / 1000 + 1 else saved
 
 
 def _date(text: str) -> float | None:

@@ -11,7 +11,8 @@ import pytest
 import yaml
 
 from raftnode.gateway.server import Server
-from raftnode.metrics import describe
+from raftnode.metrics import GAUGES, describe
+from raftnode.wire.details import NodeDetails
 from tests.support.paths import ROOT
 
 MONITORING = ROOT / "examples" / "clusters" / "monitoring"
@@ -34,6 +35,12 @@ def test_the_dashboard_and_the_alerts_ask_only_for_metrics_that_exist() -> None:
 def test_promtool_accepts_the_rules_and_the_configuration() -> None:
     assert PROMTOOL is not None
     subprocess.run([PROMTOOL, "check", "config", str(MONITORING / "prometheus.yml")], check=True, capture_output=True)
+
+
+@pytest.mark.parametrize(("year", "expected"), [(1970, 0.0), (1971, None)])
+def test_a_backup_in_the_future_has_no_time_that_could_silence_the_alert(year: int, expected: float | None) -> None:
+    ((_, _, read),) = (gauge for gauge in GAUGES if gauge.name == "raftnode_backup_time_seconds")
+    assert read(MagicMock(), NodeDetails(clock_ms=1000, backup_at=f"{year}-01-01T00:00:00.000Z")) == expected
 
 
 def series(name: str, values: str, label: str = "") -> dict[str, str]:

@@ -52,7 +52,8 @@ def kept_backups(
 ) -> list[KeptBackup]:
     """Return the backups with a cluster's name, the newest first.
 
-    Clocks may be wrong, so the log orders those with its present id. They come before those of replaced clusters.
+    Clocks may be wrong, so the log orders the backups of one cluster id. The present id comes first, and replaced
+    clusters follow in the order of their last backups.
     """
     found = [
         KeptBackup(place, stored, named.expand(r"\2-\3-\4T\5:\6:\7Z"))
@@ -60,9 +61,13 @@ def kept_backups(
         for stored in (reports[host].backups if host in reports else ())
         if (named := _FILE.fullmatch(stored.file)) and named[1] == cluster
     ]
+    found.sort(key=lambda backup: backup.saved_at)
+    last_saved = {backup.stored.cluster_id: backup.saved_at for backup in found if backup.stored.cluster_id}
 
-    def newness(backup: KeptBackup) -> tuple[int, str]:
-        return backup.stored.index if backup.stored.cluster_id == cluster_id else 0, backup.saved_at
+    def newness(backup: KeptBackup) -> tuple[bool, str, int, str]:
+        stored = backup.stored
+        is_present = bool(cluster_id) and stored.cluster_id == cluster_id
+        return is_present, last_saved.get(stored.cluster_id, backup.saved_at), stored.index, backup.saved_at
 
     return sorted(found, key=newness, reverse=True)
 

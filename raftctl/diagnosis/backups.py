@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Final
 
-from raftctl.diagnosis.findings import Facts, Finding, Severity
+from raftctl.diagnosis.findings import UNKNOWN_TIME, Facts, Finding, Severity
 from raftctl.diagnosis.remedies import Step
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise_shell, raftctl
@@ -25,6 +25,8 @@ def find_failed_backups(facts: Facts) -> Iterator[Finding]:
             code, text = "failed", f"the last scheduled backup of {name} failed: {status.failure}"
         elif status.overdue_at * 1000 < node.details.clock_ms:
             code, text = "overdue", f"the scheduled backup of {name} is overdue since {rfc3339(status.overdue_at)}"
+            if not status.overdue_at:
+                text = f"the scheduled backup of {name} may be overdue, because its machine's clock was set back"
             step = Step("systemctl enable --now raftnode-backup.timer && systemctl restart raftnode-backup", step.on)
         elif status.copy_failure:
             code, text = "copy-failed", f"the last backup of {name} was not copied: {status.copy_failure}"
@@ -57,6 +59,9 @@ def find_old_backups(facts: Facts) -> Iterator[Finding]:
             "accidental deletion"
         )
         yield Finding(Severity.NOTE, "backup.none", "", text, save)
+    elif max(saved) == UNKNOWN_TIME:
+        text = "the age of the last recorded backup is unknown, because it is dated in the future"
+        yield Finding(Severity.NOTE, "backup.old", "", text, save)
     elif max(saved) < rfc3339(facts.now - BACKUP_AGE_MAX_S):
         made = f"it was made at {max(saved)}"
         text = f"the last recorded backup is older than {human_duration(BACKUP_AGE_MAX_S)}: {made}"

@@ -25,6 +25,9 @@ from raftnode.wire.details import NodeDetails
 if TYPE_CHECKING:
     from raftctl.cluster.gateway_health import Gateway
 
+UNKNOWN_TIME: Final = "1970-01-01T00:00:00.000Z"
+"""The time of an event of unknown age. It counts as long ago."""
+
 MANUAL_PAGE: Final = "raft-operations(7)"
 MANUAL: Final = "man raft-operations"
 """The next step for findings that one command cannot solve."""
@@ -85,7 +88,10 @@ class Facts:
     unreached: Collection[str] = ()
     """The addresses whose machine does not answer either."""
     events: Sequence[EventRecord] = ()
-    """The events of all nodes, of the types that the doctor reads, in one order and with corrected times."""
+    """The events of all nodes, of the types that the doctor reads, in one order and with corrected times.
+
+    None is in the future. Such an event has the earliest time that it can have, which may be UNKNOWN_TIME.
+    """
     processes: Mapping[str, NodeProcess] = field(default_factory=dict)
     """Members that do not answer, but whose data directory is on this machine."""
     elsewhere: Mapping[str, str] = field(default_factory=dict)

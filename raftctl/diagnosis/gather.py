@@ -12,10 +12,10 @@ from raftctl.cluster.gateway_health import ask_gateways
 from raftctl.cluster.health import view_of
 from raftctl.cluster.view import Member, View
 from raftctl.diagnosis.event_checks import REFUSED_S
-from raftctl.diagnosis.findings import Facts, usual_clock
+from raftctl.diagnosis.findings import UNKNOWN_TIME, Facts, usual_clock
 from raftctl.diagnosis.node_directory import NodeProcess, find_process
 from raftctl.diagnosis.remedies import find_remedies
-from raftctl.events.clocks import clock_offsets, with_right_times
+from raftctl.events.clocks import FUTURE_S, clock_offsets, median_ahead, with_right_times, without_future
 from raftctl.events.ordering import in_order
 from raftctl.local.cluster_files import holder_of, is_surely_here
 from raftnode.client.dispatch.fanout import Answers
@@ -72,6 +72,9 @@ def gather(
     here = {name: (d.process, d.data_dir) for name, d in described.items() if machine and d.machine == machine}
     here |= {name: (found.process, found.data_dir) for name, found in processes.items() if found.process is not None}
     ahead = usual_clock(nodes.values())
+    # A single node may be right although `usual_clock()` prefers this machine's clock.
+    future = cluster.now + max(ahead, median_ahead(ahead_by_id(live))) + FUTURE_S
+    events = with_right_times(in_order(streams, offsets, future), offsets)
     deployment = deployment or next(filter(None, (node.details.deployed_from for node in nodes.values())), "")
     remedies = find_remedies(*(path for _, path in here.values()), is_embedded=view.is_embedded, deployment=deployment)
     return Facts(
@@ -85,7 +88,7 @@ def gather(
         denial=denial,
         not_listening=asked.not_listening,
         unreached=asked.unreached,
-        events=with_right_times(in_order(streams, offsets), offsets),
+        events=without_future(events, future, UNKNOWN_TIME),
         processes=processes,
         apart={name for name, (process, path) in here.items() if _is_apart((view.name, name), process, path)},
         elsewhere=dict(_find_moved(view, asked)),

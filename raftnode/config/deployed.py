@@ -1,6 +1,7 @@
 """Reads what `raftctl deploy` leaves beside a node's certificate. Only advice depends on it, so nothing here fails."""
 
 import os
+import time
 from pathlib import Path
 from typing import Final
 
@@ -14,6 +15,8 @@ from raftnode.wire.files import open_regular
 
 FIRST_BACKUP_SECONDS: Final = 3600
 """How long a new job may take for its first backup."""
+FUTURE_SECONDS: Final = 60
+"""A file that is dated further ahead was written before the clock was set back."""
 
 
 def deployment_note(data_dir: str, name: str) -> str:
@@ -36,10 +39,13 @@ def backup_status(data_dir: str) -> BackupStatus | None:
     try:
         installed = Path(data_dir, data_files.TLS, data_files.BACKUP_STATUS).stat().st_mtime
         content = read_file(Path(path), missing_ok=True, opener=open_regular)
-        if content is None or os.path.getmtime(path) < installed:
-            return BackupStatus(int(installed) + FIRST_BACKUP_SECONDS)
+        future = time.time() + FUTURE_SECONDS
+        if content is None or os.path.getmtime(path) < installed <= future:
+            return BackupStatus(int(installed) + FIRST_BACKUP_SECONDS if installed <= future else 0)
         if not content:
             return BackupStatus(0, "it could not record its outcome, so its disk is probably full")
-        return msgspec.json.decode(content, type=BackupStatus)
+        status = msgspec.json.decode(content, type=BackupStatus)
+        # A deadline from the future would hide a stopped timer until then.
+        return status if os.path.getmtime(path) <= future else msgspec.structs.replace(status, overdue_at=0)
     except (SettingsError, OSError, ValueError, msgspec.DecodeError) as error:
         return BackupStatus(0, printable(f"its outcome cannot be read: {error}"))

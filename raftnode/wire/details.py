@@ -62,7 +62,7 @@ class BackupStatus(msgspec.Struct, frozen=True, array_like=True):
     """The outcome of the last scheduled backup on a node's machine."""
 
     overdue_at: Number
-    """When the next one must have ended, in seconds since 1970 by that machine's clock."""
+    """When the next one must have ended, in seconds since 1970 by that machine's clock; 0: unknown."""
     failure: str = ""
     copy_failure: str = ""
 

@@ -26,6 +26,7 @@ from raftnode.wire.details import BackupStatus
 from tests.deployment.loopback import PROGRAMS
 from tests.deployment.world import EMPTY
 
+YEAR = 365 * 86400
 JOB = {"node": "n1", "remote": "", "schedule": "daily"}
 
 
@@ -65,12 +66,12 @@ def store(backups: Path, name: str) -> Path:
     return backups / name
 
 
-def outcome(backups: Path) -> BackupStatus:
+def outcome(backups: Path, installed: float = 0.0) -> BackupStatus:
     """Return the job's status as the node reads it."""
     note = Path(data_files.TLS, data_files.BACKUP_STATUS)
     note.parent.mkdir(exist_ok=True)
     note.write_text(str(backups / "status.json"))
-    os.utime(note, (0, 0))
+    os.utime(note, (installed, installed))
     status = backup_status(".")
     assert status is not None
     return status
@@ -167,6 +168,30 @@ def test_the_newest_backup_has_the_most_entries_of_the_present_cluster() -> None
     files = [BackupFile(f"{name}-2026010{day}T000000.000Z.snap", 1, *rest) for name, day, *rest in rows]
     found = kept_backups("prod", "new", [Placement("n1", "m1:1")], {"m1": replace(EMPTY, backups=files[::-1])})
     assert [each.stored for each in found] == files[:3]
+
+
+def test_the_backups_of_a_replaced_cluster_are_also_ordered_by_their_entries() -> None:
+    rows = [(2026, "old", 9), (2027, "old", 8), (2025, "older", 99)]
+    files = [BackupFile(f"prod-{year}0101T000000.000Z.snap", 1, *rest) for year, *rest in rows]
+    found = kept_backups("prod", "new", [Placement("n1", "m1:1")], {"m1": replace(EMPTY, backups=files[::-1])})
+    assert [each.stored for each in found] == files
+
+
+def test_a_job_that_was_installed_in_the_future_reports_its_failure(backups: Path) -> None:
+    backup.write_status(backups / "status.json", [1, "no leader"])
+    assert outcome(backups, installed=time.time() + YEAR).failure == "no leader"
+
+
+def test_a_job_that_last_ran_in_the_future_is_overdue(backups: Path) -> None:
+    """Otherwise a timer that has stopped would not be noticed for a year."""
+    ran = int(time.time()) + YEAR
+    backup.write_status(backups / "status.json", [ran + 3600, "", "no remote"])
+    os.utime(backups / "status.json", (ran, ran))
+    assert outcome(backups) == BackupStatus(0, "", "no remote")
+
+
+def test_a_job_that_was_installed_in_the_future_and_never_ran_is_overdue(backups: Path) -> None:
+    assert outcome(backups, installed=time.time() + YEAR) == BackupStatus(0)
 
 
 @pytest.mark.parametrize("total", [1 << 30, 10 << 30, 1 << 40])
