@@ -173,6 +173,18 @@ def test_the_end_of_a_certificate_is_told_at_each_of_its_last_stages(tmp_path: P
     assert days == [29, 13, 6, 2, 0, -1]
 
 
+def test_a_clock_that_was_ahead_silences_no_later_warning(tmp_path: Path) -> None:
+    authority().issue(tmp_path / "tls", NODE, ends_s=40 * DAY)
+    node = Running(tmp_path)
+    for jump in (365 * DAY, -365 * DAY):
+        node.now += jump
+        node.security.expired_peers["n2"] = node.now
+        node.look()
+    node.wait(11 * DAY)
+    node.security.expired_peers["n2"] = node.now
+    assert [type for type, _ in node.look()] == ["tls.expiring", "tls.expired_peer"]
+
+
 def test_who_is_let_in_with_little_is_told_once_an_hour(node: Running) -> None:
     """A node with an expired certificate, and a client without TLS while that is optional."""
     node.reload("optional")
@@ -185,7 +197,7 @@ def test_who_is_let_in_with_little_is_told_once_an_hour(node: Running) -> None:
 
     assert hour() == ["tls.expired_peer", "client.plain"]
     assert hour() == []
-    node.now += 3601
+    node.wait(3601)
     assert hour() == ["tls.expired_peer", "client.plain"]
     assert node.security.last_plain.endswith("Z 10.0.0.9:40113")
 

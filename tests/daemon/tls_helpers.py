@@ -69,7 +69,7 @@ class Running:
     """The TLS of a running node, with a clock that a test moves, and what it said."""
 
     def __init__(self, data_dir: Path, mode: str = "required") -> None:
-        self.now = time.time()
+        self.now, self.uptime = time.time(), 0.0
         self.events: list[tuple[str, dict[str, object]]] = []
         self.checks = 0
         """How often the open connections were checked."""
@@ -78,7 +78,12 @@ class Running:
         if mode != "off":
             self.security.mode = mode
             self.security.credentials, self.security.access = self.files.load_credentials(), self.files.load_access()
-        self.watch = TlsWatch(self.security, self.files, self, clock=lambda: self.now)
+        self.watch = TlsWatch(self.security, self.files, self, clock=lambda: self.now, monotonic=lambda: self.uptime)
+
+    def wait(self, seconds: float) -> None:
+        """Advance both the time of day and the monotonic clock."""
+        self.now += seconds
+        self.uptime += seconds
 
     def emit(self, type: str, **data: object) -> None:
         self.events.append((type, data))

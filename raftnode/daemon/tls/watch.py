@@ -11,6 +11,7 @@ from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import reload_command
 from raftnode.config.settings import NodeSettings
 from raftnode.config.values import rfc3339
+from raftnode.core.clock import BOOT_CLOCK
 from raftnode.core.errors import StorageError
 from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles, UnusableFiles, is_inherited
 from raftnode.daemon.tls.security import OFF, REQUIRED, Security
@@ -44,7 +45,14 @@ class TlsListener(Protocol):
 class TlsWatch:
     """Changes a node's `Security` when its files or settings change, unless they are wrong."""
 
-    def __init__(self, security: Security, files: TlsFiles, listener: TlsListener, clock: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        security: Security,
+        files: TlsFiles,
+        listener: TlsListener,
+        clock: Callable[[], float],
+        monotonic: Callable[[], float] = BOOT_CLOCK,
+    ) -> None:
         self._security, self._files = security, files
         self._listener, self._clock = listener, clock
         self._mode = security.mode
@@ -54,10 +62,11 @@ class TlsWatch:
         """The stamps of the files at the last check and at the last load; empty at the start."""
         self._failures: dict[str, tuple[str, str]] = {}
         """What is not in use (credentials, access list or mode): the kind of reason, and text for operators."""
-        self._warned: dict[Certificate, int] = {}
+        self._warned: dict[Certificate, float] = {}
+        """The stage of WARNING_DAYS at the last check. It rises again if the clock is set back."""
         self._useless: set[str] = set()
         """The revocations without effect that were reported."""
-        self._told: RateLimiter[tuple[str, str]] = RateLimiter(clock, WARNING_INTERVAL_SECONDS)
+        self._told: RateLimiter[tuple[str, str]] = RateLimiter(monotonic, WARNING_INTERVAL_SECONDS)
         self._looks = 0
 
     @property
@@ -223,9 +232,10 @@ class TlsWatch:
     def _warn(self, file: str, certificate: Certificate, now: float) -> None:
         """Warn once for each of WARNING_DAYS that a certificate ends within that time."""
         left = (certificate.not_after - now) / DAY
-        reached = next((days for days in WARNING_DAYS if left <= days), None)
-        if reached is not None and reached < self._warned.get(certificate, WARNING_DAYS[-1] + 1):
-            self._warned[certificate] = reached
+        reached = next((days for days in WARNING_DAYS if left <= days), math.inf)
+        before = self._warned.get(certificate, math.inf)
+        self._warned[certificate] = reached
+        if reached < before:
             self._listener.emit(
                 "tls.expiring",
                 file=file,
