@@ -15,14 +15,14 @@ from raftctl.diagnosis.event_checks import REFUSED_S
 from raftctl.diagnosis.findings import UNKNOWN_TIME, Facts, usual_clock
 from raftctl.diagnosis.node_directory import NodeProcess, find_process
 from raftctl.diagnosis.remedies import find_remedies
-from raftctl.events.clocks import FUTURE_S, clock_offsets, median_ahead, with_right_times, without_future
+from raftctl.events.clocks import clock_offsets, median_ahead, with_right_times, without_future
 from raftctl.events.ordering import in_order
 from raftctl.local.cluster_files import holder_of, is_surely_here
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.system import machine_id
-from raftnode.config.values import rfc3339
+from raftnode.config.values import FUTURE_S, rfc3339
 from raftnode.wire.address import same_address
 from raftnode.wire.client import EventRecord, GetEvents, GetStatus, NodeStatus, StatusResult
 from raftnode.wire.hello import REJECT_REMOVED, REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET

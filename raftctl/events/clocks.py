@@ -16,9 +16,6 @@ from raftnode.wire.client import EventRecord
 CLOCK_TOLERANCE_S: Final = 1.0
 """Clocks that differ by less than this are not corrected."""
 
-FUTURE_S: Final = 60.0
-"""An event that is dated further ahead of the nodes' clocks is in the future."""
-
 
 def median_ahead(ahead: Mapping[int, float]) -> float:
     """Return how far the median clock is ahead of this machine's. `ahead` has the measurements, by node id."""

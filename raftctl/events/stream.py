@@ -17,7 +17,7 @@ from raftctl.cli.time_range import Range, format_cursor, parse_cursor
 from raftctl.cluster.connection import Cluster, command_error
 from raftctl.cluster.fetch import ROUND_S, clocks_ahead, fetch_view
 from raftctl.cluster.view import Member, View, find_one_member
-from raftctl.events.clocks import FUTURE_S, clock_offsets, median_ahead
+from raftctl.events.clocks import clock_offsets, median_ahead
 from raftctl.events.fields import INF, node_id_of, seconds_of, sequence_of
 from raftctl.events.ordering import in_order
 from raftctl.offline.data_dir import storage_errors
@@ -29,7 +29,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionFailed, failed_error
 from raftnode.config import data_files
-from raftnode.config.values import rfc3339
+from raftnode.config.values import FUTURE_S, rfc3339
 from raftnode.storage.data_dir import read_identity
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem

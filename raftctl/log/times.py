@@ -16,13 +16,11 @@ from raftctl.cli.time_range import Range
 from raftctl.log.source import LogSource, pages_backward
 from raftctl.offline.log_entries import stamp
 from raftctl.output.output import note
+from raftnode.config.values import FUTURE_S
 from raftnode.wire.client import LogEntryView
 
 SKEW_MS: Final = 1000
 """Times that fall by less are no sign of a wrong clock: the clocks of two leaders differ a little."""
-
-AHEAD_MS: Final = 60_000
-"""How far a leader's clock may be ahead of this machine's before its times count as being in the future."""
 
 
 class Doubt(Enum):
@@ -45,7 +43,7 @@ class Mark(NamedTuple):
         time_ms = stamp(view).time_ms
         if not time_ms:
             return cls(view.entry.index, None, Doubt.UNTIMED if view.entry.is_command else None)
-        return cls(view.entry.index, None if limit_ms <= now_ms + AHEAD_MS < time_ms else time_ms, Doubt.CLOCK)
+        return cls(view.entry.index, None if limit_ms <= now_ms + 1000 * FUTURE_S < time_ms else time_ms, Doubt.CLOCK)
 
 
 class Edge(NamedTuple):

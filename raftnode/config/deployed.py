@@ -10,13 +10,12 @@ import msgspec
 from raftnode.cli_common.text import printable
 from raftnode.config import data_files
 from raftnode.config.settings import SettingsError, read_file
+from raftnode.config.values import FUTURE_S
 from raftnode.wire.details import BackupStatus
 from raftnode.wire.files import open_regular
 
 FIRST_BACKUP_SECONDS: Final = 3600
 """How long a new job may take for its first backup."""
-FUTURE_SECONDS: Final = 60
-"""A file that is dated further ahead was written before the clock was set back."""
 
 
 def deployment_note(data_dir: str, name: str) -> str:
@@ -39,7 +38,7 @@ def backup_status(data_dir: str) -> BackupStatus | None:
     try:
         installed = Path(data_dir, data_files.TLS, data_files.BACKUP_STATUS).stat().st_mtime
         content = read_file(Path(path), missing_ok=True, opener=open_regular)
-        future = time.time() + FUTURE_SECONDS
+        future = time.time() + FUTURE_S
         if content is None or os.path.getmtime(path) < installed <= future:
             return BackupStatus(int(installed) + FIRST_BACKUP_SECONDS if installed <= future else 0)
         if not content:

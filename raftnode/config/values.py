@@ -33,6 +33,9 @@ POSITIVE_RULE: Final = (
     'must be a duration above 0 such as "500ms", "1.5s" or "4m2s", or a number of seconds; below 1000000000 s'
 )
 
+FUTURE_S: Final = 60.0
+"""Whatever is dated further ahead was written by a clock that was wrong."""
+
 SECONDS_MAX: Final = 1e9
 """Durations must be below this, 31 years, because system calls fail for much longer times."""
 
