@@ -1,7 +1,9 @@
 """Reads the store part by part: the keys of a prefix, all at one revision, and the leases."""
 
+from bisect import bisect_right
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from itertools import accumulate
 from typing import Final, Generic, NamedTuple, TypeVar, cast
 
 from msgspec.structs import replace
@@ -15,7 +17,7 @@ from raftnode.cli_common.errors import ConditionFalse, UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import run
 from raftnode.client.errors import Compacted, Refused
-from raftnode.client.keys.paging import Paginator
+from raftnode.client.keys.paging import Paginator, item_bytes
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode, GetLeases, LeasesResult
 from raftnode.wire.counted import counted
@@ -27,6 +29,11 @@ L = TypeVar("L", kv.ListResult, kv.ChangesResult)
 R = TypeVar("R")
 
 COUNT_TRIES: Final = 3
+
+HEAD_BYTES: Final = 32 << 10
+"""The first keys of a long list in a pipe. They fill half of its buffer, so printing them does not block."""
+HEAD_WAIT_S: Final = 0.05
+"""How long a reader such as `head` gets to close the pipe after these keys."""
 
 
 class _Incomplete(ConditionFalse):
@@ -53,9 +60,13 @@ def count_keys(
 
 
 def read_parts(
-    ctx: CommandContext, cluster: Cluster, query: kv.List, limit: int | None, consistency: str
+    ctx: CommandContext, cluster: Cluster, query: kv.List, limit: int | None, consistency: str, pipe: int | None = None
 ) -> Iterator[kv.ListResult]:
-    """Give the keys of a query part by part, each under its own deadline. Raises CommandError."""
+    """Give the keys of a query part by part, each under its own deadline. Raises CommandError.
+
+    If the parts are printed into `pipe`, a long list reads ahead only if the reader stays after the first keys.
+    Otherwise it raises BrokenPipeError.
+    """
     count = unapplied = 0
 
     async def ask(asked: kv.KvQuery, expected: type[R]) -> R:
@@ -78,9 +89,24 @@ def read_parts(
                 advise("list again; or follow the changes while you read, with", "kv export"),
                 code="E_INCOMPLETE",
             ) from error
+        is_first, revision = count == 0, pages.page.revision or 0
         count += len(items)
-        yield kv.ListResult(items, not pages.page.is_last, pages.page.revision or 0)
+        if is_first and pipe is not None and pages.has_unread_pages:
+            head = _head_length(items)
+            yield kv.ListResult(items[:head], True, revision)
+            items = items[head:]
+            cluster.end_with(pipe)
+            cluster.pause(HEAD_WAIT_S)
+            # A slow reader blocks the next write, and nothing can be read during it.
+            run(pages.keep_alive())
+        yield kv.ListResult(items, not pages.page.is_last, revision)
     check_complete(ctx, cluster, consistency, unapplied, found=count > 0)
+
+
+def _head_length(items: list[kv.KeyValue]) -> int:
+    """Return how many of the first keys fit into HEAD_BYTES, but at least one."""
+    sizes = list(accumulate(map(item_bytes, items)))
+    return max(1, bisect_right(sizes, HEAD_BYTES))
 
 
 class Timed(NamedTuple, Generic[L]):

@@ -95,7 +95,7 @@ def _listed(
     is_empty, shows_ttls = True, ctx.output.format == "wide" and consistency != "local"
     with ctx.cluster() as cluster:
         query = _resolved(cluster, query, consistency, hex_=hex_)
-        for part in read_parts(ctx, cluster, query, limit, consistency):
+        for part in read_parts(ctx, cluster, query, limit, consistency, ctx.output.pipe):
             if part.items:
                 is_empty = False
                 ttls = _ttl_cells(ctx, cluster, query.prefix, part) if shows_ttls else {}

@@ -7,14 +7,17 @@ so far. But a later revision is just as good while none of the unread keys has c
     a b c d e            f g h      If only a to e change up to revision 12, then f to h can be read at 12.
 
 So a slow reader follows the changes. Once an unread key changes, it reads all remaining pages while it still can.
-It can do neither during a step of its caller's loop, so it also stays READ_AHEAD_BYTES ahead.
+It can do neither during a step of its caller's loop, so it also stays READ_AHEAD_BYTES ahead. That begins with the
+second key, because many loops want only the first one.
 """
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Awaitable
 from contextlib import suppress
+from operator import length_hint
 from typing import Final, Protocol, TypeVar
 
 from raftnode.client.errors import Compacted, NotDone, Refused
@@ -23,6 +26,9 @@ from raftnode.wire.client import ErrorCode
 
 PAGE_KEYS: Final = 1000
 """How many keys are read at once."""
+
+FIRST_PAGES: Final = 3
+"""The most pages that are read for the first key. A list that fits into them outlasts even a slow first step."""
 
 READ_AHEAD_BYTES: Final = 32 << 20
 """The memory for the pages after the current one. The last of them may exceed it."""
@@ -48,6 +54,11 @@ def require_revision(wanted: int, listed: int) -> None:
         raise Compacted(wanted, f"revision {wanted} is no longer in the leader's history; the newest is {listed}")
 
 
+def item_bytes(item: kv.KeyValue) -> int:
+    """Return about how much memory a listed key takes."""
+    return len(item.key) + len(item.value) + ITEM_OVERHEAD_BYTES
+
+
 class ListPage:
     """Some keys of a list, and what follows them."""
 
@@ -55,7 +66,7 @@ class ListPage:
         self, items: list[kv.KeyValue], revision: int | None, start: bytes | None, left: int | None, read_at: int
     ) -> None:
         self.items = items
-        self.size_bytes = sum(len(item.key) + len(item.value) + ITEM_OVERHEAD_BYTES for item in items)
+        self.size_bytes = sum(map(item_bytes, items))
         self.untaken = iter(items)
         """Gives each key to one caller."""
         self.revision = revision
@@ -85,19 +96,34 @@ class Paginator:
         self._query = query
         self._page_keys = page_keys or PAGE_KEYS
         self._due_at: float | None = None
+        """When to look for changes; None before the first page is read, and after the last one."""
+        self._is_ahead = False
+        """Whether the caller has asked for more than the first key, so that the whole budget is read ahead."""
         self._has_failed = False
         """Whether the last page could not be read ahead. Trying again would delay each page by a timeout."""
 
     @property
+    def has_unread_pages(self) -> bool:
+        """Whether the list has begun, and its last page is still to be read."""
+        return self._due_at is not None
+
+    @property
     def is_due(self) -> bool:
-        """Whether to call `keep_alive()` before the next key is used."""
+        """Whether to call `keep_alive()` before the next key is taken from `page.untaken`."""
+        if self._is_ahead:
+            return self._is_slow
+        page = self.page
+        return self.has_unread_pages and length_hint(page.untaken) < len(page.items)
+
+    @property
+    def _is_slow(self) -> bool:
         return (due_at := self._due_at) is not None and time.monotonic() >= due_at
 
     async def next(self) -> list[kv.KeyValue]:
         """Return the next page; an empty list if there is none."""
         if self.page.is_last:
             return []
-        if self.is_due:
+        if self.has_unread_pages:
             await self.keep_alive()
         await self.follow(self.page)
         return self.page.items
@@ -105,29 +131,39 @@ class Paginator:
     async def follow(self, page: ListPage) -> bool:
         """Go to the page after `page`, unless another caller has done so, and return True."""
         following = await self._following(page)
-        await self._read_ahead(following)
+        await self._read_ahead(following, FIRST_PAGES - 1 if page.revision is None else math.inf)
         if self.page is page:
             self.page = following
         return True
 
-    async def _read_ahead(self, page: ListPage) -> None:
-        size = 0
-        while size < READ_AHEAD_BYTES and not (page.is_last or self._has_failed):
+    async def _read_ahead(self, page: ListPage, pages_max: float) -> None:
+        size = count = 0
+        while size < READ_AHEAD_BYTES and count < pages_max and not (page.is_last or self._has_failed):
             try:
                 page = await self._following(page)
             except NotDone:
                 # The caller can still use the keys that were read. If the error lasts, the missing page raises it.
                 self._has_failed = True
             size += page.size_bytes
+            count += 1
 
     async def keep_alive(self) -> bool:
+        """Protect the unread keys against a slow caller that wants more than the first key, and return True."""
+        if not self._is_ahead:
+            await self._read_ahead(self.page, math.inf)
+            self._is_ahead = True
+        if self._is_slow:
+            await self._follow_changes()
+        return True
+
+    async def _follow_changes(self) -> None:
         """Move on to the store's newest revision, or read all remaining pages if that would change them."""
         page = self.page
         while page.following is not None:
             page = page.following
         if page.start is None:
             self._due_at = None
-            return True
+            return
         self._due_at = time.monotonic() + KEEP_ALIVE_S
         # The caller can still use the keys that were read. If the error lasts, the first missing page raises it.
         with suppress(NotDone):
@@ -139,7 +175,6 @@ class Paginator:
             else:
                 while not page.is_last:
                     page = await self._following(page)
-        return True
 
     async def _following(self, page: ListPage) -> ListPage:
         if page.following is None:

@@ -65,9 +65,9 @@ class AsyncSteps(AsyncGenerator[T, None]):
 class Listing(Steps[KeyValue]):
     """Keys in byte order, as they were at one revision.
 
-    They are read in pages of 1,000, and 32 MiB ahead of the loop, so pass a `limit` if you need only the first keys. If
-    later keys change during a slow loop, the listing reads all of the rest into memory. A step raises Compacted if it
-    needs a page whose revision is no longer available.
+    They are read in pages of 1,000. The first key costs at most three pages. From the second key on, the listing reads
+    32 MiB ahead of the loop, so pass a `limit` if you need only a few keys. If later keys change during a slow loop, it
+    reads all of the rest into memory. A step raises Compacted if it needs a page whose revision is no longer available.
 
     Threads that share a listing each get a part of the keys.
 

@@ -14,6 +14,7 @@ from raftnode.client.keys.reading import expect
 from raftnode.client.watches.iterators import Listing
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import kv
+from raftnode.wire.client import Read
 from tests.client.helpers import asynchronously, put
 from tests.support.fake_node import FakeCluster
 
@@ -160,12 +161,58 @@ def test_both_clients_list_a_past_revision_or_fail(nodes: FakeCluster, client: C
         next(client.list(revision=7, limit=limit))
 
 
-def test_a_list_within_the_budget_outlasts_any_step(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("page_keys", [1, 2])
+@pytest.mark.parametrize("options", [{}, {"keys_only": True}, {"start": "k/1"}, {"limit": 19}, {"revision": 20}])
+def test_the_first_key_costs_three_pages_and_the_second_reads_ahead(
+    nodes: FakeCluster, client: Client, slow: None, monkeypatch: pytest.MonkeyPatch, page_keys: int, options: Any
+) -> None:
+    def count(_node: int, request: Any) -> None:
+        if isinstance(request, Read):
+            asked.append(request)
+
+    async def story(other: AsyncClient) -> None:
+        asked.clear()
+        awaited = other.list("k/", **options)
+        await anext(awaited)
+        assert len(asked) == 3
+        await anext(awaited)
+        assert len(asked) == pages
+
+    monkeypatch.setattr(paging, "PAGE_KEYS", page_keys)
+    monkeypatch.setattr(paging, "READ_AHEAD_BYTES", 10_000)
+    for number in range(20):
+        put(nodes, b"k/%c" % (ord("a") + number), b"")
+    asked, nodes.interfere = [], count
+    pages = math.ceil(options.get("limit", 20) / page_keys)
+    listing = client.list("k/", **options)
+    assert (listing.revision, next(listing).key, len(asked)) == (20, b"k/a", 3)
+    next(listing)
+    assert len(asked) == pages
+    asynchronously(nodes, story)
+
+
+@pytest.mark.parametrize(("page_keys", "taken"), [(3, 1), (2, 2), (1, 2)])
+def test_a_list_within_the_budget_outlasts_any_step_but_the_first_of_a_long_list(
+    monkeypatch: pytest.MonkeyPatch, page_keys: int, taken: int
+) -> None:
+    monkeypatch.setattr(paging, "PAGE_KEYS", page_keys)
     monkeypatch.setattr(paging, "READ_AHEAD_BYTES", 10_000)
     nodes = Nodes()
-    first = next(nodes.listing)
+    found = [next(nodes.listing) for _ in range(taken)]
     nodes.write(kv.Put(b"k/6", b"new"), 2 * CHANGES_MAX)
-    assert values([first, *nodes.listing]) == OLD
+    assert values([*found, *nodes.listing]) == OLD
+
+
+def test_a_first_step_that_outlasts_the_history_ends_after_the_pages_that_were_read(
+    slow: None, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(paging, "READ_AHEAD_BYTES", 10_000)
+    nodes = Nodes()
+    found = [next(nodes.listing)]
+    nodes.write(kv.Put(b"k/6", b"new"), 2 * CHANGES_MAX)
+    with pytest.raises(Compacted):
+        found.extend(nodes.listing)
+    assert values(found) == dict(list(OLD.items())[:6])
 
 
 def test_a_longer_list_stays_ahead_by_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:

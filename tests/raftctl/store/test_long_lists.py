@@ -1,5 +1,6 @@
 """Lists that are printed while they are read: the same text as at once, early, and with time for each part."""
 
+import os
 import sys
 import time
 from typing import Any
@@ -69,6 +70,35 @@ def test_keys_are_printed_before_the_next_ones_are_read(cluster: FakeCluster, cl
         assert "key/02500" in cli(f"kv list -o {form}").out
         assert [text.count("key/") for text in printed] == [0, 1000, 2000], form
     assert len(cli("kv list -o json").json["items"]) == 2500
+
+
+@pytest.mark.parametrize("form", ["table", "jsonl", "name"])
+@pytest.mark.parametrize("is_head", [True, False])
+def test_a_pipe_gets_its_first_keys_after_three_pages(
+    cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, form: str, is_head: bool
+) -> None:
+    """`head` ends the list there. For any other reader, the rest is read before a full pipe can block the command."""
+    monkeypatch.setattr("raftnode.client.keys.paging.READ_AHEAD_BYTES", 32 << 20)
+    fill(cluster, 5500)
+    printed: list[str] = []
+
+    def look(_node: int, request: Any) -> None:
+        if isinstance(request, wire.Read):
+            printed.append(sys.stdout.getvalue())  # type: ignore[attr-defined]  # pytest's
+
+    cluster.interfere = look
+    reading, writing = os.pipe()
+    with open(reading, "rb") as reader, open(writing, "wb"):
+        monkeypatch.setattr(Output, "pipe", writing)
+        if is_head:
+            reader.close()
+        got = cli(f"kv list -o {form}")
+    assert (got.code, got.err, printed[:3]) == (0, "", ["", "", ""])
+    if is_head:
+        assert (len(printed), "key/00100" in got.out) == (3, True)
+    else:
+        assert (len(printed), got.out.count("key/")) == (6, 5500)
+        assert 0 < len(printed[-1]) < 65536
 
 
 def test_the_time_limit_is_that_of_each_part(cluster: FakeCluster, cli: Cli) -> None:
