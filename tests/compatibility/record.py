@@ -14,7 +14,10 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
+from tests.compatibility import tables
 from tests.compatibility.releases import FILE, HERE
+
+TESTS = ("tests/raftctl", "tests/compatibility/test_rare_tables.py")
 
 
 def output_of(python: Path, checkout: Path, script: str, *arguments: str) -> bytes:
@@ -34,15 +37,15 @@ def commit_of(checkout: Path) -> str:
     return subprocess.check_output(["git", "-C", checkout, "rev-parse", "HEAD"], text=True).strip()
 
 
-def json_of(python: Path, checkout: Path) -> dict[str, Any]:
-    """Run the release's tests of raftctl, and return the fields of the JSON that they saw: see plugin.py."""
+def printed_by(python: Path, checkout: Path) -> dict[str, Any]:
+    """Run the release's tests of raftctl, and return the "json" fields and "tables" that they saw: see plugin.py."""
     with tempfile.TemporaryDirectory() as folder:
         copy, file = Path(folder) / "copy", Path(folder) / "fields.json"
         shutil.copytree(checkout, copy, ignore=shutil.ignore_patterns(".git", ".venv"))
         shutil.copytree(HERE, copy / "tests" / "compatibility", dirs_exist_ok=True)
         plugin = ["-p", "tests.compatibility.plugin", "--fields", str(file)]
         # A test that fails, for example because a dependency is newer, has seen its fields all the same.
-        subprocess.run([python, "-m", "pytest", "-n", "2", *plugin, "tests/raftctl"], cwd=copy)
+        subprocess.run([python, "-m", "pytest", "-n", "2", *plugin, *TESTS], cwd=copy)
         found: dict[str, Any] = json.loads(file.read_text(encoding="utf-8"))
         return found
 
@@ -65,9 +68,12 @@ def main() -> None:
     python, folder = checkout / ".venv" / "bin" / "python", HERE / version
     output_of(python, checkout, "record_data.py", str(folder))
     (folder / "pickles.json").write_bytes(output_of(python, checkout, "pickles.py"))
-    found = interface_of(python, checkout) | {"commit": commit_of(checkout), "json": json_of(python, checkout)}
+    printed = printed_by(python, checkout)
+    found = interface_of(python, checkout) | {"commit": commit_of(checkout), "json": printed["json"]}
     with open(folder / FILE, "x", encoding="utf-8") as file:
         file.write(lines(found))
+    (folder / tables.FILE).write_text(lines(printed["tables"]), encoding="utf-8")
+    (HERE / tables.UNRELEASED).write_text("{}\n", encoding="utf-8")
 
 
 if __name__ == "__main__":

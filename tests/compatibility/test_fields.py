@@ -9,6 +9,7 @@ import pytest
 from tests.compatibility import plugin
 from tests.compatibility.fields import changed, fields, gone, summary
 from tests.compatibility.releases import RELEASES
+from tests.compatibility.tables import RECORDED
 
 
 def seen(*printed: dict[str, Any]) -> Counter[tuple[str, str, str]]:
@@ -72,6 +73,7 @@ def test_a_run_fails_if_no_test_printed_a_field(monkeypatch) -> None:
         for kind in kinds
     ]
     monkeypatch.setattr(plugin, "ALL", Counter(printed))
+    monkeypatch.setattr(plugin, "ALL_TABLES", RECORDED)
     plugin.pytest_sessionfinish(session)
     monkeypatch.setattr(plugin, "ALL", Counter(field for field in printed if field[1] != "would_change"))
     with pytest.raises(pytest.exit.Exception, match="would_change is gone") as ended:
