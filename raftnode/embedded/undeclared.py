@@ -24,7 +24,15 @@ from concurrent.futures import Executor
 from datetime import datetime
 from decimal import Decimal
 from functools import partial
-from types import CellType, FunctionType, MappingProxyType, MemberDescriptorType, MethodType, ModuleType
+from types import (
+    BuiltinMethodType,
+    CellType,
+    FunctionType,
+    MappingProxyType,
+    MemberDescriptorType,
+    MethodType,
+    ModuleType,
+)
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
@@ -62,10 +70,23 @@ _PYDANTIC_MARKER: Final = "__pydantic_initialised__"
 _CALLBACK_DEPTH_MAX: Final = 20
 """Anything deeper counts as data, and so does a cycle."""
 
+_OWN_METHODS_DEPTH: Final = 2
+"""How many collections deep an attribute is searched for methods of its owner."""
+
 _ATTRIBUTE: Final = ".{}"
 
 _Child = tuple[str, object, Any, Any]
 """A format and its argument, which describe a step, and then the original and the loaded value behind that step."""
+
+
+class _Zone(enum.Enum):
+    """Where a value lies, which decides whether its empty groups are data."""
+
+    STATE = enum.auto()
+    """Only `_state_fields()` lead to it."""
+    DERIVED = enum.auto()
+    """In another attribute of a class whose `__post_init__()` reads the state, so it may be an index."""
+    OTHER = enum.auto()
 
 
 class Dropped(NamedTuple):
@@ -89,22 +110,27 @@ def find_dropped(value: object, loaded: object, first_index: int = 0, *, strict:
     If `strict`, callbacks and empty groups count too, because a copy must keep them.
     """
     # Attributes may form cycles and long chains. `seen` keeps temporary objects alive, so that their ids stay unique.
-    seen: dict[tuple[int, int, bool], object] = {}
-    queue: deque[tuple[Any, Any, Any, bool]] = deque([(None, value, loaded, True)])
+    seen: dict[tuple[int, int, _Zone], object] = {}
+    queue: deque[tuple[Any, Any, Any, _Zone]] = deque([(None, value, loaded, _Zone.STATE)])
     while queue:
-        trail, one, other, is_state = queue.popleft()
-        if (key := (id(one), id(other), is_state)) in seen:
+        trail, one, other, zone = queue.popleft()
+        if (key := (id(one), id(other), zone)) in seen:
             continue
         if not strict and _is_registered_callback(one, other):
             continue
-        if (inner := _pair_children(one, other, 0 if trail else first_index, strict, is_state)) is None:
+        if (inner := _pair_children(one, other, 0 if trail else first_index, strict, zone)) is None:
             yield _dropped(trail, other)
             continue
         seen[key] = one, other
         for form, step, left, right in inner:
-            if left is not right and not (type(left) is type(right) in (str, int) and left == right):
-                in_state = is_state and (form != _ATTRIBUTE or step in _state_fields(type(one)))
-                queue.append(((trail, form, step), left, right, in_state))
+            if left is right or (type(left) is type(right) in (str, int) and left == right):
+                continue
+            if form != _ATTRIBUTE or step in _state_fields(type(one)):
+                queue.append(((trail, form, step), left, right, zone))
+            elif _own_methods(left, one) != _own_methods(right, other):
+                yield _dropped((trail, form, step), right)
+            else:
+                queue.append(((trail, form, step), left, right, _undeclared_zone(type(one))))
 
 
 def _dropped(trail: Any, loaded: object) -> Dropped:
@@ -127,24 +153,49 @@ def _state_fields(cls: type) -> frozenset[str]:
     return frozenset(fields_of(cls) or ())
 
 
+@per_class
+def _undeclared_zone(cls: type) -> _Zone:
+    """Return the zone of a class's undeclared attributes. Loading rebuilds nothing unless it uses a field or method."""
+    hooks = (vars(base).get(name) for base in cls.__mro__ for name in ("__post_init__", "__attrs_post_init__"))
+    names = {name for hook in hooks if isinstance(hook, FunctionType) for name in hook.__code__.co_names}
+    is_derived = any(name in _state_fields(cls) or isinstance(getattr(cls, name, None), FunctionType) for name in names)
+    return _Zone.DERIVED if is_derived else _Zone.OTHER
+
+
+def _own_methods(value: Any, owner: object, depth: int = 0) -> list[str]:
+    """Return the methods of `owner` and of its fields that a value holds. They are data, such as a next step."""
+    if isinstance(value, _COLLECTIONS) and depth < _OWN_METHODS_DEPTH:
+        members = value.values() if isinstance(value, _MAPPINGS) else value
+        return sorted(name for member in members for name in _own_methods(member, owner, depth + 1))
+    method = value.func if isinstance(value, partial) else value
+    if not isinstance(method, MethodType | BuiltinMethodType):
+        return []
+    parts = (owner, *(getattr(owner, name, owner) for name in _state_fields(type(owner))))
+    return [method.__name__] if any(method.__self__ is part for part in parts if part is not None) else []
+
+
 def _is_registered_callback(one: Any, other: Any) -> bool:
     """Return whether `one` is only callbacks, in a place that loading leaves empty or gives a default callback."""
     if other is None or other is ABSENT:
         return bool(_count_callbacks(one))
     if not (callable(one) and callable(other)) or _origin(one) == _origin(other):
         return False
-    if all(fields_of(type(getattr(each, "__self__", None))) is not None for each in (one, other)):
-        return False  # `self._state = self._closed` is data.
     return bool(_count_callbacks(one) and _count_callbacks(other))
 
 
-def _items_with_data(one: Any, other: Any, is_state: bool) -> Any:
+def _items_with_data(one: Any, other: Any, zone: _Zone) -> Any:
     """Return the items of `one` without the callbacks and empty groups that `other` lacks."""
     if isinstance(one, _MAPPINGS):
+        # Without a sign of an index or of a registry of callbacks, the keys are data, as in a trie or a list of rooms.
+        is_index = zone is not _Zone.STATE and (
+            _count_callbacks(other) is None
+            or bool(_count_callbacks(one))
+            or (zone is _Zone.DERIVED and not any(isinstance(group, _MAPPINGS) and group for group in one.values()))
+        )
         kept = dict(one)
         for key, item in one.items():
             count = None if key in other else _count_callbacks({key: item})
-            if count or (count == 0 and not is_state):
+            if count or (count == 0 and is_index):
                 del kept[key]
         return kept
     # A callback that loading creates too may hold data, so it is compared.
@@ -202,17 +253,14 @@ def _count_in_items(collection: Any, count: Callable[[Any], int | None]) -> int 
     return total
 
 
-def _pair_children(one: Any, other: Any, first_index: int, strict: bool, is_state: bool) -> Iterable[_Child] | None:
-    """Return the children of two values side by side; None: the values themselves have different data.
-
-    `is_state` means that only `_state_fields()` lead to them.
-    """
+def _pair_children(one: Any, other: Any, first_index: int, strict: bool, zone: _Zone) -> Iterable[_Child] | None:
+    """Return the children of two values side by side; None: the values themselves have different data."""
     if isinstance(one, enum.Enum) or isinstance(other, enum.Enum):
         return () if one == other else None
     if fields_of(type(one)) is not None:
         return None if fields_of(type(other)) is None else _pair_attributes(one, other)
     if isinstance(one, _COLLECTIONS):
-        items = _pair_items(one, other, first_index, strict, is_state)
+        items = _pair_items(one, other, first_index, strict, zone)
         return None if items is None else itertools.chain(items, _pair_attributes(one, other))
     if isinstance(one, _LEAVES):
         if not (isinstance(other, _LEAVES) and _is_equal_leaf(one, other)):
@@ -248,14 +296,14 @@ def _class_default(cls: type, name: str) -> object:
     return ABSENT if isinstance(default, MemberDescriptorType) else default
 
 
-def _pair_items(one: Any, other: Any, first_index: int, strict: bool, is_state: bool) -> Iterable[_Child] | None:
+def _pair_items(one: Any, other: Any, first_index: int, strict: bool, zone: _Zone) -> Iterable[_Child] | None:
     if type(one) is type(other) and len(one) != len(other) and isinstance(one, defaultdict | Counter):
         one, other = _without_defaults(one), _without_defaults(other)
     family = _SEQUENCES if isinstance(one, _SEQUENCES) else _MAPPINGS if isinstance(one, _MAPPINGS) else _SETS
     if not isinstance(other, family):
         return None
     if len(one) > len(other) and not strict:
-        one = _items_with_data(one, other, is_state)
+        one = _items_with_data(one, other, zone)
     if len(one) != len(other):
         return None
     if family is _SEQUENCES:

@@ -371,6 +371,20 @@ class Discount:
     def __call__(self) -> None: ...
 
 
+@dataclass
+class Words:
+    words: list[str] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        self._by_letter, self._trie, self._steps = {}, {}, None
+        for word in self.words:
+            self._by_letter.setdefault(word[0], set()).add(word)
+
+    def remove(self, word: str) -> None:
+        self.words.remove(word)
+        self._by_letter[word[0]].discard(word)
+
+
 LISTENER, DISCOUNT = Listener(), Discount()
 CALLBACKS = {
     "built-in": print,
@@ -401,9 +415,11 @@ NO_DATA = {
     "beside restored data": (lambda: [5], [5, print]),
     "inside an object": (lambda: SimpleNamespace(handlers=[]), SimpleNamespace(handlers=[print])),
     "empty group": (lambda: {"a": {1}}, {"b": set(), "a": {1}}),
-    "only empty groups": (dict, {"a": [], "b": deque()}),
     "nested groups": (lambda: {"a": {"x": [1]}}, {"a": {"x": [1], "y": []}, "b": {"z": []}}),
-    "nested counts": (lambda: defaultdict(Counter), defaultdict(Counter, a=Counter(x=0))),
+    "nested counts": (
+        lambda: defaultdict(Counter, b=Counter(x=1)),
+        defaultdict(Counter, a=Counter(x=0), b=Counter(x=1)),
+    ),
 }
 DATA = {
     "beside a callback": (list, [print, 5]),
@@ -422,6 +438,9 @@ DATA = {
     "zero": (dict, {"a": 0}),
     "None": (dict, {"a": None}),
     "empty rows": (list, [[], []]),
+    "empty row beside a callback": (dict, {"a": [print, []]}),
+    "rooms": (dict, {"a": [], "b": deque()}),
+    "trie": (dict, {"a": {"b": {}}}),
     "removed group": (lambda: {"a": []}, {}),
     "emptied group": (lambda: {"a": [1]}, {"a": [], "b": []}),
     "groups that loading does not create": (lambda: None, {"a": []}),
@@ -459,6 +478,25 @@ def test_a_method_that_stands_for_the_state_of_its_object_fails_the_snapshot() -
         holding(type(record), record).digest()
 
 
+@pytest.mark.parametrize("wrap", [lambda method: method, lambda method: {"undo": [partial(method, 5)]}])
+@pytest.mark.parametrize("is_of_field", [False, True])
+def test_a_method_of_the_state_itself_is_no_callback(wrap: Callable[[Any], object], is_of_field: bool) -> None:
+    """A command has stored it, as the next step or as an undo."""
+    record = Words(["fig"])
+    record._steps = wrap(record.words.remove if is_of_field else record.remove)
+    with pytest.raises(StateNotSaved, match=r"value\._steps"):
+        holding(Words, record).digest()
+
+
+def test_a_drained_index_is_no_data_but_a_trie_beside_it_is() -> None:
+    record = Words(["fig"])
+    record.remove("fig")
+    holding(Words, record).digest()
+    record._trie["f"] = {"i": {}}
+    with pytest.raises(StateNotSaved, match=r"value\._trie"):
+        holding(Words, record).digest()
+
+
 def test_a_callback_in_a_slot_does_not_fail_the_snapshot() -> None:
     record = Slotted()
     record.note = print
@@ -481,7 +519,9 @@ def test_a_slot_that_the_program_has_passed_in_with_a_callback_stays_local() -> 
 @pytest.mark.parametrize(("name", "init"), [("groups", True), ("groups", False), ("_groups", True), ("_groups", False)])
 def test_an_empty_group_of_a_field_is_data_unless_the_field_is_a_private_index(name: str, init: bool) -> None:
     fields = [(name, dict[str, list[int]], field(default_factory=dict, init=init, compare=False))]
-    record = make_dataclass("Record", fields, namespace={"__post_init__": lambda self: setattr(self, name, {})})()
+    record = make_dataclass(
+        "Record", fields, namespace={"__post_init__": lambda self: setattr(self, name, {"b": [1]})}
+    )()
     getattr(record, name)["a"] = []
     is_index = name == "_groups" and not init
     with contextlib.nullcontext() if is_index else pytest.raises(StateNotSaved):
