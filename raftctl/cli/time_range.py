@@ -30,12 +30,13 @@ _TIME_OF_DAY: Final = re.compile(r"(\d?\d):(\d\d)(?::(\d\d))?")
 _DAY: Final = re.compile(rf"(today|yesterday)(?:[ T]{_TIME_OF_DAY.pattern})?", re.IGNORECASE)
 """Without a time of day, it is where the day begins."""
 _CURSOR: Final = re.compile(r"\d{1,19}:\d{1,19}(,\d{1,19}:\d{1,19})*", re.ASCII)
-_TWO_NUMBERS: Final = re.compile(r"(\d?\d)\.(\d\d)")
-"""A number of seconds, but much of Europe writes a time or a date like this."""
+_TWO_NUMBERS: Final = re.compile(r"(\d?\d)\.(\d\d)(h?)")
+"""A number of seconds or hours, but much of Europe writes a time or a date like this."""
 _OTHER_SEPARATOR: Final = re.compile(
-    r"(?P<start>(?P<day>[\d-]{7,9}\d\D)\d\d(?::\d\d(?=[.,]))?)[.,-](?P<end>\d\d(?!\d).*)"
+    r"(?P<start>(?P<day>[\d-]{7,9}\d\D)\d\d(?::\d\d(?=[.,]))?)[.,-](?P<end>\d\d?)(?P<rest>(?!\d).*)"
 )
 """A date with a time such as 14.30 or 14-15, which Python reads as 14:00 with a fraction or with a zone."""
+_DATE_WITH_ZONE: Final = re.compile(r"\d{4}-\d\d-\d\d\+\d\d:?\d\d")
 _HAS_TIME: Final = re.compile(r":|\d[ T]\d", re.IGNORECASE)
 
 
@@ -94,14 +95,18 @@ def _readings(text: str, parsed: datetime | float, now: float) -> list[_Reading]
         if not (found := _TWO_NUMBERS.fullmatch(text)):
             return []
         one, other = int(found[1]), int(found[2])
-        age = _Reading(f"{float(text):g} seconds ago", f"{text}s")
-        if one < 24 and other < 60:
-            return [age, _Reading("a time of day", f"{found[1]}:{found[2]}")]
+        unit = "hours" if found[3] else "seconds"
+        age = _Reading(f"{one + other / 100:g} {unit} ago", f"{round(now - parsed, 2):g}s")
+        if (one, other) <= (24, 0) and other < 60:
+            return [age, _Reading("a time of day", f"{one % 24}:{found[2]}")]
         date = f"{datetime.fromtimestamp(now).year}-{other:02}-{one:02}"
-        return [age, _Reading("a date", date)] if one <= 31 and 1 <= other <= 12 else []
+        return [age, _Reading("a date", date)] if one <= 31 and 1 <= other <= 12 and not found[3] else []
     if found := _OTHER_SEPARATOR.fullmatch(text):
-        meant = f"{found['start']}:{found['end']}"
+        meant = f"{found['start']}:{found['end']:0<2}{found['rest']}"
         return [_Reading(parsed.timetz().isoformat(), parsed.isoformat()), _Reading(meant[len(found["day"]) :], meant)]
+    if _DATE_WITH_ZONE.fullmatch(text):
+        midnight = _Reading("midnight in that zone", f"{text[:10]}T00:00{text[10:]}")
+        return [_Reading(f"{parsed:%H:%M} local time", parsed.isoformat()), midnight]
     first, second = parsed.timestamp(), parsed.replace(fold=1).timestamp()
     # A day has only one beginning, and the second pass may still be ahead.
     if first == second or first <= now < second or not _HAS_TIME.search(text):

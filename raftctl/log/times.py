@@ -27,7 +27,7 @@ class Doubt(Enum):
     """Why a command may lie on either side of a time."""
 
     UNTIMED = "a leader before 0.5.0 recorded no times"
-    CLOCK = "a leader's clock was wrong"
+    CLOCK = "a clock was wrong, a leader's or this machine's"
 
 
 class Mark(NamedTuple):

@@ -56,14 +56,26 @@ def test_the_last_write_came_after_the_clock_was_set_back(logged: LoggedCluster,
         if second in snapshots:
             logged.take_snapshot()
     got = cli(f"kv export --at {at(120)}")
-    assert (got.error, "clock was wrong, so it lies between the revisions 2 and 3" in got.err) == ("E_AMBIGUOUS", True)
+    assert (got.error, "machine's, so it lies between the revisions 2 and 3" in got.err) == ("E_AMBIGUOUS", True)
     assert shown(cli, f"--since {at(120)}") == [3]
-    assert "may lie outside the period: a leader's clock was wrong" in cli(f"log range --since {at(120)}").err
+    assert "may lie outside the period: a clock was wrong" in cli(f"log range --since {at(120)}").err
 
 
 def test_clocks_that_differ_a_little_leave_later_times_clear(logged: LoggedCluster, cli: Cli) -> None:
     logged.write_at(100, 99.5)
     assert (state_at(cli, 120), shown(cli, f"--since {at(120)}")) == ("2", [])
+
+
+def test_a_clock_that_falls_in_small_steps_is_wrong_too(logged: LoggedCluster, cli: Cli) -> None:
+    logged.write_at(100, 99.4, 98.8)
+    assert state_at(cli, 120) == "E_AMBIGUOUS"
+
+
+def test_the_write_after_a_snapshot_shows_that_the_clock_was_ahead(logged: LoggedCluster, cli: Cli) -> None:
+    logged.write_at(10, 100)
+    logged.take_snapshot()
+    logged.write_at(30, 200)
+    assert state_at(cli, 50) == "E_AMBIGUOUS"
 
 
 def test_a_time_in_the_future_finds_the_entries_that_have_it(logged: LoggedCluster, cli: Cli) -> None:

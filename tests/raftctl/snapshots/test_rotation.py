@@ -46,3 +46,11 @@ def test_the_last_backups_stay_when_the_clock_is_right_again(tmp_path: Path, see
     for number, found in enumerate(kept, 1):
         assert (max(found), len(found)) == (number, min(number, keep))
     assert kept[-1] == set(range(len(errors) + 1, len(kept) + 1))
+
+
+def test_backups_with_later_names_and_more_entries_keep_their_place(tmp_path: Path) -> None:
+    """The new one comes from a member that lags, on a machine whose clock is behind."""
+    kept_after_each(tmp_path, 4, [-YEAR, 0, 0, 0])
+    backups = Backups(str(tmp_path / "backups"), "demo", CLUSTER_ID, 4)
+    oldest = min((tmp_path / "backups").iterdir())
+    assert backups.rotation(backups.new_file(1.8e9), 1).old == [str(oldest)]
