@@ -207,6 +207,20 @@ def test_a_clock_that_jumps_and_returns_neither_cuts_nor_pins_the_past(short_con
     assert (lone.past > 0, lone.causes) == (True, [])
 
 
+@pytest.mark.parametrize("at_start", [False, True])
+def test_a_clock_that_is_behind_makes_no_whole_past_look_short(short_confirmation: float, at_start: bool) -> None:
+    lone = Lone()
+    newest = lone.back_up(3)
+    lone.cluster.run_for(RETAIN - 2)
+    lone.node.set_clock(wall_offset=-1e6 * at_start)
+    lone.restart()
+    lone.node.set_clock(wall_offset=0)
+    lone.cluster.run_for(short_confirmation + 5)
+    lone.node.set_clock(wall_offset=-1e6 * (not at_start))
+    lone.cluster.run_for(2)
+    assert (lone.past, lone.causes, lone.limit) == (newest, [], "")
+
+
 def test_a_short_retain_is_also_the_time_for_which_an_inherited_base_must_look_old() -> None:
     lone = Lone()
     newest = lone.back_up(3)

@@ -58,7 +58,7 @@ class Base:
     looks_old_since: float = math.inf
     """Since when the time of day has called it too old without a break, on the monotonic clock."""
     age_then: float = 0.0
-    """Its age at `known_since`, according to the time of day."""
+    """Its age at `known_since`, according to the time of day; infinite if that was too early to be right."""
     position: int = -1
     """Where the log continues it, in bytes; -1: not known yet."""
 
@@ -186,7 +186,8 @@ class Retention(Component):
 
     def _found(self, index: int, created_at: str, stored: StoredSnapshot | None) -> Base:
         base = Base(index, created_at, stored, self._clock(), is_inherited=True)
-        base.age_then = max(self._wall_clock() - base.time, 0.0)
+        age = self._wall_clock() - base.time
+        base.age_then = age if age >= 0 else math.inf
         return base
 
     def _recall_limit(self) -> None:
@@ -372,9 +373,11 @@ class Retention(Component):
         self._bases = [base for base in self._bases if base.stored is None or base in kept]
 
     def _age(self, base: Base) -> float:
-        """Return the age of a base in seconds, also if the time of day has jumped ahead, or was ahead at the start."""
+        """Return the age of a base in seconds, also if the time of day has jumped, or was wrong at the start."""
         running = self._clock() - base.known_since
-        return running + max(min(base.age_then, self._wall_clock() - base.time - running), 0.0)
+        age_then = self._wall_clock() - base.time - running
+        # A negative age shows only that a clock is wrong, or was.
+        return running + (min(base.age_then, age_then) if age_then >= 0 else base.age_then)
 
     def _note_cut(self, oldest: Base | None, cause: PastLimit) -> None:
         """Note the cause if `oldest` is gone, and record a short past once for as long as it stays short.
