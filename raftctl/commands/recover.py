@@ -1,8 +1,6 @@
 """raftctl recover: what data is left after a cluster lost its majority, and how to form a new cluster from it."""
 
-import errno
 import os
-import socket
 import time
 from collections.abc import Iterator, Sequence
 from itertools import chain, count
@@ -12,7 +10,7 @@ from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.diagnosis.node_directory import read_settings
 from raftctl.diagnosis.remedies import Deployed
-from raftctl.local.cluster_files import is_surely_here
+from raftctl.local.cluster_files import is_surely_here, is_taken
 from raftctl.local.processes import locked_by
 from raftctl.offline.data_dir import of_later_version, storage_errors
 from raftctl.output.report import Column, Report, table_rows
@@ -226,7 +224,7 @@ def _places(best: Survivor, records: list[dict[str, Any]], *, stop: bool) -> Old
             and voter.address
             and voter.id in left
             and voter.id not in running
-            and (host or _is_taken(voter.address))
+            and (host or is_taken(voter.address))
         ):
             ports.setdefault(host, []).append(parse_address(voter.address)[1])
     return OldNodes(hosts, sorted(set(running.values())) if stop else (), ports)
@@ -235,16 +233,6 @@ def _places(best: Survivor, records: list[dict[str, Any]], *, stop: bool) -> Old
 def _host(address: str) -> str:
     """Return the machine of an address; "" for this one."""
     return "" if is_surely_here(address) else parse_address(address)[0]
-
-
-def _is_taken(address: str) -> bool:
-    """Return whether a program on this machine listens at this address."""
-    host, port = parse_address(address)
-    try:
-        socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
-    except OSError as error:
-        return error.errno == errno.EADDRINUSE
-    return False
 
 
 def _record(survivor: Survivor, ranked: list[Survivor]) -> dict[str, Any]:

@@ -171,6 +171,16 @@ def is_of_this_machine(address: str) -> bool:
     return True
 
 
+def is_taken(address: str) -> bool:
+    """Return whether a program on this machine listens at this address."""
+    host, port = parse_address(address)
+    try:
+        socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
+
+
 def is_surely_here(address: str) -> bool:
     """Return whether this machine has the address. Names are not looked up; only the machine's own name counts."""
     host, _ = parse_address(address)
@@ -184,15 +194,15 @@ def data_dir_of(file: ClusterFile, node: ClusterNode) -> Path | None:
     return Path(node.data_path) if is_here else file.data_dir_there(node)
 
 
-NO_HOLDER: Final = ("", "")
-"""Stands for the holder of a directory that is not a data directory."""
-
-
 def cluster_id_here(file: ClusterFile) -> str:
     """Return the id of the file's cluster: the given one, or that of a node's directory here; "": it is unknown."""
     found = ((node, readable_identity(node.data_dir)) for node in file.nodes if node.data_dir is not None)
     own = (i.cluster_id for node, i in found if i and (i.cluster_name, i.node_name) == (file.name, node.name))
     return file.given_id or next(own, "")
+
+
+NO_HOLDER: Final = ("", "")
+"""Stands for the holder of a directory that is not a data directory."""
 
 
 def holder_of(data_dir: str) -> tuple[str, str] | None:

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, founders
-from raftnode.storage.address_overrides import read_overrides
+from raftnode.storage.address_overrides import own_address, read_overrides
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_boots
 from raftnode.wire.address import normal_address, same_address
 
@@ -51,13 +51,13 @@ def difference(
         return f"the node id {identity.node_id}, not {claim.node_id}"
     if _has_run(path):
         return ""
-    moved = {node: override.new for node, override in read_overrides(str(path)).items()}
-    address = moved.get(identity.node_id, identity.address)
+    overrides = read_overrides(str(path))
+    address = own_address(identity, overrides)
     if not any(same_address(claim.address, known) for known in (identity.address, address, listed_address)):
         return f"the address {address}, not {claim.address}"
     if is_founder and claim.founders:
         first = founders(identity.configuration, path)
-        now = [replace(node, address=moved.get(node.id, node.address)) for node in first]
+        now = [replace(node, address=overrides[node.id].new) if node.id in overrides else node for node in first]
         if _members(claim.founders) not in (_members(first), _members(now)) and not is_formed():
             return "other first members than the file"
     return ""

@@ -5,7 +5,6 @@ local. The last line on standard error is a shell command that points later comm
 """
 
 import os
-import socket
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -21,6 +20,7 @@ from raftctl.local.cluster_files import (
     cluster_id_here,
     find_lost_data,
     is_surely_here,
+    is_taken,
     listening_address,
     load_cluster_file,
     local_credentials,
@@ -65,7 +65,7 @@ from raftnode.provisioning.lost_data import AS_NEW_MEMBER, format_command
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.provisioning.peer_records import is_without_data
 from raftnode.storage.data_dir import MOUNT
-from raftnode.wire.address import parse_address, same_address
+from raftnode.wire.address import same_address
 from raftnode.wire.files import expand_home
 
 
@@ -216,7 +216,7 @@ def _offer_other_addresses(
     error: CommandError, file: ClusterFile, started: Sequence[ClusterNode], removed: Sequence[str]
 ) -> None:
     """Say how to move the nodes that have ended because other programs have their addresses."""
-    blocked = [node for node in started if not lock_held(node.data_path) and _is_in_use(node.address)]
+    blocked = [node for node in started if not lock_held(node.data_path) and is_taken(node.address)]
     if not blocked:
         return
     free = f"stop the program that has {name_list(node.address for node in blocked)}"
@@ -233,14 +233,6 @@ def _offer_other_addresses(
     error.next_step = (
         f"{free}; or move {name_list(node.name for node in blocked)}, which editing {file.path} alone does not: "
     ) + join("; then: ", moves)
-
-
-def _is_in_use(address: str) -> bool:
-    try:
-        socket.create_connection(parse_address(address), timeout=1.0).close()
-    except OSError:
-        return False
-    return True
 
 
 def _left_running(children: Sequence[Child], cluster_file: str, reach: Arguments) -> tuple[str, str, str]:
