@@ -51,13 +51,8 @@ def unfinished_deletion(source: LogSource, list_keys: Lister, prefix: bytes, rev
 
 
 def warn_if_inside_deletion(source: LogSource, list_keys: Lister, prefix: bytes, revision: int) -> None:
-    """Warn if a revision lies between two batches of a deletion, or if the log cannot be read to check that."""
-    try:
-        first = unfinished_deletion(source, list_keys, prefix, revision)
-    except CommandError as error:
-        warn_of_unchecked(revision, error)
-        return
-    if first:
+    """Warn if a revision lies between two batches of a deletion. The arguments are those of `unfinished_deletion()`."""
+    if first := unfinished_deletion(source, list_keys, prefix, revision):
         note(
             f"warning: revision {revision} lies inside a deletion, which had already removed some of its keys",
             f"for the state before it, use --revision {first - 1}",

@@ -7,14 +7,14 @@ from typing import Any, Final
 from raftctl.cli.context import CommandContext
 from raftctl.cli.time_range import chosen_moment
 from raftctl.local.atomic_write import STANDARD_OUTPUT, Writer, destination
-from raftctl.log.batches import warn_if_inside_deletion
+from raftctl.log.batches import warn_if_inside_deletion, warn_of_unchecked
 from raftctl.log.moment import Moment, moment_of, revision_at
 from raftctl.log.reach import Past, from_any_member, past_in
 from raftctl.log.replay import lister, replay_to
 from raftctl.offline.data_dir import Rebuilt, rebuild
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
-from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.storage.snapshot_file import BlockWriter
 
@@ -75,12 +75,16 @@ def save_past(
 
     def build(past: Past) -> tuple[Rebuilt, Moment]:
         source, wanted = past.source, revision or revision_at(ctx, past, time_)
+        # This refuses a revision that the log does not have.
         past.base_of(wanted)
-        # A replay takes long, and the log may be compacted meanwhile. Nothing after it may need the log.
+        # Read the time first, because the node may compact its log during the replay.
         moment = moment_of(source, wanted)
         replay = replay_to(ctx, past, wanted)
         end = replay.position
-        warn_if_inside_deletion(source, lister(replay.store), b"", wanted)
+        try:
+            warn_if_inside_deletion(source, lister(replay.store), b"", wanted)
+        except CommandError as error:
+            warn_of_unchecked(wanted, error)
         state = Rebuilt(
             node=source.node,
             cluster_id=source.cluster_id or "",
