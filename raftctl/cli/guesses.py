@@ -1,4 +1,4 @@
-"""Translates a wrong command line into the one that was meant: a habit from another tool, or a typo.
+"""Suggests a command line if the user has made a typo, or has typed a command of another tool.
 
 The words are rewritten by `OTHER_NAMES` until no entry matches. Then each unknown option is replaced. The result is
 suggested only if every word has found a place and the whole line parses. It is never run.

@@ -26,7 +26,7 @@ def as_record(tables: set[Table]) -> dict[str, list[list[str]]]:
 
 
 def read_recorded() -> set[Table]:
-    """Return the tables of the releases, and those that were added since."""
+    """Return the released and the unreleased tables."""
     tables = set()
     for file in [*HERE.glob(f"*/{FILE}"), HERE / UNRELEASED]:
         for schema, variants in json.loads(file.read_text(encoding="utf-8")).items():
@@ -72,5 +72,5 @@ def unrecorded_tables(printed: set[Table]) -> list[str]:
 
 
 def lost_tables(printed: set[Table]) -> list[str]:
-    """Return a message for each recorded table that is not among all those that the tests printed."""
+    """Return a message for each recorded table that no test has printed."""
     return [f"no test printed {schema} with {json.dumps(headings)}" for schema, headings in sorted(RECORDED - printed)]

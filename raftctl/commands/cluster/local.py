@@ -88,7 +88,7 @@ def down(
 
 
 def _to_stop(ctx: CommandContext, file: ClusterFile, names: Sequence[str]) -> list[ClusterNode]:
-    """Return the local nodes with these names, or all: those of the file, and removed ones that it no longer has."""
+    """Return the file's local nodes, and the removed nodes that still run. `names` selects some of them."""
     unlisted = [node for node in unlisted_nodes(file) if not names or node.name in names]
     removed = non_members(file, unlisted, usable_credentials(file)) if unlisted else []
     for node in unlisted:

@@ -1,4 +1,4 @@
-"""Holds back events that recur, so that a long outage does not replace the events of its own beginning.
+"""Holds back recurring events, because they would overwrite the first events of a long outage.
 
 Events are alike if they have the same type and subject. Alike events form a series, and the first events of a series
 are recorded. Of the later ones, only the newest is held, with a count of the others:

@@ -62,7 +62,7 @@ class Simulation:
             node.set_time_of_day(self.cluster.clock.now + (error if node.id in wrong else 0.0))
 
     def events(self, ago: float) -> list[EventRecord]:
-        """Return the events, as if the simulation had ended so many seconds ago."""
+        """Return the events. Their times are shifted, so that the simulation ends in the past."""
         ahead = self.cluster.clock.now + ago - time.time()
         events = with_right_times(timeline(self.cluster), dict.fromkeys(self.cluster.nodes, ahead))
         # The scripted nodes compare cursors as text.
