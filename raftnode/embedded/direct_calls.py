@@ -45,7 +45,7 @@ class DirectCalls:
             return False
         for name, codec in codecs_of(type(machine)).items():
             one, other = getattr(copied, name), getattr(machine, name)
-            # The copy may lack callbacks and empty groups, which count in only one direction.
+            # The copy may lack callbacks, which count in only one direction.
             if not codec.is_plain(one) and any(find_dropped(one, other)) and any(find_dropped(other, one)):
                 return True
         return False

@@ -18,7 +18,7 @@ from raftnode.embedded.corrections import Correction
 from raftnode.embedded.equality import aliases, differences, is_equal
 from raftnode.embedded.notices import BELOW_LEVEL, Losses, warn
 from raftnode.embedded.structure import Path, changed, children, encode, place_of
-from raftnode.embedded.undeclared import set_attribute, stored_attributes
+from raftnode.embedded.undeclared import find_dropped, set_attribute, stored_attributes
 from raftnode.embedded.values import UNFIT, Codec, Inexact, Packed, Use, refuse_dropped
 from raftnode.wire.calls import EXACT_LEVEL
 
@@ -128,8 +128,9 @@ def _pack_exact(losses: Losses | None, name: str, codec: Codec, value: object, s
     except Inexact as loss:
         if losses is None:
             raise
-        losses.note(f"the field {name}", str(loss), _MAY_DIVERGE)
-        loaded = codec.unpack(*loss.nearest)
+        loaded, what = codec.unpack(*loss.nearest), f"the field {name}"
+        if losses.is_new(what):
+            losses.note(what, *(_lost_callback(value, loaded, start) or (str(loss), _MAY_DIVERGE)))
     # `cluster verify` compares these bytes with those of a node that has loaded them.
     try:
         return codec.pack(loaded, Use.STATE, start)
@@ -144,8 +145,17 @@ def _pack_inexact(losses: Losses | None, name: str, codec: Codec, value: object,
     if losses is not None and not codec.is_plain(value):
         refuse_dropped(value, loaded, Use.STATE, start)
         if losses.is_new(what) and (loss := _first_loss(value, loaded, start)):
-            losses.note(what, f"{loss} after loading", BELOW_LEVEL)
+            losses.note(what, *(_lost_callback(value, loaded, start) or (f"{loss} after loading", BELOW_LEVEL)))
     return codec.encode(loaded), ()
+
+
+def _lost_callback(value: object, loaded: object, start: int) -> tuple[str, str] | None:
+    """Return the loss and the advice if `loaded` lacks a callback. The caller has checked that it lacks no data."""
+    dropped = next(find_dropped(value, loaded, start, strict=True), None)
+    if dropped is None:
+        return None
+    loss = f"the value{dropped.place} holds a callback, which a restart loses"
+    return loss, "no command may store a callback or depend on one"
 
 
 def _first_loss(value: object, loaded: object, start: int = 0) -> str:

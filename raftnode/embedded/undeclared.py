@@ -3,13 +3,12 @@
 `equality` finds every difference in supported types, and its verdicts are replicated, so they cannot change. This
 module asks only whether data is missing, and looks into objects of any class.
 
-Two things that loading does not restore are not data: callbacks, and the empty groups of an index. Everything that
-loading creates must still be in the original, with the same data.
+Callbacks are not data, although loading does not restore them. An empty group, such as `{"mail": deque()}`, is data,
+because an index cannot be told from data by its shape.
 """
 
 import asyncio
 import copy
-import dataclasses
 import enum
 import itertools
 import logging
@@ -79,16 +78,6 @@ _Child = tuple[str, object, Any, Any]
 """A format and its argument, which describe a step, and then the original and the loaded value behind that step."""
 
 
-class _Zone(enum.Enum):
-    """Where a value lies, which decides whether its empty groups are data."""
-
-    STATE = enum.auto()
-    """Only `_state_fields()` lead to it."""
-    DERIVED = enum.auto()
-    """In another attribute of a class whose `__post_init__()` reads the state, so it may be an index."""
-    OTHER = enum.auto()
-
-
 class Dropped(NamedTuple):
     """A place, such as `["a"].payments`, that has other data after loading. `loaded` may be ABSENT."""
 
@@ -100,37 +89,38 @@ class Dropped(NamedTuple):
     def __str__(self) -> str:
         return (
             f"the value{self.place} has data that loading does not restore; declare it as a field that "
-            "__post_init__() does not reset, or make it a cached_property if it is a cache"
+            "__post_init__() does not reset, or, if it is only a cache or an index of the fields, build it in "
+            "`@functools.cached_property def _index(self): return build_index(self)`, and discard it with "
+            "`vars(self).pop('_index', None)` whenever those fields change"
         )
 
 
 def find_dropped(value: object, loaded: object, first_index: int = 0, *, strict: bool = False) -> Iterator[Dropped]:
     """Give the places at which `loaded` lacks data of `value`. A list `value` begins at `first_index`.
 
-    If `strict`, callbacks and empty groups count too, because a copy must keep them.
+    If `strict`, callbacks count too.
     """
     # Attributes may form cycles and long chains. `seen` keeps temporary objects alive, so that their ids stay unique.
-    seen: dict[tuple[int, int, _Zone], object] = {}
-    queue: deque[tuple[Any, Any, Any, _Zone]] = deque([(None, value, loaded, _Zone.STATE)])
+    seen: dict[tuple[int, int], object] = {}
+    queue: deque[tuple[Any, Any, Any]] = deque([(None, value, loaded)])
     while queue:
-        trail, one, other, zone = queue.popleft()
-        if (key := (id(one), id(other), zone)) in seen:
+        trail, one, other = queue.popleft()
+        if (key := (id(one), id(other))) in seen:
             continue
         if not strict and _is_registered_callback(one, other):
             continue
-        if (inner := _pair_children(one, other, 0 if trail else first_index, strict, zone)) is None:
+        if (inner := _pair_children(one, other, 0 if trail else first_index, strict)) is None:
             yield _dropped(trail, other)
             continue
         seen[key] = one, other
         for form, step, left, right in inner:
             if left is right or (type(left) is type(right) in (str, int) and left == right):
                 continue
-            if form != _ATTRIBUTE or step in _state_fields(type(one)):
-                queue.append(((trail, form, step), left, right, zone))
-            elif _own_methods(left, one) != _own_methods(right, other):
+            is_undeclared = form == _ATTRIBUTE and step not in _saved_fields(type(one))
+            if is_undeclared and _own_methods(left, one) != _own_methods(right, other):
                 yield _dropped((trail, form, step), right)
             else:
-                queue.append(((trail, form, step), left, right, _undeclared_zone(type(one))))
+                queue.append(((trail, form, step), left, right))
 
 
 def _dropped(trail: Any, loaded: object) -> Dropped:
@@ -144,22 +134,11 @@ def _dropped(trail: Any, loaded: object) -> Dropped:
 
 
 @per_class
-def _state_fields(cls: type) -> frozenset[str]:
-    """Return the fields in which an empty group is data. A class with slots must also declare its private index."""
-    if dataclasses.is_dataclass(cls):
-        return frozenset(each.name for each in dataclasses.fields(cls) if each.init or not each.name.startswith("_"))
+def _saved_fields(cls: type) -> frozenset[str]:
+    """Return the fields that msgspec writes. It skips the private fields of attrs."""
     if hasattr(cls, "__attrs_attrs__"):
         return frozenset(name for name in fields_of(cls) or () if not name.startswith("_"))
     return frozenset(fields_of(cls) or ())
-
-
-@per_class
-def _undeclared_zone(cls: type) -> _Zone:
-    """Return the zone of a class's undeclared attributes. Loading rebuilds nothing unless it uses a field or method."""
-    hooks = (vars(base).get(name) for base in cls.__mro__ for name in ("__post_init__", "__attrs_post_init__"))
-    names = {name for hook in hooks if isinstance(hook, FunctionType) for name in hook.__code__.co_names}
-    is_derived = any(name in _state_fields(cls) or isinstance(getattr(cls, name, None), FunctionType) for name in names)
-    return _Zone.DERIVED if is_derived else _Zone.OTHER
 
 
 def _own_methods(value: Any, owner: object, depth: int = 0) -> list[str]:
@@ -170,7 +149,7 @@ def _own_methods(value: Any, owner: object, depth: int = 0) -> list[str]:
     method = value.func if isinstance(value, partial) else value
     if not isinstance(method, MethodType | BuiltinMethodType):
         return []
-    parts = (owner, *(getattr(owner, name, owner) for name in _state_fields(type(owner))))
+    parts = (owner, *(getattr(owner, name, owner) for name in _saved_fields(type(owner))))
     return [method.__name__] if any(method.__self__ is part for part in parts if part is not None) else []
 
 
@@ -183,21 +162,10 @@ def _is_registered_callback(one: Any, other: Any) -> bool:
     return bool(_count_callbacks(one) and _count_callbacks(other))
 
 
-def _items_with_data(one: Any, other: Any, zone: _Zone) -> Any:
-    """Return the items of `one` without the callbacks and empty groups that `other` lacks."""
+def _without_callbacks(one: Any, other: Any) -> Any:
+    """Return the items of `one` without the callbacks that `other` lacks."""
     if isinstance(one, _MAPPINGS):
-        # Without a sign of an index or of a registry of callbacks, the keys are data, as in a trie or a list of rooms.
-        is_index = zone is not _Zone.STATE and (
-            _count_callbacks(other) is None
-            or bool(_count_callbacks(one))
-            or (zone is _Zone.DERIVED and not any(isinstance(group, _MAPPINGS) and group for group in one.values()))
-        )
-        kept = dict(one)
-        for key, item in one.items():
-            count = None if key in other else _count_callbacks({key: item})
-            if count or (count == 0 and is_index):
-                del kept[key]
-        return kept
+        return {key: item for key, item in one.items() if key in other or not _count_callbacks({key: item})}
     # A callback that loading creates too may hold data, so it is compared.
     defaults = {_origin(each) for each in other if callable(each)}
     members = [each for each in one if not _count_callbacks(each) or _origin(each) in defaults]
@@ -212,7 +180,7 @@ def _origin(callback: Any) -> tuple[type, str | None]:
 
 
 def _count_callbacks(value: Any, depth: int = 0) -> int | None:
-    """Return the number of callbacks in a value, so 0 for empty groups; None: it has data. Keys are only labels."""
+    """Return the number of callbacks in a value, so 0 for an empty collection; None: it has data."""
     if depth > _CALLBACK_DEPTH_MAX:
         return None
     count = partial(_count_callbacks, depth=depth + 1)
@@ -223,7 +191,7 @@ def _count_callbacks(value: Any, depth: int = 0) -> int | None:
         target = value()
         return None if isinstance(target, _COLLECTIONS) or fields_of(type(target)) is not None else 1
     if isinstance(value, _WEAK_COLLECTIONS):
-        return None if count(_content(value)) is None else 1
+        return count(_content(value))
     if isinstance(value, _COLLECTIONS):
         return None if stored_attributes(value) else _count_in_items(value, count)
     if not callable(value) or isinstance(value, type):
@@ -236,31 +204,28 @@ def _count_callbacks(value: Any, depth: int = 0) -> int | None:
 
 
 def _count_in_items(collection: Any, count: Callable[[Any], int | None]) -> int | None:
-    total = 0
+    members = collection
     if isinstance(collection, _MAPPINGS):
-        for key, item in _without_defaults(collection).items():
-            # `{callback: None}` is an ordered set.
-            found = count(key if item is None and callable(key) else item)
-            if found is None:
-                return None
-            total += found
-        return total
-    for member in collection:
-        # An empty list in a list is data, because it has a position.
+        # The key of a callback is only a label. `{callback: None}` is an ordered set.
+        items = _without_defaults(collection).items()
+        members = (key if item is None and callable(key) else item for key, item in items)
+    total = 0
+    for member in members:
+        # An empty group is data, because it has a key or a position.
         if not (found := count(member)):
             return None
         total += found
     return total
 
 
-def _pair_children(one: Any, other: Any, first_index: int, strict: bool, zone: _Zone) -> Iterable[_Child] | None:
+def _pair_children(one: Any, other: Any, first_index: int, strict: bool) -> Iterable[_Child] | None:
     """Return the children of two values side by side; None: the values themselves have different data."""
     if isinstance(one, enum.Enum) or isinstance(other, enum.Enum):
         return () if one == other else None
     if fields_of(type(one)) is not None:
         return None if fields_of(type(other)) is None else _pair_attributes(one, other)
     if isinstance(one, _COLLECTIONS):
-        items = _pair_items(one, other, first_index, strict, zone)
+        items = _pair_items(one, other, first_index, strict)
         return None if items is None else itertools.chain(items, _pair_attributes(one, other))
     if isinstance(one, _LEAVES):
         if not (isinstance(other, _LEAVES) and _is_equal_leaf(one, other)):
@@ -296,14 +261,14 @@ def _class_default(cls: type, name: str) -> object:
     return ABSENT if isinstance(default, MemberDescriptorType) else default
 
 
-def _pair_items(one: Any, other: Any, first_index: int, strict: bool, zone: _Zone) -> Iterable[_Child] | None:
+def _pair_items(one: Any, other: Any, first_index: int, strict: bool) -> Iterable[_Child] | None:
     if type(one) is type(other) and len(one) != len(other) and isinstance(one, defaultdict | Counter):
         one, other = _without_defaults(one), _without_defaults(other)
     family = _SEQUENCES if isinstance(one, _SEQUENCES) else _MAPPINGS if isinstance(one, _MAPPINGS) else _SETS
     if not isinstance(other, family):
         return None
     if len(one) > len(other) and not strict:
-        one = _items_with_data(one, other, zone)
+        one = _without_callbacks(one, other)
     if len(one) != len(other):
         return None
     if family is _SEQUENCES:

@@ -2,7 +2,6 @@
 
 import array
 import asyncio
-import contextlib
 import hashlib
 import io
 import itertools
@@ -376,7 +375,7 @@ class Words:
     words: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self._by_letter, self._trie, self._steps = {}, {}, None
+        self._by_letter, self._steps = {}, None
         for word in self.words:
             self._by_letter.setdefault(word[0], set()).add(word)
 
@@ -394,6 +393,7 @@ CALLBACKS = {
     "partial": partial(print, 5),
     "cached function": cache(closure),
     "object": Relay(print),
+    "object without targets": Relay([]),
     "weak method": weakref.WeakMethod(LISTENER.notify),
     "weak listener": weakref.ref(LISTENER),
     "dead reference": weakref.ref(Listener()),
@@ -403,7 +403,8 @@ NO_DATA = {
     "set": (set, {print, len}),
     "tuple": (tuple, (print,)),
     "by name": (dict, {"a": print}),
-    "by event": (lambda: {"a": []}, {"a": [print], "b": [len], "c": []}),
+    "by event": (lambda: {"a": []}, {"a": [print], "b": [len]}),
+    "by event, after a reader": (lambda: defaultdict(list), defaultdict(list, a=[print], b=[])),
     "as keys": (dict, {print: None}),
     "WeakSet": (weakref.WeakSet, weakref.WeakSet([LISTENER, closure])),
     "weak values": (weakref.WeakValueDictionary, weakref.WeakValueDictionary(a=LISTENER)),
@@ -414,12 +415,6 @@ NO_DATA = {
     "beside a default": (lambda: [closure()], [closure(), print]),
     "beside restored data": (lambda: [5], [5, print]),
     "inside an object": (lambda: SimpleNamespace(handlers=[]), SimpleNamespace(handlers=[print])),
-    "empty group": (lambda: {"a": {1}}, {"b": set(), "a": {1}}),
-    "nested groups": (lambda: {"a": {"x": [1]}}, {"a": {"x": [1], "y": []}, "b": {"z": []}}),
-    "nested counts": (
-        lambda: defaultdict(Counter, b=Counter(x=1)),
-        defaultdict(Counter, a=Counter(x=0), b=Counter(x=1)),
-    ),
 }
 DATA = {
     "beside a callback": (list, [print, 5]),
@@ -444,6 +439,19 @@ DATA = {
     "removed group": (lambda: {"a": []}, {}),
     "emptied group": (lambda: {"a": [1]}, {"a": [], "b": []}),
     "groups that loading does not create": (lambda: None, {"a": []}),
+    "empty group": (lambda: {"a": {1}}, {"b": set(), "a": {1}}),
+    "nested groups": (lambda: {"a": {"x": [1]}}, {"a": {"x": [1], "y": []}, "b": {"z": []}}),
+    "nested counts": (
+        lambda: defaultdict(Counter, b=Counter(x=1)),
+        defaultdict(Counter, a=Counter(x=0), b=Counter(x=1)),
+    ),
+    "defaultdict of queues": (lambda: defaultdict(deque, a=deque([1])), defaultdict(deque, a=deque([1]), b=deque())),
+    "empty group beside a callback": (lambda: {"a": []}, {"a": [print], "b": [len], "c": []}),
+    "nested group beside a callback": (dict, {"a": {"done": print, "queue": deque()}}),
+    "group beside a callback in place of None": (lambda: None, {"done": print, "queue": deque()}),
+    "group in a callable object": (list, [Relay({"a": []})]),
+    "group under a listener": (weakref.WeakKeyDictionary, weakref.WeakKeyDictionary({LISTENER: []})),
+    "empty weak group": (dict, {"a": weakref.WeakSet()}),
 }
 
 
@@ -455,7 +463,7 @@ def replaced(make: Callable[[], object], extra: object) -> Any:
 
 @at_each_level
 @pytest.mark.parametrize("name", NO_DATA)
-def test_callbacks_and_empty_groups_do_not_fail_the_snapshot(name: str, level: int) -> None:
+def test_callbacks_do_not_fail_the_snapshot(name: str, level: int) -> None:
     record = replaced(*NO_DATA[name])
     adapter = holding(list[type(record)], [record], level)
     restarted = loaded(adapter.snapshot(), adapter.cls)
@@ -464,8 +472,27 @@ def test_callbacks_and_empty_groups_do_not_fail_the_snapshot(name: str, level: i
 
 
 @at_each_level
+@pytest.mark.parametrize("name", NO_DATA)
+def test_the_warning_about_a_callback_says_that_a_restart_loses_it(name: str, level: int, caplog) -> None:
+    record = replaced(*NO_DATA[name])
+    adapter = holding(list[type(record)], [record], level)
+    adapter.digest()
+    adapter.digest()
+    (warning,) = caplog.messages
+    assert "value[0]._extra" in warning
+    assert warning.endswith("which a restart loses; no command may store a callback or depend on one")
+
+
+@at_each_level
+def test_the_warning_about_another_loss_names_no_callback(level: int, caplog) -> None:
+    holding(list[int], subclass(list)([5]), level).digest()
+    (warning,) = caplog.messages
+    assert "callback" not in warning
+
+
+@at_each_level
 @pytest.mark.parametrize("name", DATA)
-def test_data_among_callbacks_and_empty_groups_fails_the_snapshot(name: str, level: int) -> None:
+def test_empty_groups_and_data_among_callbacks_fail_the_snapshot(name: str, level: int) -> None:
     record = replaced(*DATA[name])
     with pytest.raises(StateNotSaved, match=r"value\[0\]\._extra"):
         holding(list[type(record)], [record], level).digest()
@@ -488,13 +515,59 @@ def test_a_method_of_the_state_itself_is_no_callback(wrap: Callable[[Any], objec
         holding(Words, record).digest()
 
 
-def test_a_drained_index_is_no_data_but_a_trie_beside_it_is() -> None:
-    record = Words(["fig"])
+@at_each_level
+def test_a_drained_queue_fails_the_snapshot_although_post_init_reads_a_field(level: int) -> None:
+    @dataclass
+    class Broker:
+        limit: int = 100
+
+        def __post_init__(self) -> None:
+            assert self.limit > 0
+            self._queues = {}
+
+    broker = Broker()
+    broker._queues["mail"] = deque()
+    with pytest.raises(StateNotSaved, match=r"value\._queues"):
+        holding(Broker, broker, level).digest()
+
+
+@pytest.mark.parametrize("words", [["fig"], ["fig", "plum"]])
+def test_an_index_with_an_empty_group_fails_the_snapshot_and_the_error_shows_the_property(words: list[str]) -> None:
+    record = Words(words.copy())
     record.remove("fig")
-    holding(Words, record).digest()
-    record._trie["f"] = {"i": {}}
-    with pytest.raises(StateNotSaved, match=r"value\._trie"):
+    with pytest.raises(StateNotSaved, match=r"value\._by_letter .*@functools\.cached_property def "):
         holding(Words, record).digest()
+
+
+@dataclass
+class CachedWords:
+    words: list[str] = field(default_factory=list)
+
+    @cached_property
+    def _by_letter(self) -> dict[str, set[str]]:
+        index = {}
+        for word in self.words:
+            index.setdefault(word[0], set()).add(word)
+        return index
+
+    def remove(self, word: str) -> None:
+        self.words.remove(word)
+        vars(self).pop("_by_letter", None)
+
+
+@at_each_level
+def test_an_index_in_a_cached_property_is_the_same_after_loading(level: int, caplog) -> None:
+    record = CachedWords(["fig", "pear", "plum"])
+    adapter = holding(CachedWords, record, level)
+    assert record._by_letter["f"] == {"fig"}
+    record.remove("fig")
+    assert record._by_letter == {"p": {"pear", "plum"}}
+    restarted = loaded(adapter.snapshot(), adapter.cls)
+    for each in (adapter, restarted):
+        each.machine.value.remove("pear")
+        assert each.machine.value._by_letter == {"p": {"plum"}}
+    assert restarted.digest() == adapter.digest()
+    assert caplog.messages == []
 
 
 def test_a_callback_in_a_slot_does_not_fail_the_snapshot() -> None:
@@ -517,14 +590,13 @@ def test_a_slot_that_the_program_has_passed_in_with_a_callback_stays_local() -> 
 
 
 @pytest.mark.parametrize(("name", "init"), [("groups", True), ("groups", False), ("_groups", True), ("_groups", False)])
-def test_an_empty_group_of_a_field_is_data_unless_the_field_is_a_private_index(name: str, init: bool) -> None:
+def test_an_empty_group_of_a_field_is_data(name: str, init: bool) -> None:
     fields = [(name, dict[str, list[int]], field(default_factory=dict, init=init, compare=False))]
     record = make_dataclass(
         "Record", fields, namespace={"__post_init__": lambda self: setattr(self, name, {"b": [1]})}
     )()
     getattr(record, name)["a"] = []
-    is_index = name == "_groups" and not init
-    with contextlib.nullcontext() if is_index else pytest.raises(StateNotSaved):
+    with pytest.raises(StateNotSaved):
         holding(type(record), record).digest()
 
 
