@@ -1,9 +1,10 @@
 """The times that an operator types: --since, --until and --at."""
 
 import re
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import MAXYEAR, MINYEAR, UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
 from raftctl.cli.command import Opt
@@ -30,12 +31,14 @@ _TIME_OF_DAY: Final = re.compile(r"(\d?\d):(\d\d)(?::(\d\d))?")
 _DAY: Final = re.compile(rf"(today|yesterday)(?:[ T]{_TIME_OF_DAY.pattern})?", re.IGNORECASE)
 """Without a time of day, it is where the day begins."""
 _CURSOR: Final = re.compile(r"\d{1,19}:\d{1,19}(,\d{1,19}:\d{1,19})*", re.ASCII)
-_TWO_NUMBERS: Final = re.compile(r"(\d?\d)\.(\d\d)(h?)")
-"""A number of seconds or hours, but much of Europe writes a time or a date like this."""
+_TWO_NUMBERS: Final = re.compile(r"(\d?\d)\.(\d\d)")
+"""A number of seconds, but much of Europe writes a time or a date like this."""
 _OTHER_SEPARATOR: Final = re.compile(
-    r"(?P<start>(?P<day>[\d-]{7,9}\d\D)\d\d(?::\d\d(?=[.,]))?)[.,-](?P<end>\d\d?)(?P<rest>(?!\d).*)"
+    r"(?P<start>(?P<day>[\d-]{7,9}\d\D)\d\d(?::\d\d(?=[.,]))?)(?:[.,]|-(?!\d\d:))(?P<end>\d\d?)(?P<rest>(?!\d).*)"
 )
 """A date with a time such as 14.30 or 14-15, which Python reads as 14:00 with a fraction or with a zone."""
+_EARLY_FRACTION: Final = re.compile(r"([\d-]{7,9}\d\D\d\d)(:\d\d)?([.,].*)")
+"""A date with a fraction before the seconds. Python 3.14 rejects it, and earlier versions add it to the seconds."""
 _DATE_WITH_ZONE: Final = re.compile(r"\d{4}-\d\d-\d\d\+\d\d:?\d\d")
 _HAS_TIME: Final = re.compile(r":|\d[ T]\d", re.IGNORECASE)
 
@@ -70,7 +73,7 @@ def chosen_range(ctx: CommandContext, since: str | None, until: str | None, *, c
             taken = f"{option} {quote(text)} is taken as {readings[0].meaning}"
             note(f"warning: {taken}; {_how_to_write(option, readings)}")
         else:
-            _note_zone(option, text, moment)
+            _note_zone(option, text, parsed)
     return range
 
 
@@ -79,13 +82,14 @@ def chosen_moment(ctx: CommandContext, text: str) -> float:
     if text.isdigit() and not _DATE.fullmatch(text):
         why = "it may be a revision or a number of seconds"
         raise UsageError(f"--at cannot be {text}", why, f"write --revision {text}, or --at {text}s")
-    if readings := _readings(text, _parse("--at", text, ctx.now), ctx.now):
+    parsed = _parse("--at", text, ctx.now)
+    if readings := _readings(text, parsed, ctx.now):
         why = "it may be " + ", or ".join(reading.meaning for reading in readings)
         raise UsageError(f"--at {quote(text)} is ambiguous", why, _how_to_write("--at", readings), code="E_AMBIGUOUS")
     moment = _moment("--at", text, ctx.now)
     if moment > ctx.now:
         raise UsageError(f"--at {text} is in the future", f"the local time is {_local(ctx.now)}", f"write {WHEN}")
-    _note_zone("--at", text, moment)
+    _note_zone("--at", text, parsed)
     return moment
 
 
@@ -95,12 +99,11 @@ def _readings(text: str, parsed: datetime | float, now: float) -> list[_Reading]
         if not (found := _TWO_NUMBERS.fullmatch(text)):
             return []
         one, other = int(found[1]), int(found[2])
-        unit = "hours" if found[3] else "seconds"
-        age = _Reading(f"{one + other / 100:g} {unit} ago", f"{round(now - parsed, 2):g}s")
+        age = _Reading(f"{one + other / 100:g} seconds ago", f"{round(now - parsed, 2):g}s")
         if (one, other) <= (24, 0) and other < 60:
             return [age, _Reading("a time of day", f"{one % 24}:{found[2]}")]
         date = f"{datetime.fromtimestamp(now).year}-{other:02}-{one:02}"
-        return [age, _Reading("a date", date)] if one <= 31 and 1 <= other <= 12 and not found[3] else []
+        return [age, _Reading("a date", date)] if one <= 31 and 1 <= other <= 12 else []
     if found := _OTHER_SEPARATOR.fullmatch(text):
         meant = f"{found['start']}:{found['end']:0<2}{found['rest']}"
         return [_Reading(parsed.timetz().isoformat(), parsed.isoformat()), _Reading(meant[len(found["day"]) :], meant)]
@@ -123,10 +126,10 @@ def _how_to_write(option: str, readings: Sequence[_Reading]) -> str:
     return "; ".join(f"for {meaning}, write {option} {quote(spelling)}" for meaning, spelling in readings)
 
 
-def _note_zone(option: str, text: str, moment: float) -> None:
-    if not _lacks_zone(text):
+def _note_zone(option: str, text: str, parsed: datetime | float) -> None:
+    if not isinstance(parsed, datetime) or parsed.tzinfo is not None:
         return
-    local = datetime.fromtimestamp(moment)
+    local = datetime.fromtimestamp(parsed.timestamp())
     offset = local.astimezone().isoformat().removeprefix(local.isoformat())
     if offset != "+00:00":
         # Programs get this note too, because 0.1.0 took such a time as UTC.
@@ -176,14 +179,11 @@ def _parse(
         )
     try:
         if _DATE.fullmatch(text):
-            moment = datetime.fromisoformat(text.upper())
-            # The first and the last years have no timestamp.
-            moment.timestamp()
-            return moment
+            return _parse_date(text)
         today = datetime.fromtimestamp(now)
         if found := _DAY.fullmatch(text):
-            day, *time = found.groups()
-            return _at(today, time) - timedelta(days=day.lower() == "yesterday")
+            day, *time_of_day = found.groups()
+            return _at(today, time_of_day) - timedelta(days=day.lower() == "yesterday")
         if found := _TIME_OF_DAY.fullmatch(text):
             moment = _at(today, found.groups())
             before = moment - timedelta(days=1)
@@ -198,18 +198,23 @@ def _parse(
         ) from None
 
 
-def _at(day: datetime, time: Sequence[str | None]) -> datetime:
+def _parse_date(text: str) -> datetime:
+    """Return a date, which may have a time and a zone. Raises ValueError."""
+    if found := _EARLY_FRACTION.fullmatch(text):
+        text = f"{found[1]}{found[2] or ':00'}:00{found[3]}"
+    moment = datetime.fromisoformat(text.upper())
+    if moment.tzinfo is None and moment.year in (MINYEAR, MAXYEAR):
+        # Python cannot convert every local time of these years, and the zone of such a bound changes no result.
+        return moment.replace(tzinfo=UTC)
+    return moment
+
+
+def _at(day: datetime, time_of_day: Sequence[str | None]) -> datetime:
     """Return this hour, minute and second of a day; the first one, if the clocks change."""
-    hour, minute, second = (int(part or 0) for part in time)
+    hour, minute, second = (int(part or 0) for part in time_of_day)
     return day.replace(hour=hour, minute=minute, second=second, microsecond=0, fold=0)
 
 
-def _lacks_zone(text: str) -> bool:
-    """Return whether this is a time, and has no zone."""
-    if _DATE.fullmatch(text):
-        return datetime.fromisoformat(text.upper()).tzinfo is None
-    return (_TIME_OF_DAY.fullmatch(text) or _DAY.fullmatch(text)) is not None
-
-
 def _local(moment: float) -> str:
-    return datetime.fromtimestamp(moment).isoformat(" ", "seconds")
+    # Unlike datetime, this works beyond the year 9999, which a zone can reach.
+    return time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(moment))

@@ -37,7 +37,6 @@ def berlin(monkeypatch: pytest.MonkeyPatch, logged: LoggedCluster) -> Iterator[N
         ("2026-10-24T14,30Z", ["2026-10-24T14:00:00.300000+00:00", "2026-10-24T14:30Z"]),
         ("2026-10-24 14:30.15", ["2026-10-24T14:30:00.150000", "2026-10-24 14:30:15"]),
         ("2026-10-23_14-15", ["2026-10-23T14:00:00-15:00", "2026-10-23_14:15"]),
-        ("14.30h", ["51480s", "14:30"]),
         ("24.00", ["24s", "0:00"]),
         ("2026-10-24 14.3", ["2026-10-24T14:00:00.300000", "2026-10-24 14:30"]),
         ("2026-10-24+01:00", ["2026-10-24T01:00:00", "2026-10-24T00:00+01:00"]),
@@ -66,6 +65,39 @@ def test_both_readings_are_named_with_a_spelling_that_works(cli: Cli, text: str,
 def test_other_times_have_one_meaning(cli: Cli, text: str) -> None:
     assert cli("kv export --at", text).code == 0
     assert "warning" not in cli("log range --since", text).err
+
+
+@pytest.mark.parametrize(
+    ("text", "age_s"),
+    [
+        ("0.25h", 900),
+        ("1.50h", 5400),
+        ("12.25h", 44100),
+        ("0.25m", 15),
+        ("2026-10-24T22-05:00", 3600),
+        ("2026-10-24T23-03:30", 5400),
+        ("2026-10-25T03+00:00", 3600),
+        ("2026-10-24T22:30-05:00", 1800),
+        ("2026-10-24T22:59:59,500000000-05:00", 0.5),
+    ],
+)
+def test_a_unit_or_a_whole_zone_leaves_one_meaning(cli: Cli, text: str, age_s: float) -> None:
+    """`date -I` prints such times."""
+    assert parse_range(text, None, NIGHT).since == NIGHT - age_s
+    assert cli("kv export --at", text).code == 0
+    assert "warning" not in cli("log range --since", text).err
+
+
+@pytest.mark.parametrize("zone", ["UTC0", "CET-1CEST,M3.5.0,M10.5.0/3", "EST5EDT,M3.2.0,M11.1.0", "<+14>-14"])
+@pytest.mark.parametrize("end", ["9999-12-31", "9999-12-31 23:59:59", "9999-12-31T23:59:59Z", "9999-12-31T23:59-12:00"])
+def test_the_last_day_is_a_time_like_any_other(cli: Cli, monkeypatch: pytest.MonkeyPatch, zone: str, end: str) -> None:
+    with monkeypatch.context() as patch:
+        patch.setenv("TZ", zone)
+        time.tzset()
+        everything = cli("log range -o jsonl").out
+        got = cli("log range -o jsonl --since 0001-01-01 --until", end)
+        assert (got.code, got.out) == (0, everything)
+        assert cli("log range --until 1h --since", end).code == cli("kv export --at", end).code == 2
 
 
 def test_an_hour_that_is_being_repeated_means_today() -> None:
