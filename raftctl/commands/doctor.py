@@ -58,7 +58,7 @@ def doctor(
     - warning: It works, but needs attention soon.
     - note: Worth knowing. Nothing is wrong. Without other findings, notes are on standard error.
 
-    If nothing is wrong, a line on standard error says so, and standard output is empty.
+    Without findings, it prints one line on a terminal, and nothing elsewhere, so cron sends no mail.
 
     With --data-dir, it checks the local node's data, settings, certificate, disk and connections, and asks no other
     machine. For a stopped node, it says why it exited and what prevents a restart.
@@ -135,7 +135,7 @@ def _emit(ctx: CommandContext, view: View | None, findings: Sequence[Finding]) -
 def _end(ctx: CommandContext, findings: Sequence[Finding], where: str, view: View | None = None) -> None:
     """Raise the error for the most severe finding. If there are only notes, tell people that nothing is wrong."""
     if worst(findings) in (None, Severity.NOTE):
-        if ctx.output.format in ("table", "wide"):
+        if ctx.output.format in ("table", "wide") and sys.stderr.isatty():
             note(f"no problems found {where}" if view is None else f"{where}; no problems found")
         return
     what = f"the check did not pass: {count_findings(findings)}"

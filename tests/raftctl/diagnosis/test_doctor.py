@@ -913,8 +913,11 @@ def well(cluster: FakeCluster) -> FakeCluster:
     return cluster
 
 
-def test_doctor_says_in_a_line_that_all_is_well(cli: Cli, well: FakeCluster) -> None:
-    """Exit 0; a program gets an object without findings."""
+def test_doctor_says_only_on_a_terminal_that_all_is_well(cli: Cli, well: FakeCluster, monkeypatch) -> None:
+    """Exit 0; cron has nothing to mail, and a program gets an object without findings."""
+    unattended = cli("doctor")
+    assert (unattended.code, unattended.out, unattended.err) == (0, "", "")
+    monkeypatch.setattr("_pytest.capture.CaptureIO.isatty", lambda _: True, raising=False)
     done = cli("doctor")
     assert (done.code, done.out, done.err.count("\n")) == (0, "", 1)
     assert done.err.startswith("cluster demo  HEALTHY")

@@ -64,8 +64,11 @@ def examine(cli: Cli, here: Here) -> tuple[Outcome, dict[str, Any]]:
     return done, findings[0] if findings else {}
 
 
-def test_a_node_that_follows_a_leader_is_well(cli: Cli, here: Here) -> None:
-    """Empty output and exit 0 mean that it said so."""
+def test_a_node_that_follows_a_leader_is_well(cli: Cli, here: Here, monkeypatch) -> None:
+    """Empty output and exit 0 mean that it said so. Only a terminal gets a line."""
+    done = cli("doctor --data-dir", str(here.directory))
+    assert (done.code, done.out, done.err) == (0, "", "")
+    monkeypatch.setattr("_pytest.capture.CaptureIO.isatty", lambda _: True, raising=False)
     done = cli("doctor --data-dir", str(here.directory))
     assert (done.code, done.out, done.err) == (0, "", f"no problems found in {here.directory}\n")
     assert here.node.requests
