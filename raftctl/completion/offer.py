@@ -17,7 +17,7 @@ from raftctl.cli.command import BUNDLE_PARAM, COMMON_PARAMS, CONNECT_PARAMS, FIL
 from raftctl.cli.context import CommandContext
 from raftctl.cli.parser import fill_bare, leading_options, sort_words
 from raftctl.local.contexts import config_path, load_contexts
-from raftctl.output.text import duration
+from raftctl.output.text import common_prefix, duration
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.event_types import EVENT_PATTERNS
 
@@ -199,7 +199,7 @@ def _keys_below(nodes: _Nodes, prefix: bytes, begun: str, *, hex_: bool) -> list
 
     found, more = page(key(begun, "0"))
     # Compare characters, as the shells do.
-    while more and len(common := os.path.commonprefix(found)) > len(begun):  # noqa: RUF071
+    while more and found and len(common := common_prefix(min(found), max(found))) > len(begun):
         after = _next_key(key(common, "f"))
         others = page(after)[0] if after else []
         found += others[:1]

@@ -15,7 +15,6 @@ A key with a lease is not written, because a write would detach it from that lea
 from collections.abc import Container, Iterator
 from dataclasses import dataclass
 from itertools import groupby
-from os.path import commonprefix
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -24,7 +23,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
 from raftctl.exports.export_file import Item
 from raftctl.exports.import_selection import Selection
-from raftctl.output.text import escape_key
+from raftctl.output.text import common_prefix, escape_key
 from raftctl.store.paging import TimedKey, read_with_ttls, timed_keys
 from raftctl.store.pipeline import Pipeline
 from raftctl.store.requests import evaluate, stopped_halfway
@@ -305,7 +304,7 @@ class Importer:
             yield from self._present_in_range(list(group))
 
     def _present_in_range(self, keys: list[bytes]) -> Iterator[TimedKey]:
-        prefix = commonprefix([keys[0], keys[-1]]) or b""  # noqa: RUF071
+        prefix = common_prefix(keys[0], keys[-1])
         while keys:
             self._cluster.deadline = Deadline(self._ctx.timeout)
             query = kv.List(prefix, keys[0], len(keys), keys_only=self._if_absent and not self._counts_kept)

@@ -5,7 +5,7 @@ import sys
 from base64 import b64encode
 from collections.abc import Callable
 from datetime import datetime
-from typing import Final
+from typing import AnyStr, Final
 
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import escape_character, escape_parts
@@ -105,6 +105,14 @@ def escape_key(key: bytes) -> str:
         parts += [escape_text(text[begin:at]), escape_character(text[at])]
         begin = at + 1
     return "".join([*parts, escape_text(text[begin:])])
+
+
+def common_prefix(one: AnyStr, other: AnyStr) -> AnyStr:
+    """Return the longest text with which both begin. `os.path.commonprefix()` is deprecated from Python 3.15 on."""
+    for length, (left, right) in enumerate(zip(one, other, strict=False)):
+        if left != right:
+            return one[:length]
+    return min(one, other, key=len)
 
 
 def key_shown_as(word: bytes) -> bytes | None:
