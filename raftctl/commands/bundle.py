@@ -13,7 +13,7 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.health import view_of
 from raftctl.cluster.status_report import status_report
 from raftctl.cluster.view import View
-from raftctl.local.atomic_write import STANDARD_OUTPUT, check_target, destination, refuse_terminal
+from raftctl.local.atomic_write import check_target, destination, is_standard_output, refuse_terminal
 from raftctl.output.report import Report
 from raftctl.output.table import plain_lines
 from raftctl.output.text import escape_text, format_bytes
@@ -96,7 +96,7 @@ def _emit(
     record, title = ctx.changed(True, saved, f"would save {what}")
     absent = [{"node": m.node, "what": m.what, "reason": m.reason} for m in missing]
     record |= {**facts, "file": file, "nodes": nodes, "missing": absent}
-    emit = ctx.output.emit_beside if file == STANDARD_OUTPUT else ctx.output.emit
+    emit = ctx.output.emit_beside if is_standard_output(file) else ctx.output.emit
     emit(Report("bundle.create", record, title, names=[file]))
     for line in _missing_lines(missing):
         ctx.note(line)

@@ -18,6 +18,7 @@ import stat
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from fnmatch import fnmatchcase
 from typing import Final
 
 from raftctl.output.output import Output
@@ -61,15 +62,43 @@ class Writer:
         return self._digest.hexdigest()
 
 
+def is_standard_output(path: str) -> bool:
+    """Return whether the FILE of a command line means standard output. The command's report must not go there then."""
+    if path == STANDARD_OUTPUT:
+        return True
+    try:
+        found = os.stat(path)
+    except OSError:
+        # The file is new, or `check_target` reports the error.
+        return False
+    if not os.path.samestat(found, os.fstat(1)):
+        return False
+    if stat.S_ISREG(found.st_mode) or os.path.realpath(path) == os.devnull:
+        # Under their own names, the report cannot harm these: a file is replaced by a new file, and /dev/null is empty.
+        return _leads_to_descriptor_1(path)
+    return True
+
+
+def _leads_to_descriptor_1(path: str) -> bool:
+    """Return whether an existing path is /proc/PID/fd/1, or a link to it such as /dev/stdout."""
+    while os.path.islink(path):
+        directory, name = os.path.split(path)
+        directory = os.path.realpath(directory)
+        if name == "1" and fnmatchcase(directory, "/proc/*/fd"):
+            return True
+        path = os.path.join(directory, os.readlink(path))
+    return False
+
+
 @contextmanager
 def destination(
     output: Output, file: str, *, replace: bool, mode: str | None = None, shared: bool = False
 ) -> Iterator[Writer]:
-    """Yield a function that writes to the FILE of a command line: standard output for -, else as in `whole_file`.
+    """Yield a function that writes to the FILE of a command line: to standard output, or as in `whole_file`.
 
     `mode` is the value of --mode. For `shared`, see `whole_file`.
     """
-    if file == STANDARD_OUTPUT:
+    if is_standard_output(file):
         yield Writer(output.emit_bytes)
     else:
         with whole_file(
@@ -80,7 +109,7 @@ def destination(
 
 def check_target(path: str, *, replace: bool) -> None:
     """Raise CommandError if it is already clear that `path` cannot be written."""
-    if path == STANDARD_OUTPUT:
+    if is_standard_output(path):
         return
     with _errors_of(path):
         if os.path.isdir(path) or not os.path.basename(path):
@@ -106,7 +135,7 @@ def _is_missing(path: str) -> bool:
 
 def refuse_terminal(path: str, what: str) -> None:
     """Raise UsageError if `what`, which is not text, would be written to a terminal."""
-    if path == STANDARD_OUTPUT and sys.stdout.isatty():
+    if is_standard_output(path) and sys.stdout.isatty():
         raise UsageError(f"{what} is not text", "standard output is a terminal", "redirect it, or specify a file")
 
 

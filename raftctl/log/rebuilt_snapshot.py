@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.time_range import chosen_moment
-from raftctl.local.atomic_write import STANDARD_OUTPUT, Writer, destination
+from raftctl.local.atomic_write import Writer, destination, is_standard_output
 from raftctl.log.batches import warn_if_inside_deletion, warn_of_unchecked
 from raftctl.log.moment import Moment, moment_of, revision_at
 from raftctl.log.reach import Past, from_any_member, past_in
@@ -112,7 +112,7 @@ def save_past(
 
 def _check_outside(file: str, data_dir: str) -> None:
     inside = os.path.realpath(data_dir)
-    if file != STANDARD_OUTPUT and os.path.commonpath([inside, os.path.realpath(file)]) == inside:
+    if not is_standard_output(file) and os.path.commonpath([inside, os.path.realpath(file)]) == inside:
         raise UsageError(
             f"{file} would be in {data_dir}",
             "this command never writes to a data directory",
@@ -143,7 +143,7 @@ def _save(
         facts |= {"size_bytes": size, "sha256": write.sha256, "created_at": created_at}
         saved = f"saved {what}, {format_bytes(size)}, {origin}\nsha256 {write.sha256}"
     record, line = ctx.changed(True, saved, f"would save {what}, {origin}")
-    emit = ctx.output.emit_beside if file == STANDARD_OUTPUT and not dry_run else ctx.output.emit
+    emit = ctx.output.emit_beside if is_standard_output(file) and not dry_run else ctx.output.emit
     emit(Report("snapshot.save", {**record, **facts}, line, names=[file]))
 
 

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from raftctl.local.atomic_write import PUBLIC, is_special, whole_file
+from raftctl.local.atomic_write import PUBLIC, is_special, is_standard_output, whole_file
 from raftctl.output.formats import json_text
 from raftctl.output.output import note
 from raftctl.output.text import bytes_field, escape_key
@@ -44,7 +44,7 @@ class StateFile:
 
         `newest` is the cluster's last index, and its history begins after `lost_before`.
         """
-        if self._path == "-" or is_special(self._path):
+        if is_standard_output(self._path) or is_special(self._path):
             raise UsageError(f"--state cannot be {self._path}", "it is not a regular file", "specify a regular file")
         if not os.path.exists(self._path):
             return None

@@ -33,7 +33,7 @@ from raftctl.commands.log.filter import (
 )
 from raftctl.commands.log.rows import entry_columns, entry_record, entry_row
 from raftctl.commands.log.table import entry_table
-from raftctl.local.atomic_write import STANDARD_OUTPUT, Write, check_target, destination
+from raftctl.local.atomic_write import STANDARD_OUTPUT, Write, check_target, destination, is_standard_output
 from raftctl.log.source import (
     NODE,
     LogSource,
@@ -376,12 +376,12 @@ def export(
             raise source.damage
     if hi > last:
         ctx.note(f"the log of {source.node} ends at entry {last}: nothing after it is in the export")
-    if sha256 is None or file != STANDARD_OUTPUT:
+    if sha256 is None or not is_standard_output(file):
         _emit(ctx, source, head, file, sha256)
 
 
 def _check_output(ctx: CommandContext, file: str, *, force: bool) -> None:
-    if file == STANDARD_OUTPUT and ctx.output.format in ("wide", "yaml", "name"):
+    if is_standard_output(file) and ctx.output.format in ("wide", "yaml", "name"):
         raise UsageError(
             f"an export cannot be printed as {ctx.output.format}",
             "an export is always JSON lines",
@@ -441,7 +441,7 @@ def _emit(ctx: CommandContext, source: LogSource, head: dict[str, Any], file: st
     committed_to = min(source.committed_to, head["last"])
     many = "only matching entries" if head["count"] is None else f"{head['count']} of them"
     what = f"entries {head['first']} to {head['last']} of {escape_text(source.node)}, {many}"
-    what += f", to {'standard output' if file == STANDARD_OUTPUT else escape_text(file)}"
+    what += f", to {'standard output' if is_standard_output(file) else escape_text(file)}"
     if committed_to < head["last"]:
         what += f"\n  only those up to entry {committed_to} are known to be committed"
     record = ctx.changed(

@@ -17,7 +17,7 @@ from raftctl.cli.options import FILE_MODE, REPLACE_FILE
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, fetch_view
 from raftctl.cluster.view import Member, View, find_one_member
-from raftctl.local.atomic_write import STANDARD_OUTPUT, check_target, destination, is_special, refuse_terminal
+from raftctl.local.atomic_write import check_target, destination, is_special, is_standard_output, refuse_terminal
 from raftctl.log.moment import AT, require_one
 from raftctl.log.rebuilt_snapshot import ALL, COMMITTED, save_offline, save_past
 from raftctl.output.progress import reported
@@ -218,7 +218,7 @@ def _save_present(
 
 def _check_file(ctx: CommandContext, file: str, *, is_offline: bool, force: bool, dry_run: bool) -> None:
     """Raise CommandError if FILE cannot be written. Call it before a snapshot is taken."""
-    if file != STANDARD_OUTPUT and not is_offline and os.path.isdir(file):
+    if not is_standard_output(file) and not is_offline and os.path.isdir(file):
         advice = "specify a file name, or let the command choose one: " + ctx.command_line(
             file=None, to=file, force=False
         )
@@ -234,7 +234,7 @@ def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None
     (removed, exception), failure = (
         (Rotation([]), None) if backups is None else backups.remove_old(file, snapshot.index)
     )
-    emit = ctx.output.emit_beside if file == STANDARD_OUTPUT else ctx.output.emit
+    emit = ctx.output.emit_beside if is_standard_output(file) else ctx.output.emit
     record, line = ctx.changed(
         True,
         f"saved {escape_text(file)}: index {snapshot.index}, term {snapshot.term}, "
@@ -328,7 +328,7 @@ class _Target(NamedTuple):
     @property
     def is_file(self) -> bool:
         """Whether it is a regular file: only there can a copy start again."""
-        return self.file != STANDARD_OUTPUT and not is_special(self.file)
+        return not is_standard_output(self.file) and not is_special(self.file)
 
 
 def _from_any_member(

@@ -28,7 +28,7 @@ from raftctl.commands.tls.issued import (
 )
 from raftctl.deploy.tls_install import INSTALL, USER, install, install_options, installing
 from raftctl.deploy.tls_places import NodeMachine, NodeMachines, find_places, own_caller, own_cluster_file
-from raftctl.local.atomic_write import STANDARD_OUTPUT, destination
+from raftctl.local.atomic_write import destination, is_standard_output
 from raftctl.output.report import Report
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, check_no_lockout, lifetime_days
 from raftnode.cli_common.advice import advise, raftctl
@@ -209,7 +209,7 @@ def token(
             ):
                 authority.add_access(entry)
                 write(f"{secret}\n".encode())
-    emit = ctx.output.emit_beside if file == STANDARD_OUTPUT and not dry_run else ctx.output.emit
+    emit = ctx.output.emit_beside if is_standard_output(place) and not dry_run else ctx.output.emit
     record, line = ctx.changed(
         True,
         f"token for {name}: {grants(identity)}, until {until:%Y-%m-%d}",
