@@ -14,7 +14,7 @@ from raftctl.exports.input_file import Copy
 from raftctl.log.replay import Replay, lister
 from raftctl.offline.log_entries import command_of
 from raftctl.offline.snapshot_contents import keys_needed, read_records, read_ttls
-from raftctl.snapshots.files import opened, read_snapshot, read_standard_input
+from raftctl.snapshots.files import is_stream, opened, read_snapshot, read_stream
 from raftctl.store.paging import L, Lister, Timed, TimedKey, all_keys, read_past, read_with_ttls, timed_keys
 from raftctl.store.revisions import compacted
 from raftctl.store.search import readable_prefixes
@@ -193,13 +193,13 @@ class Exporter:
 
 @contextmanager
 def snapshot_file(snapshot: str) -> Iterator[str]:
-    """Give the path of a snapshot, which is read several times."""
-    if snapshot != "-":
+    """Give the path of a snapshot, which is read several times. A stream is checked, and copied to TMPDIR."""
+    if not is_stream(snapshot):
         yield snapshot
         return
     with closing(Copy()) as copy:
         # The copy stops at the first wrong block.
-        read_standard_input(copy=copy.append)
+        read_stream(snapshot, copy=copy.append)
         yield f"/proc/self/fd/{copy.descriptor}"
 
 

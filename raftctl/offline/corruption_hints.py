@@ -122,7 +122,9 @@ def other_format(path: str, begin: bytes) -> ConditionFalse | None:
 
 def copied_as_text(error: ConditionFalse, path: str) -> ConditionFalse:
     """Return the error for a damaged file in which each LF became CR LF."""
-    undo = rf"; or undo it: LC_ALL=C sed 's/\r$//' {quote_path(path)} >{quote_path(unused(path))}" if path else ""
+    undo = ""
+    if os.path.isfile(path):
+        undo = rf"; or undo it: LC_ALL=C sed 's/\r$//' {quote_path(path)} >{quote_path(unused(path))}"
     return ConditionFalse(
         error.what,
         f"it was copied as text, which put a CR before each LF ({error.why})",
@@ -134,7 +136,8 @@ def copied_as_text(error: ConditionFalse, path: str) -> ConditionFalse:
 def compressed(path: str, packing: Packing) -> ConditionFalse:
     """Return the error for a compressed file, with the command that unpacks it. `path`: empty for standard input."""
     next_step = f"pipe it through {packing.unpack}"
-    if path:
+    # A pipe cannot be read again.
+    if os.path.isfile(path):
         whole = quote_path(unused(path.removesuffix(packing.suffix)))
         next_step = f"decompress it, and use {whole} instead: {packing.unpack} {quote_path(path)} >{whole}"
     name = path or "standard input"

@@ -1,14 +1,17 @@
-"""Reads and checks a snapshot: a file, standard input, or the newest one of a data directory."""
+"""Reads and checks a snapshot: a file, a stream, or the newest one of a data directory."""
 
 import hashlib
 import io
+import os
+import stat
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
-from typing import Any, Final, NamedTuple
+from typing import Any, BinaryIO, Final, NamedTuple
 
 from raftctl.cli.context import CommandContext
+from raftctl.local.atomic_write import cannot_read
 from raftctl.offline.corruption_hints import ByteStats, explained, name_alteration
 from raftctl.offline.data_dir import chunks_of, damaged, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import Contents, UnknownPartFormat, read_contents, read_level, read_machine
@@ -46,6 +49,39 @@ class SnapshotRead(NamedTuple):
     contents: Contents
 
 
+def is_stream(file: str) -> bool:
+    """Return whether a snapshot can be read only once: it is standard input, a pipe or a socket."""
+    if _is_standard_input(file):
+        return True
+    try:
+        mode = os.stat(file).st_mode
+    except OSError:
+        # Opening the file reports the error.
+        return False
+    return stat.S_ISFIFO(mode) or stat.S_ISSOCK(mode)
+
+
+def _is_standard_input(file: str) -> bool:
+    """Return whether this is -, or another name of a standard input that is not a regular file.
+
+    Opening that name fails for a socket or another user's pipe, and blocks for a FIFO whose writer has finished.
+    """
+    if file == STANDARD_INPUT:
+        return True
+    try:
+        found = os.stat(file)
+    except OSError:
+        # Opening the file reports the error.
+        return False
+    is_sequential = stat.S_ISFIFO(found.st_mode) or stat.S_ISSOCK(found.st_mode) or os.isatty(0)
+    return is_sequential and os.path.samestat(found, os.fstat(0))
+
+
+def name_of(file: str) -> str:
+    """Return what messages call a snapshot."""
+    return "standard input" if file == STANDARD_INPUT else file
+
+
 @contextmanager
 def opened(
     file: str | None, data_dir: str | None = None, *, uncached: bool = False
@@ -56,6 +92,13 @@ def opened(
             "pass either SNAPSHOT or --data-dir",
             "neither was given" if file is None else "both were given",
             advise("write", "snapshot inspect SNAPSHOT") + advise(", or", "snapshot inspect --data-dir DIR"),
+        )
+    if file is not None and is_stream(file):
+        raise UsageError(
+            f"cannot read {name_of(file)}",
+            "this command needs a regular file, because it reads the snapshot several times",
+            "save the snapshot to a file, and specify that file",
+            code="E_FILE",
         )
     name_cause = nullcontext() if file is None else name_alteration(file, partial(_lacks_bytes, file))
     with name_cause, storage_errors():
@@ -103,16 +146,33 @@ def read_snapshot(
     separator: str = "/",
     uncached: bool = False,
 ) -> SnapshotRead:
-    """Read all of a snapshot: a file, standard input, or the newest one of a data directory. Raises CommandError."""
-    if file == STANDARD_INPUT and data_dir is None:
-        return read_standard_input(depth, separator.encode(), uncached=uncached)
+    """Read all of a snapshot: a file, a stream, or the newest one of a data directory. Raises CommandError."""
+    if file is not None and data_dir is None and is_stream(file):
+        return read_stream(file, depth, separator.encode(), uncached=uncached)
     with opened(file, data_dir, uncached=uncached) as (stored, chunks):
         with ProgressDisplay("reading", stored.size_bytes, quiet=ctx.output.structured) as progress:
             contents = _contents(stored.path, chunks, depth, separator.encode(), progress.at)
         return SnapshotRead(stored, sha256_of(stored.path), contents)
 
 
-def read_standard_input(
+@contextmanager
+def _opened_stream(file: str) -> Iterator[BinaryIO]:
+    """Give standard input or an open pipe. Raises UsageError, OSError."""
+    if not _is_standard_input(file):
+        with open(file, "rb") as stream:
+            yield stream
+        return
+    if sys.stdin is None or sys.stdin.isatty():
+        raise UsageError(
+            "there is no snapshot on standard input",
+            "it is closed" if sys.stdin is None else "it is a terminal",
+            "redirect it, or specify a file",
+        )
+    yield sys.stdin.buffer
+
+
+def read_stream(
+    file: str,
     depth: int = 0,
     separator: bytes = b"/",
     copy: Callable[[bytes], None] = lambda data: None,
@@ -120,15 +180,9 @@ def read_standard_input(
     uncached: bool = False,
 ) -> SnapshotRead:
     """Read a snapshot as a stream, because it may be larger than the memory and the disk. `copy` gets its bytes."""
-    if sys.stdin is None or sys.stdin.isatty():
-        raise UsageError(
-            "there is no snapshot on standard input",
-            "it is closed" if sys.stdin is None else "it is a terminal",
-            "redirect it, or specify a file",
-        )
-    reader, digest, passage, stream = BlockReader(), hashlib.sha256(), ByteStats(), sys.stdin.buffer
+    reader, digest, passage, name = BlockReader(), hashlib.sha256(), ByteStats(), name_of(file)
 
-    def chunks() -> Iterator[bytes]:
+    def chunks(stream: BinaryIO) -> Iterator[bytes]:
         if uncached:
             # A stream in memory has no descriptor.
             with suppress(io.UnsupportedOperation):
@@ -141,16 +195,19 @@ def read_standard_input(
         reader.finish()
 
     try:
-        contents = _contents("standard input", chunks(), depth, separator)
+        with _opened_stream(file) as stream:
+            contents = _contents(name, chunks(stream), depth, separator)
     except Malformed as error:
         advice = "use another copy of the snapshot"
-        found = damaged("standard input", error.offset, error.reason, advice, is_newer_format=error.is_newer_format)
-        raise (explained(found, "", passage) or found) from error
+        found = damaged(name, error.offset, error.reason, advice, is_newer_format=error.is_newer_format)
+        raise (explained(found, "" if file == STANDARD_INPUT else file, passage) or found) from error
     except OSError as error:
+        if file != STANDARD_INPUT:
+            raise cannot_read(file, error) from error
         raise UsageError(
             "cannot read standard input", error.strerror or str(error), "redirect it from a file or a pipe"
         ) from error
-    return SnapshotRead(reader.stored(STANDARD_INPUT), digest.hexdigest(), contents)
+    return SnapshotRead(reader.stored(file), digest.hexdigest(), contents)
 
 
 def _contents(
@@ -187,12 +244,16 @@ def sha256_of(file: str) -> str:
         return hashlib.file_digest(source, "sha256").hexdigest()
 
 
-def level_of(stored: StoredSnapshot) -> int:
-    """Return the feature level of a snapshot. Raises CommandError if this version does not know it."""
+def level_of(stored: StoredSnapshot, name: str = "") -> int:
+    """Return the feature level of a snapshot. Raises CommandError if this version does not know it.
+
+    The error calls the snapshot `name`, by default its path.
+    """
     with storage_errors():
         level = read_level(chunks_of(stored))
     if level > FEATURE_LEVEL:
-        raise of_later_version(stored.path, f"it has feature level {level}, and this version supports {FEATURE_LEVEL}")
+        reason = f"it has feature level {level}, and this version supports {FEATURE_LEVEL}"
+        raise of_later_version(name or stored.path, reason)
     return level
 
 

@@ -140,7 +140,7 @@ READERS = {
     "raftctl.exports.input_file:_CopiedPipe.readinto": "files of other programs",
     "raftctl.exports.json_stream:JsonStream._decoded": "files of other programs",
     "raftctl.store.watch_state:StateFile.load": "the state of a watch",
-    "raftctl.snapshots.files:read_standard_input.chunks": "raftctl snapshot",
+    "raftctl.snapshots.files:read_stream.chunks": "raftctl snapshot",
     "raftctl.snapshots.files:sha256_of": "raftctl snapshot",
     "raftctl.local.credentials:_read_token": "a token's file",
     "raftctl.local.processes:Child.log_tail": "raftnode.log",

@@ -10,6 +10,7 @@ from raftctl.exports.export_sources import Exporter, snapshot_file
 from raftctl.log.moment import AT, require_one
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
+from raftctl.snapshots.files import name_of
 from raftctl.store.requests import resolve_prefix
 from raftctl.store.revisions import REVISION
 from raftctl.store.values import decode_key
@@ -72,7 +73,7 @@ def export(
     exporter = Exporter(ctx, ctx.output.emit_bytes, skip_leased=skip_leased)
     if snapshot is not None:
         with snapshot_file(snapshot) as file:
-            exporter.from_snapshot(file, "standard input" if snapshot == "-" else file, wanted)
+            exporter.from_snapshot(file, name_of(snapshot), wanted)
     elif revision is None and time is None:
         with ctx.cluster() as cluster:
             exporter.from_present(cluster, resolve_prefix(cluster, wanted, "linearizable", hex_=hex_))

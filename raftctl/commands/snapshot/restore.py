@@ -7,13 +7,14 @@ from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.exports.export_sources import snapshot_file
 from raftctl.local.cluster_files import find_lost_data, is_surely_here, load_cluster_file
 from raftctl.offline.data_dir import storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id, index_of, scale_of
 from raftctl.recovery.rescue import SKIP_TOKENS
-from raftctl.snapshots.files import head_record, level_of, machine_of, opened, sha256_of
+from raftctl.snapshots.files import head_record, is_stream, level_of, machine_of, name_of, opened, sha256_of
 from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import InternalError, RefusedError, UsageError
@@ -32,7 +33,7 @@ AHEAD_S_MAX: Final = 300
 @command("snapshot restore")
 def restore(
     ctx: CommandContext,
-    file: Annotated[str, Arg("SNAPSHOT", "A file that snapshot save wrote.")],
+    file: Annotated[str, Arg("SNAPSHOT", "A file that snapshot save wrote; - reads standard input.")],
     *,
     cluster_file: Annotated[str, Opt("-f/--cluster-file", "The new cluster's file, with a new cluster id.", "FILE")],
     name: Annotated[str, Opt("--name", "The node of the cluster file to create.", "NODE")],
@@ -49,6 +50,8 @@ def restore(
     Follow RESTORE A BACKUP BY HAND in raft-operations(7). The nodes of the cluster file become the voters, and sessions
     are kept, so a write in the snapshot is not applied again. If the command fails, it leaves nothing in the directory.
     It refuses a node that lost its data after the new cluster's start.
+
+    Standard input or a pipe is first checked and copied to TMPDIR or /tmp, which needs as much space as SNAPSHOT.
 
     If the new cluster's id ends with @ and a time, the new log begins at that time in microseconds since 1970, so no
     revision, session or fencing token is used again. Take the time from a correct clock, after the old cluster has
@@ -69,12 +72,16 @@ def restore(
     (node,) = cluster.pick([name])
     cluster.check_founder(node)
     path = os.path.normpath(data_dir or node.data_path)
-    with opened(file) as (stored, chunks):
+    if is_stream(file):
+        # Refuse before the stream is used up.
+        _check_unused(path)
+    with snapshot_file(file) as source, opened(source) as (stored, chunks):
         _check_cluster(ctx, cluster, stored.cluster_id)
         _check_unused(path)
         check_never_ran(find_lost_data(cluster, node, Path(path)), "restoring")
-        sha256 = sha256_of(file)
-        level = level_of(stored)
+        sha256 = sha256_of(source)
+        level = level_of(stored, name_of(file))
+        machine = machine_of(stored)
         # `deploy` passes --skip-indexes with a short id, and this machine's clock must still agree.
         if not skip_indexes or scale_of(cluster.id) is SHORT:
             skip_indexes = max(skip_indexes, _default_skip(ctx, cluster, stored.index, level))
@@ -98,7 +105,7 @@ def restore(
         cluster={"id": cluster.given_id, "name": cluster.name},
         first_log_index=stored.index + skip_indexes + 1,
         sha256=sha256,
-        snapshot=head_record(stored),
+        snapshot=head_record(stored) | {"file": file},
     )
     ctx.output.emit(Report("snapshot.restore", *record, names=[path]))
     if dry_run:
@@ -108,7 +115,7 @@ def restore(
             "if programs use locks, stop all nodes of the old cluster and wait for the longest TTL of a lock before "
             "you start the new cluster: until then, a holder may still be running"
         )
-    if machine := machine_of(stored):
+    if machine:
         ctx.note(f"when every node is restored from the same file, start the program of {machine} on each directory")
     else:
         # A directory that is copied to its machine may have another path there.
