@@ -12,13 +12,25 @@ that interval up to the command. So an interval without such a command costs no 
 A snapshot may lie between two batches of a deletion, or between two deletions of one script. So the search also reads
 GAP_MAX entries on both sides of the interval, and replays the neighbor if they have such a command. For an earlier
 batch it reads the whole interval before, unless the deletion's session is younger.
+
+If a later entry names a key of the latest deletion, the search also replays the log to its end. That shows whether the
+key has since had a newer value that is gone too, for example by expiry.
 """
 
 from collections.abc import Callable
 from typing import NamedTuple
 
 from raftctl.cli.context import CommandContext
-from raftctl.exports.deletions import Batch, BatchFinder, Deletion, asks_to_delete, group_batches, range_call
+from raftctl.exports.deletions import (
+    Batch,
+    BatchFinder,
+    Deletion,
+    Mentions,
+    asks_to_delete,
+    group_batches,
+    range_call,
+    removed_again,
+)
 from raftctl.log.batches import GAP_MAX, oldest_creation
 from raftctl.log.key_ranges import KeyRange, deleted_ranges
 from raftctl.log.reach import Past
@@ -41,6 +53,10 @@ class Found(NamedTuple):
     """Deletions outside `first_read`..`last_read` are not known."""
     is_complete: bool
     """False if some of the wanted entries lie before the oldest base."""
+    outdated: frozenset[bytes] = frozenset()
+    """The keys of the latest deletion that were written and removed again after it."""
+    of_leased_keys: Deletion | None = None
+    """The latest deletion if it has only leased keys. Nothing is chosen then."""
 
 
 class DeletionSearch:
@@ -50,17 +66,28 @@ class DeletionSearch:
         self._ctx, self._past, self._prefix = ctx, past, prefix
         self._wanted = KeyRange.of_prefix(prefix)
         self._progress = ctx.progress()
+        self._mentions = Mentions(prefix)
         self._batches: list[Batch] = []
         """All batches after entry `_begin`, up to entry `_end`, oldest first."""
         self._begin = self._end = past.source.committed_to
 
     def latest(self) -> Found:
-        """Choose the deletion that last removed keys, other than a single key with a TTL."""
+        """Choose the deletion that last removed keys, other than the end of a `keep()` or the release of a lock."""
         while self._begin > self._past.oldest:
             for batch in reversed(self._read_back(self._past.oldest)):
-                if batch.items and not batch.is_lone_ttl_key:
-                    return self._complete(batch.revision, batch.revision)
+                if batch.is_routine:
+                    continue
+                found = self._complete(batch.revision, batch.revision)
+                (deletion,) = self._named(batch.revision, batch.revision)
+                if not found.chosen:
+                    return found._replace(of_leased_keys=deletion)
+                return found._replace(outdated=self._outdated(deletion))
         return self._found(0, 0)
+
+    def _outdated(self, deletion: Deletion) -> frozenset[bytes]:
+        deleted_at = {item.key: batch.revision for batch in deletion.batches for item in batch.items}
+        in_doubt = {key: revision for key, revision in deleted_at.items() if self._mentions.has_after(key, revision)}
+        return frozenset(removed_again(self._ctx, self._past, in_doubt))
 
     def between(self, first: int, last: int) -> Found:
         """Choose the deletions that have one of the revisions `first`..`last`."""
@@ -76,7 +103,7 @@ class DeletionSearch:
     def _read_on(self, first: int, last: int) -> None:
         """Read to the end of the interval of `last`, and further while a chosen deletion is unfinished."""
         past, committed = self._past, self._past.source.committed_to
-        finder = BatchFinder(self._ctx, past, self._prefix, self._begin)
+        finder = BatchFinder(self._ctx, past, self._prefix, self._begin, self._mentions)
         end = past.interval_end(last)
         if following := self._last_request(end, min(end + GAP_MAX, committed)):
             end = past.interval_end(following)
@@ -135,7 +162,7 @@ class DeletionSearch:
             self._begin = limit
             return []
         base = self._past.base_of(last - 1)
-        batches = list(BatchFinder(self._ctx, self._past, self._prefix, base).batches(last))
+        batches = list(BatchFinder(self._ctx, self._past, self._prefix, base, self._mentions).batches(last))
         self._batches[:0] = batches
         self._begin = base
         return batches
@@ -151,7 +178,10 @@ class DeletionSearch:
             found = 0
             for view in self._past.source.read(max(end - PART_ENTRIES, after) + 1, end):
                 command = command_of(view)
-                if command is not None and type(command) is not kv.Put and matches(view, command):
+                if command is None or type(command) is kv.Put:
+                    continue
+                self._mentions.add(kv.written_keys(command), view.entry.index)
+                if matches(view, command):
                     found = view.entry.index
             if found:
                 return found

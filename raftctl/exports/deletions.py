@@ -62,8 +62,8 @@ class Batch(msgspec.Struct, gc=False):
     """How many locks and leased keys it has also removed."""
     is_empty: bool = False
     """Whether it found no key in its range. It only ends its call."""
-    is_lone_ttl_key: bool = False
-    """Whether it deleted only one key in the whole store, which had a TTL. A `keep()` ends in this way."""
+    is_routine: bool = True
+    """Whether it has only ended a `keep()` or released locks under the prefix. It is then not chosen by default."""
 
 
 class Deletion(msgspec.Struct, gc=False):
@@ -86,6 +86,11 @@ class Deletion(msgspec.Struct, gc=False):
     def has_keys(self) -> bool:
         """Whether it has removed a key that may come back."""
         return any(batch.items for batch in self.batches)
+
+    @property
+    def key_count(self) -> int:
+        """How many of its keys may come back."""
+        return len({item.key for batch in self.batches for item in batch.items})
 
     def has_revision_in(self, first: int, last: int) -> bool:
         """Return whether one of its batches has one of the revisions `first`..`last`."""
@@ -150,11 +155,59 @@ def asks_to_delete(command: kv.KvCommand, keys: KeyRange) -> bool:
     return any(map(keys.overlaps, deleted_ranges(command)))
 
 
-class BatchFinder:
-    """Replays a log from a base. Any call may raise CommandError."""
+def _ends_keep(command: kv.KvCommand, key: TimedKey) -> bool:
+    """Return whether a command is the one with which the holder of a key with a TTL gives it up."""
+    name, token = key.record.key, key.record.create_revision
+    return bool(key.ttl_ms) and command == kv.Transact([kv.CreateRevisionIs(name, token)], [kv.Delete(name)])
 
-    def __init__(self, ctx: CommandContext, past: Past, prefix: bytes, base: int) -> None:
+
+def _is_etcd_lock(key: TimedKey) -> bool:
+    """Return whether a key is named after its lease, as those of etcd's locks and elections are."""
+    return bool(key.lease) and key.record.key.endswith(b"/%x" % key.lease)
+
+
+class Mentions:
+    """Records the last entry that names each key under a prefix, other than a plain put.
+
+    A deleted key cannot be created and removed again without such an entry, because only these give a TTL or a lease.
+    """
+
+    def __init__(self, prefix: bytes) -> None:
+        self._prefix = prefix
+        self._last: dict[bytes, int] = {}
+
+    def add(self, keys: Iterable[bytes], index: int) -> None:
+        """Record the keys of an entry. Entries may come in any order."""
+        for key in keys:
+            if key.startswith(self._prefix) and index > self._last.get(key, 0):
+                self._last[key] = index
+
+    def has_after(self, key: bytes, index: int) -> bool:
+        """Return whether a later entry names the key."""
+        return self._last.get(key, 0) > index
+
+
+def removed_again(ctx: CommandContext, past: Past, deleted_at: dict[bytes, int]) -> set[bytes]:
+    """Return the keys that were created after their deletion, and then removed in any way. Raises CommandError."""
+    if not deleted_at:
+        return set()
+    replay = Replay(ctx, past, past.base_of(min(deleted_at.values())))
+    first_created: dict[bytes, int] = {}
+    for view in replay.entries(past.source.committed_to):
+        replay.apply(view)
+        index, command = view.entry.index, command_of(view)
+        for key in () if command is None else kv.written_keys(command):
+            if deleted_at.get(key, index) < index and replay.store.revisions(key)[0] == index:
+                first_created.setdefault(key, index)
+    return {key for key, index in first_created.items() if replay.store.revisions(key)[0] != index}
+
+
+class BatchFinder:
+    """Replays a log from a base, and adds to `mentions`. Any call may raise CommandError."""
+
+    def __init__(self, ctx: CommandContext, past: Past, prefix: bytes, base: int, mentions: Mentions) -> None:
         self._prefix, self._wanted = prefix, KeyRange.of_prefix(prefix)
+        self._mentions = mentions
         self._replay = Replay(ctx, past, base)
         self._list = lister(self._replay.store)
         self._marks: dict[tuple[bytes, int], int] = {}
@@ -164,7 +217,11 @@ class BatchFinder:
         replay = self._replay
         for view in replay.entries(to):
             command = command_of(view)
-            if command is None or type(command) is kv.Put or not asks_to_delete(command, self._wanted):
+            if command is None or type(command) is kv.Put:
+                replay.apply(view)
+                continue
+            self._mentions.add(kv.written_keys(command), view.entry.index)
+            if not asks_to_delete(command, self._wanted):
                 replay.apply(view)
             elif batch := self._apply(view, command):
                 yield batch
@@ -174,7 +231,6 @@ class BatchFinder:
         if store.level < LEASE_LEVEL:
             self._marks |= read_marks(self._list)
         before = {key.record.key: key for key in self._keys_at_risk(command)}
-        key_count = len(store)
         outcome = self._replay.apply(view)
         result = None
         if call is not None and isinstance(outcome, Result):
@@ -188,15 +244,17 @@ class BatchFinder:
         for name, key in before.items():
             if store.revisions(name)[0]:
                 continue
-            if key.lease or key.may_be_lock or (name, key.record.mod_revision) in self._marks:
+            self._mentions.add([name], index)
+            # A gateway of 0.3.0 ends a lease with ordinary deletions of its marked keys.
+            is_held = key.may_be_lock or _is_etcd_lock(key) or (name, key.record.mod_revision) in self._marks
+            if not (is_held or _ends_keep(command, key)):
+                batch.is_routine = False
+            if is_held or key.lease:
                 batch.skipped += 1
             else:
                 batch.items.append(Item(name, key.record.value, key.ttl_ms))
-        if call is None and not batch.items:
+        if call is None and batch.is_routine and not batch.items:
             return None
-        if len(batch.items) == 1 and batch.items[0].ttl_ms:
-            created = {key for key in kv.written_keys(command) if store.revisions(key)[0] == index}
-            batch.is_lone_ttl_key = key_count + len(created) - len(store) == 1
         return batch
 
     def _keys_at_risk(self, command: kv.KvCommand) -> Iterator[TimedKey]:

@@ -1,5 +1,6 @@
 """raftctl kv restore: an export of the past into a temporary file, and its import."""
 
+import os
 from contextlib import closing
 from typing import Annotated, Any, NamedTuple
 
@@ -9,7 +10,7 @@ from raftctl.cli.options import YES, confirm, require_yes
 from raftctl.cli.time_range import chosen_moment
 from raftctl.cluster.connection import Cluster
 from raftctl.exports.deletion_search import DeletionSearch, Found
-from raftctl.exports.deletions import Removed
+from raftctl.exports.deletions import Deletion, Removed
 from raftctl.exports.export_file import ExportReader
 from raftctl.exports.export_past import PastExport
 from raftctl.exports.export_sources import Exporter, snapshot_file
@@ -47,7 +48,7 @@ class _Source(NamedTuple):
     record: dict[str, Any]
     options: dict[str, object]
     warning: tuple[str, ...] = ()
-    """The lines about deletions that it leaves out."""
+    """The lines about deletions and keys that it leaves out."""
     failure: CommandError | None = None
     """Why it lacks some of the keys."""
 
@@ -71,15 +72,18 @@ def restore(
     """Bring back the keys of the latest deletion under a prefix.
 
     It shows who deleted how many keys and when, and needs confirmation. A deletion is one log entry of any client, or
-    all batches of one command for a prefix or a range. Expired keys and released locks do not count. An entry that
-    deletes only one key with a TTL needs --deletion. If there is no deletion, the exit code is 3.
+    all batches of one command for a prefix or a range. Expired keys, revoked leases and released locks do not count.
+    The end of a keep() needs --deletion. So does the older value of a key that was written again and then ended in one
+    of these ways. If there is nothing to restore, the exit code is 3.
 
     raftctl reads the log backward until it finds the deletion, which needs the role admin, or backup and writer. If it
-    sees other deletions under the prefix, a warning has the command that undoes them all. With --through, each key gets
-    the value that it had when it was last deleted. The JSON has these fields:
+    sees other deletions under the prefix, a warning has the commands that undo the largest and all of them. With
+    --through, each key gets the value that it had when it was last deleted. The JSON has these fields:
 
     - searched: The first and the last revision in which raftctl looked for deletions.
     - other_deletions: Their count and key_count, and in undo the command, which does not ask; null if there are none.
+    - other_deletions.largest: The key_count, first_revision, last_revision and undo of the one with the most keys.
+    - outdated: The key_count of the older values that were left out, and their undo; null if there are none.
 
     With --at, --revision or --snapshot, it restores all keys that had the prefix then. It never deletes a key.
 
@@ -151,20 +155,26 @@ def _export_deletion(
     _check_rights(cluster)
     names = [prefix] if hex_ or (shown := key_shown_as(prefix)) is None else [prefix, shown]
     found, past = from_any_member(ctx, cluster, lambda past: (_find(ctx, past, names, revisions), past))
+    if found.of_leased_keys is not None:
+        raise _only_leased(ctx, prefix, found.of_leased_keys, found, hex_=hex_)
     if not found.chosen:
         raise _no_deletion(ctx, prefix, revisions, found, past)
     removed = Removed(found.chosen)
     first, last = removed.first_revision, removed.last_revision
+    if len(found.outdated) == len(removed.items):
+        raise _all_outdated(ctx, prefix, removed, found)
     exporter.skipped = removed.skipped
     exporter.writer.begin(cluster.cluster_id, prefix)
-    exporter.writer.add(removed.items.values())
+    exporter.writer.add(item for item in removed.items.values() if item.key not in found.outdated)
     exporter.writer.end(first - 1)
     if found.first_read > past.oldest + 1 or found.last_read < past.source.committed_to:
         ctx.note(f"looked for deletions only in the revisions {found.first_read} to {found.last_read}; {past}")
     others, warning = _other_deletions(ctx, found)
+    outdated, left_out = _outdated(ctx, found)
     record = {
         "deletion": {**stamp_record(removed.stamp), "first_revision": first, "last_revision": last},
         "other_deletions": others,
+        "outdated": outdated,
         "searched": {"first_revision": found.first_read, "last_revision": found.last_read},
     }
     failure = None
@@ -172,9 +182,10 @@ def _export_deletion(
         what = "the first keys of this deletion are no longer available"
         failure = ConditionFalse(what, str(past), _from_backup(ctx), code="E_INCOMPLETE")
     again: dict[str, object] = {}
-    if revisions is None:
+    # With --deletion, the outdated values would come back too.
+    if revisions is None and not found.outdated:
         again["deletion"] = first
-    return _Source(str(removed), record, again, warning, failure)
+    return _Source(str(removed), record, again, left_out + warning, failure)
 
 
 def _from_backup(ctx: CommandContext) -> str:
@@ -189,8 +200,8 @@ def _no_deletion(
     what = f"found no deletion under '{escape_key(prefix)}'"
     if revisions is None and found.others:
         latest = Removed(found.others[-1:])
-        why = f"an entry that deletes only one key with a TTL is not chosen by default; the latest: {latest}"
-        advice: str = "to undo that: " + ctx.command_line(deletion=latest.first_revision, yes=False)
+        why = f"the end of a keep() is not chosen by default; the latest: {latest}"
+        advice: str = "to undo that: " + _undo(ctx, found.others[-1], yes=False)
         if len(found.others) > 1:
             advice += f"; to undo all {len(found.others)}: " + _undo_all(ctx, found, yes=False)
         return NotFound(what, why, advice)
@@ -201,16 +212,49 @@ def _no_deletion(
         what += f" at revision {first}" if first == last else f" in the revisions {first} to {last}"
     advice = _from_backup(ctx)
     if found.others:
-        nearby = counted(len(found.others), "deletion")
-        advice = f"to undo {nearby} nearby: " + _undo_all(ctx, found, yes=False) + "; or " + advice
+        advice = _undo_nearby(ctx, found) + "; or " + advice
     return NotFound(what, f"{past}; expired keys, locks and leased keys do not count", advice)
+
+
+def _only_leased(ctx: CommandContext, prefix: bytes, deletion: Deletion, found: Found, *, hex_: bool) -> NotFound:
+    what = f"the latest deletion under '{escape_key(prefix)}' has only leased keys, which are not restored"
+    words = ["--hex", prefix.hex()] if hex_ or prefix.startswith(b"-") else [os.fsdecode(prefix)]
+    advice: str = advise("to read their values", "kv export", *words, "--revision", deletion.first_revision - 1)
+    if found.others:
+        advice += "; " + _undo_nearby(ctx, found)
+    return NotFound(what, str(Removed([deletion])), advice)
+
+
+def _all_outdated(ctx: CommandContext, prefix: bytes, removed: Removed, found: Found) -> NotFound:
+    what = f"the latest deletion under '{escape_key(prefix)}' has only outdated values"
+    advice = "to restore the older values anyway: " + _undo(ctx, found.chosen[0], yes=False)
+    if found.others:
+        advice += "; " + _undo_nearby(ctx, found)
+    return NotFound(what, f"{removed}; {_why_outdated(found)}", advice)
+
+
+def _why_outdated(found: Found) -> str:
+    keys, first = counted(len(found.outdated), "key"), escape_key(min(found.outdated))
+    return f"{keys} had a newer value since, which has expired or was removed; first: '{first}'"
+
+
+def _outdated(ctx: CommandContext, found: Found) -> tuple[dict[str, Any] | None, tuple[str, ...]]:
+    """Return the outdated values of the chosen deletion, as JSON and as the lines of a warning."""
+    if not found.outdated:
+        return None, ()
+    count, deletion = len(found.outdated), found.chosen[0]
+    return {"key_count": count, "undo": ctx.render(_undo(ctx, deletion, yes=True))}, (
+        f"warning: this leaves out {counted(count, 'outdated value')}",
+        _why_outdated(found),
+        "to restore the older values anyway: " + _undo(ctx, deletion, yes=False),
+    )
 
 
 def _other_deletions(ctx: CommandContext, found: Found) -> tuple[dict[str, Any] | None, tuple[str, ...]]:
     """Return the deletions that were seen but not chosen, as JSON and as the lines of a warning."""
     if not found.others:
         return None, ()
-    others = Removed(found.others)
+    others, largest = Removed(found.others), _largest(found)
     record = {
         "count": others.deletion_count,
         "key_count": len(others.items),
@@ -218,12 +262,41 @@ def _other_deletions(ctx: CommandContext, found: Found) -> tuple[dict[str, Any] 
         "last_revision": others.last_revision,
         # Scripts run the line in JSON, so that one must not ask.
         "undo": ctx.render(_undo_all(ctx, found, yes=True)),
+        "largest": {
+            "key_count": largest.key_count,
+            "first_revision": largest.first_revision,
+            "last_revision": largest.last_revision,
+            "undo": ctx.render(_undo(ctx, largest, yes=True)),
+        },
     }
     return record, (
         f"warning: this leaves out {counted(others.deletion_count, 'other deletion')} under the prefix",
         str(others),
+        _undo_largest(ctx, found),
         "to undo them all: " + _undo_all(ctx, found, yes=False),
     )
+
+
+def _largest(found: Found) -> Deletion:
+    """Return the other deletion with the most keys. Of equal ones, prefer the latest that did not end a keep()."""
+    return max(reversed(found.others), key=lambda each: (each.key_count, not each.batches[0].is_routine))
+
+
+def _undo(ctx: CommandContext, deletion: Deletion, *, yes: bool) -> str:
+    return ctx.command_line(deletion=deletion.first_revision, through=None, yes=yes, dry_run=False)
+
+
+def _undo_largest(ctx: CommandContext, found: Found) -> str:
+    largest = _largest(found)
+    which = "the largest other" if len(found.others) > 1 else "the other"
+    return f"to undo {which} deletion, in which {Removed([largest])}: " + _undo(ctx, largest, yes=False)
+
+
+def _undo_nearby(ctx: CommandContext, found: Found) -> str:
+    advice = _undo_largest(ctx, found)
+    if len(found.others) > 1:
+        advice += "; to undo them all: " + _undo_all(ctx, found, yes=False)
+    return advice
 
 
 def _undo_all(ctx: CommandContext, found: Found, *, yes: bool) -> str:
@@ -253,7 +326,7 @@ def _find(ctx: CommandContext, past: Past, prefixes: list[bytes], revisions: tup
     for prefix in prefixes:
         search = DeletionSearch(ctx, past, prefix)
         found = search.latest() if revisions is None else search.between(*revisions)
-        if found.chosen:
+        if found.chosen or found.of_leased_keys:
             return found
         results.append(found)
     return max(results, key=lambda each: len(each.others))

@@ -26,6 +26,7 @@ class Entry(NamedTuple):
     revision: int
     deletion: int
     keys: Keys
+    ends_keep: bool
 
 
 def restorable(keys: Keys, prefix: bytes) -> Keys:
@@ -36,22 +37,30 @@ def restorable(keys: Keys, prefix: bytes) -> Keys:
 class Model:
     keys: Keys = field(default_factory=dict)
     entries: list[Entry] = field(default_factory=list)
+    last_removal: dict[bytes, int | None] = field(default_factory=dict)
+    """The deletion that last removed each key, if the value may come back. None after any other end."""
 
     def put(self, name: bytes, value: bytes, ttl_ms: int = 0) -> None:
         """A key loses its lease. It keeps its TTL unless it gets another one, and stays a lock."""
         old = self.keys.get(name, Key(b""))
         self.keys[name] = Key(value, ttl_ms or old.ttl_ms, 0, old.is_lock)
 
-    def delete(self, names: Iterable[bytes], revision: int, deletion: int) -> None:
+    def delete(self, names: Iterable[bytes], revision: int, deletion: int, *, ends_keep: bool = False) -> None:
         removed = {name: self.keys.pop(name) for name in names if name in self.keys}
         if removed:
-            self.entries.append(Entry(revision, deletion, removed))
+            self.entries.append(Entry(revision, deletion, removed, ends_keep))
+        self.last_removal |= {name: deletion if key.may_come_back else None for name, key in removed.items()}
+
+    def expire(self, name: bytes) -> Key:
+        self.last_removal[name] = None
+        return self.keys.pop(name)
 
     def latest(self, prefix: bytes) -> set[int]:
         """Return the deletion that is chosen by default, if there is one."""
         for entry in reversed(self.entries):
-            first, *more = entry.keys.values()
-            if restorable(entry.keys, prefix) and (more or not first.ttl_ms):
+            if not entry.ends_keep and any(
+                name.startswith(prefix) and not key.is_lock for name, key in entry.keys.items()
+            ):
                 return {entry.deletion}
         return set()
 
@@ -70,6 +79,10 @@ class Model:
             if entry.deletion in deletions:
                 removed |= restorable(entry.keys, prefix)
         return removed
+
+    def restored_by_default(self, prefix: bytes) -> Keys:
+        chosen = self.latest(prefix)
+        return {name: key for name, key in self.removed_by(prefix, chosen).items() if self.last_removal[name] in chosen}
 
     def restore(self, wanted: Keys, *, overwrite: bool, dry_run: bool) -> dict[str, int]:
         """Return the counts of the report."""

@@ -5,10 +5,11 @@ import sys
 
 import pytest
 
+from raftnode.client.locks.fencing import fenced
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.gateway import MARK, member_key
-from raftnode.wire.leases import Grant
+from raftnode.wire.leases import Grant, Revoke, lease_key
 from raftnode.wire.txn import Assign, DeleteRange, Txn
 from tests.raftctl.conftest import Cli
 from tests.raftctl.keys import contents
@@ -78,12 +79,101 @@ def test_transactions_are_not_joined_but_reported(logged: LoggedCluster, cli: Cl
     assert (cli(others["undo"].removeprefix("raftctl ")).err, len(contents(logged))) == ("", 300)
 
 
-def test_a_single_key_with_a_ttl_is_restored_only_on_request(filled: LoggedCluster, cli: Cli) -> None:
-    filled.write(kv.PutExpiring(b"a/worker", b"", 9000), kv.Delete(b"a/worker"))
+def release(cluster: LoggedCluster, key: bytes) -> int:
+    """Delete a key as the end of a keep() or of a lock does."""
+    return cluster.write(fenced(kv.Transact([], [kv.Delete(key)]), key, cluster.machine.revisions(key)[0]))
+
+
+def write_and_end(cluster: LoggedCluster, how: str) -> None:
+    """Write a/l, and remove it in a way that is not undone by default."""
+    if how == "revocation":
+        cluster.write(Grant(7, 9000), Txn([], [Assign(b"a/l", b"new", 7)]), Revoke(7))
+    elif how == "lease expiry":
+        granted = cluster.write(Grant(7, 9000))
+        cluster.write(Txn([], [Assign(b"a/l", b"new", 7)]), kv.Expire([(lease_key(7), granted)]))
+    elif how == "expiry":
+        cluster.write(kv.Expire([(b"a/l", cluster.write(kv.PutExpiring(b"a/l", b"new", 9000)))]))
+    else:
+        cluster.write(LOCK if how == "lock" else kv.PutExpiring(b"a/l", b"new", 9000))
+        release(cluster, b"a/l")
+    assert b"a/l" not in contents(cluster)
+
+
+ENDS = ["keep", "lock", "expiry", "lease expiry", "revocation"]
+DELETES = [
+    kv.Delete(b"k"),
+    kv.Delete(b"k", 9),
+    kv.DeletePrefix(b"k"),
+    kv.Transact([], [kv.Delete(b"k")]),
+    kv.Transact([kv.CreateRevisionIs(b"a/0", 2)], [kv.Delete(b"k")]),
+    DeleteRange(b"k"),
+    Txn([], [DeleteRange(b"k")]),
+]
+
+
+@pytest.mark.parametrize("delete", DELETES)
+def test_the_deletion_of_a_key_with_a_ttl_is_undone(filled: LoggedCluster, cli: Cli, delete: kv.KvCommand) -> None:
+    filled.write(kv.Put(b"k", b"old"), kv.Delete(b"k"), kv.PutExpiring(b"k", b"new", 9000), delete)
+    assert b"k" not in contents(filled)
+    assert (cli("kv restore k --yes").code, contents(filled)[b"k"], filled.ttl_ms(b"k")) == (0, b"new", 9000)
+
+
+@pytest.mark.parametrize("delete", [kv.Delete(b"a/l"), kv.DeletePrefix(b"a/l"), DeleteRange(b"a/l")])
+def test_the_deletion_of_a_leased_key_is_not_passed_over(filled: LoggedCluster, cli: Cli, delete: kv.KvCommand) -> None:
+    filled.write(kv.Delete(b"a/0"), Grant(7, 9000), Txn([], [Assign(b"a/l", b"new", 7)]), delete)
+    refused = cli("kv restore a/ --yes")
+    assert (refused.error, len(contents(filled))) == ("E_NOT_FOUND", 4)
+    export, undo = refused.advice
+    assert cli(export).lines[-2]["value"] == "new"
+    assert (cli(undo, "--yes").code, contents(filled, b"a/")) == (0, KEYS)
+
+
+def test_the_release_of_a_lock_of_etcd_is_passed_over(filled: LoggedCluster, cli: Cli) -> None:
+    filled.write(kv.Delete(b"a/0"), Grant(26, 9000), Txn([], [Assign(b"a/l/1a", b"", 26)]), DeleteRange(b"a/l/1a"))
+    assert (cli("kv restore a/ --yes").code, contents(filled, b"a/")) == (0, KEYS)
+
+
+@pytest.mark.parametrize("how", ENDS)
+def test_a_key_that_ended_later_gets_an_older_value_only_on_request(filled: LoggedCluster, cli: Cli, how: str) -> None:
+    filled.write(kv.Put(b"a/l", b"old"), kv.Delete(b"a/l"))
+    write_and_end(filled, how)
+    refused = cli("kv restore a/l --yes")
+    assert (refused.error, contents(filled, b"a/")) == ("E_NOT_FOUND", KEYS)
+    assert (cli(refused.advice[0], "--yes").code, contents(filled)[b"a/l"]) == (0, b"old")
+
+
+@pytest.mark.parametrize("how", ENDS)
+def test_a_prefix_comes_back_without_a_key_that_ended_later(filled: LoggedCluster, cli: Cli, how: str) -> None:
+    filled.write(kv.Put(b"a/l", b"old"), kv.DeletePrefix(b"a/"), kv.Put(b"a/0", b"new"))
+    filled.take_snapshot()
+    write_and_end(filled, how)
+    done = cli("kv restore a/ --yes -o json")
+    outdated = done.json["outdated"]
+    assert (done.code, done.json["written"], outdated["key_count"], "'a/l'" in done.err) == (0, 4, 1, True)
+    (overwrite,) = (line for line in cli("kv restore a/ --yes").advice if "--overwrite" in line)
+    assert (cli(overwrite, "--yes").code, contents(filled, b"a/")) == (0, KEYS)
+    assert (cli(outdated["undo"].removeprefix("raftctl ")).code, contents(filled)[b"a/l"]) == (0, b"old")
+
+
+def test_the_largest_other_deletion_has_its_own_command(filled: LoggedCluster, cli: Cli) -> None:
+    filled.write(kv.Put(b"ax", b""), kv.Delete(b"ax"))
+    accident = filled.write(kv.DeletePrefix(b"a/"))
+    filled.write(kv.Put(b"ay", b""), kv.Delete(b"ay"), kv.Put(b"az", b""), kv.Delete(b"az"))
+    largest = cli("kv restore a --dry-run -o json").json["other_deletions"]["largest"]
+    assert (largest["first_revision"], largest["key_count"]) == (accident, 5)
+    for option in ("--dry-run", "--deletion 2 --yes"):
+        assert f"kv restore --deletion {accident} a" in cli(f"kv restore a {option}").advice
+    assert (cli(largest["undo"].removeprefix("raftctl ")).code, len(contents(filled))) == (0, 5)
+
+
+def test_the_end_of_a_keep_is_undone_only_on_request(filled: LoggedCluster, cli: Cli) -> None:
+    filled.write(kv.PutExpiring(b"a/worker", b"", 9000))
+    release(filled, b"a/worker")
     refused = cli("kv restore a/ --yes")
     assert (refused.error, contents(filled, b"a/")) == ("E_NOT_FOUND", KEYS)
     assert (cli(refused.advice[0], "--yes").code, filled.ttl_ms(b"a/worker")) == (0, 9000)
-    filled.write(kv.Delete(b"a/0"), kv.Delete(b"a/worker"))
+    filled.write(kv.Delete(b"a/0"))
+    release(filled, b"a/worker")
     assert (cli("kv restore a/ --yes").code, contents(filled, b"a/")) == (0, KEYS)
 
 

@@ -69,6 +69,7 @@ class Story:
             self.lock: 3,
             self.attach: 3,
             self.expire: 3,
+            self.release: 3,
             self.delete: 6,
             self.transact: 8,
             self.begin_range: 4,
@@ -121,13 +122,21 @@ class Story:
         names = [name for name, key in self.model.keys.items() if key.lease or key.ttl_ms == 9000]
         if not names:
             return
-        key = self.model.keys.pop(name := self.rng.choice(names))
+        key = self.model.expire(name := self.rng.choice(names))
         if key.lease:
             self._write(Revoke(key.lease))
         else:
             self.cluster.write(kv.Expire([(name, self.cluster.machine.revisions(name)[1])]))
 
     # Deletions.
+
+    def release(self) -> None:
+        """The holder of a lock or of a keep() gives it up."""
+        if names := [name for name, key in self.model.keys.items() if key.ttl_ms]:
+            name = self.rng.choice(names)
+            held = kv.CreateRevisionIs(name, self.cluster.machine.revisions(name)[0])
+            revision = self._write(kv.Transact([held], [kv.Delete(name)]))
+            self.model.delete([name], revision, next(self.numbers), ends_keep=True)
 
     def delete(self) -> None:
         name = self.rng.choice(NAMES)
@@ -227,6 +236,7 @@ class Story:
     def restore_deletion(self) -> None:
         model, prefix = self.model, self.rng.choice(PREFIXES)
         option, chosen = "", model.latest(prefix)
+        wanted = model.restored_by_default(prefix)
         if model.entries and self.rng.random() < 0.5:
             first = last = self.rng.choice(model.entries[-10:]).revision
             option = f"--deletion {first}"
@@ -234,7 +244,10 @@ class Story:
                 last += self.rng.randrange(30)
                 option += f" --through {last}"
             chosen = model.between(prefix, first, last)
-        if report := self._run(self._line(prefix, option), model.removed_by(prefix, chosen)):
+            wanted = model.removed_by(prefix, chosen)
+        if report := self._run(self._line(prefix, option), wanted):
+            left_out = len(model.removed_by(prefix, chosen)) - len(wanted)
+            assert (report["outdated"] or {"key_count": 0})["key_count"] == left_out
             self._check_others(prefix, chosen, report)
 
     def _check_others(self, prefix: bytes, chosen: set[int], report: dict[str, Any]) -> None:
