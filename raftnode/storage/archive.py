@@ -171,9 +171,12 @@ class Archive:
             return self.first_index
         # The segment may begin by replacing earlier entries.
         scan = self._scan_from(oldest)
+        index = scan.state.index
         while scan.final_index < min(first, self.end.index):
             self._advance(scan)
-        return max(scan.state.index.first_index(), self.first_index)
+            if len(index) and index.first_index() <= self.first_index:
+                break
+        return max(index.first_index(), self.first_index)
 
     def check(self, sequence: int) -> None:
         """Read and index all of a segment that is not the newest, however long that takes. Raises WalDamaged."""

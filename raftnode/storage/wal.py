@@ -723,7 +723,8 @@ class Wal(LogStorage):
             try:
                 opening = self._read(skip, archived)
                 self._archive_to(min(archived, self._commit))
-                lost_to = self._lost_to()
+                if (lost_to := self._lost_to()) is not None:
+                    opening.check_beginning(lost_to.index)
                 break
             except WalDamaged as error:
                 errors.append(error)

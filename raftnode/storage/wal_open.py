@@ -64,7 +64,8 @@ class Skip:
 class LogOpening:
     """Reads a log's directory. After `read()`, or the error that it raised, `state` is the log's state.
 
-    Of the segments that end before entry `archived`, it reads only the heads.
+    Of the segments that end before entry `archived`, it reads only the heads. Those do not show where the log
+    begins, because a segment may replace entries of the one before it. The caller must then call `check_beginning()`.
     """
 
     def __init__(self, path: str, fs: Filesystem, *, read_only: bool, skip: Skip, archived: int = 0) -> None:
@@ -75,7 +76,6 @@ class LogOpening:
         self._read_only = read_only
         self._newest: SegmentScan | None = None
         self._leftovers: list[int] = []
-        self._has_unread = False
         self.segments: dict[int, Segment] = {}
         self.state = LogState(EntryIndex())
         self.end = HEAD_BYTES
@@ -96,12 +96,23 @@ class LogOpening:
         needed = self._pass_archived(live)
         for sequence in range(needed, live[-1] + 1):
             newest = self._replay_segment(sequence, first=sequence == needed, last=sequence == live[-1])
-        self._check_complete(live[0])
+        state = self.state
+        if needed == live[0] and state.last_index > state.snapshot.index:
+            self.check_beginning(state.index.first_index() if len(state.index) else INDEX_MAX)
         self._check_end(live[-1], newest)
         self._newest, self._leftovers = newest, [sequence for sequence in sequences if sequence < live[0]]
         if not newest.torn_bytes:
             return None
         return Cut(segment_path(self._path, live[-1]), newest.end, newest.torn_bytes)
+
+    def check_beginning(self, first: int) -> None:
+        """Raise WalDamaged if the log needs entries before `first`, the lowest index that its segments have."""
+        needed = self.state.snapshot.index + 1
+        if first > max(needed, self._skip.covered):
+            raise WalDamaged(
+                segment_path(self._path, min(self.segments) - 1), 0, needed,
+                "the segment is missing, and no snapshot covers the entries in it",
+            )  # fmt: skip
 
     def repair(self) -> None:
         """Make durable what `read()` found, and remove what does not belong to it."""
@@ -154,7 +165,6 @@ class LogOpening:
             if not archived or read_segment_head(self._path, sequence + 1, self._fs).last_index >= archived:
                 return sequence
             self._open_segment(sequence, writable=False)
-            self._has_unread = True
         return live[-1]
 
     def _open_segment(self, sequence: int, *, writable: bool) -> Segment:
@@ -186,22 +196,6 @@ class LogOpening:
             scan.next_index = state.last_index + 1
         state.sync_count, self.end = scan.sync, scan.end
         return scan
-
-    def _check_complete(self, oldest: int) -> None:
-        state = self.state
-        if state.last_index == state.snapshot.index:
-            return
-        if self._has_unread:
-            begins = self.segments[oldest].head.last_index + 1
-        elif len(state.index):
-            begins = state.index.first_index()
-        else:
-            begins = INDEX_MAX
-        if begins > max(state.snapshot.index + 1, self._skip.covered):
-            raise WalDamaged(
-                segment_path(self._path, oldest - 1), 0, state.snapshot.index + 1,
-                "the segment is missing, and no snapshot covers the entries in it",
-            )  # fmt: skip
 
     def _check_end(self, sequence: int, newest: SegmentScan) -> None:
         """Raise WalDamaged if the log has lost durable data at its end."""

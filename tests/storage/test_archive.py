@@ -17,6 +17,10 @@ from tests.support.filesystem import SimulatedFilesystem
 from tests.support.scale import ARCHIVE_SEEDS
 
 
+def stored_entries(wal):
+    return [*wal.archive.entries(wal.archive.first_index), *wal.load_entries_after(wal.archive.end.index)]
+
+
 class Life:
     """A log under random changes, and a list of what it must hold."""
 
@@ -26,13 +30,16 @@ class Life:
         self.segment_bytes = self.rng.choice([700, 2000, 8000])
         self.notes_commits = seed % 5 > 0
         """Version 0.1.0 recorded no commit index."""
+        self.keeps_archive = seed % 4 > 0
+        self.trailing = self.rng.choice([0, 5])
         self.log = {}
         self.term, self.last, self.commit, self.start, self.snapshot = 1, 0, 0, 0, 0
         self.open()
 
     def open(self):
-        self.wal = Wal.open(WAL, self.fs, self.segment_bytes, covered=lambda: self.snapshot, archived=self.snapshot)
-        self.wal.keeps_archive = True
+        archived = max(self.snapshot - self.trailing, 0)
+        self.wal = Wal.open(WAL, self.fs, self.segment_bytes, covered=lambda: self.snapshot, archived=archived)
+        self.wal.keeps_archive = self.keeps_archive
         assert not self.wal.recovery.dropped
 
     def append(self):
@@ -51,6 +58,22 @@ class Life:
             self.wal.truncate(self.last + 1)
             self.append()
 
+    def lose_long_tail(self):
+        """Fill several segments with small entries, which a new leader replaces by entries or by a snapshot."""
+        self.wal.sync()
+        newest = self.wal.segment_numbers()[-1] + self.rng.randint(1, 3)
+        while self.wal.segment_numbers()[-1] < newest:
+            tail = entries(self.last + 1, self.last + self.segment_bytes // 100, self.term, 20)
+            self.log.update((entry.index, entry) for entry in tail)
+            self.last += len(tail)
+            self.wal.append(tail)
+            self.wal.sync()
+        self.last = self.rng.choice([self.commit, self.rng.randint(self.commit, self.last)])
+        self.wal.truncate(self.last + 1)
+        self.term += 1
+        self.wal.save_hard_state(HardState(self.term, None))
+        self.rng.choice([self.append, self.install])()
+
     def advance_commit(self):
         self.commit = self.rng.randint(self.commit, self.last)
         if self.notes_commits:
@@ -61,6 +84,11 @@ class Life:
         self.snapshot = self.rng.randint(self.snapshot, self.commit)
         if self.snapshot > self.wal.archive.end.index:
             self.wal.compact(self.snapshot, self.log[self.snapshot].term)
+            if not self.wal.keeps_archive:
+                self.start = self.snapshot
+
+    def switch_archive(self):
+        self.keeps_archive = self.wal.keeps_archive = not self.keeps_archive
 
     def discard(self):
         self.start = self.rng.randint(self.start, self.wal.archive.end.index)
@@ -78,7 +106,31 @@ class Life:
         if self.rng.random() < 0.7:
             self.wal.save_watermark()
         self.fs = self.fs.crash(lambda piece: self.rng.random() < 0.5)
+        self.read_offline()
+        self.lose_segment()
         self.open()
+
+    def read_offline(self):
+        """An intact log opens without the excuse of a snapshot, and each of its segments passes the check."""
+        wal = Wal.open(WAL, self.fs, read_only=True, archived=self.snapshot)
+        for sequence in wal.segment_numbers()[:-1]:
+            wal.archive.check(sequence)
+        assert stored_entries(wal) == self.expected(self.start + 1, self.last)
+        assert Wal.examine(WAL, self.fs)[1] is None
+
+    def lose_segment(self):
+        """A copy that lacks a segment is refused, unless it reports the loss and a snapshot covers it."""
+        fs, self.fs = self.fs.crash(), self.fs.crash()
+        names = [name for name in fs.list_directory(WAL) if name.endswith(".wal")]
+        fs.remove(f"{WAL}/{self.rng.choice(names)}")
+        covered = self.rng.choice([None, lambda: self.snapshot])
+        try:
+            wal = Wal.open(WAL, fs, read_only=True, covered=covered, archived=self.snapshot)
+        except WalDamaged:
+            return
+        start = wal.archive.start.index
+        assert start == self.start or (covered and wal.recovery.dropped and start <= self.snapshot)
+        assert stored_entries(wal) == self.expected(start + 1, self.last)
 
     def read(self):
         archive = self.wal.archive
@@ -99,7 +151,7 @@ class Life:
         wal = self.wal
         wal.sync()
         everything = self.expected(self.start + 1, self.last)
-        assert [*wal.archive.entries(self.start + 1), *wal.load_entries_after(wal.archive.end.index)] == everything
+        assert stored_entries(wal) == everything
         # An earlier version knows no archive, and finds one long log.
         plain = Wal.open(WAL, self.fs.kill(), read_only=True)
         assert plain.snapshot_metadata() == (self.start, self.log[self.start].term if self.start else 0)
@@ -114,12 +166,14 @@ def test_the_archive_and_the_log_together_are_one_long_log(seed, monkeypatch):
     weights = {
         life.append: 30,
         life.replace_tail: 10,
+        life.lose_long_tail: 2,
         life.advance_commit: 15,
         life.compact: 10,
         life.read: 20,
         life.restart: 5,
         life.discard: 2,
         life.install: 0.3,
+        life.switch_archive: 0.3,
     }
     for act in life.rng.choices(list(weights), list(weights.values()), k=300):
         act()
@@ -148,6 +202,49 @@ def test_a_start_reads_only_the_heads_of_the_archive():
     total = sum(len(fs.contents(path)) for path in fs.files())
     assert (wal.archive.first_index, wal.first_index) == (1, 1991)
     assert fs.read_bytes < total / 4
+
+
+def log_after_a_lost_tail(last):
+    """Return a disk whose oldest segment continues a tail of 1,000 entries, and replaces it by a snapshot of entry 2.
+
+    Each later entry fills a segment: entry 3 is in segment 2.
+    """
+    wal = Wal.open(WAL, fs := SimulatedFilesystem(), 1024, 0)
+    wal.append(entries(1, 1000, 1, 0))
+    wal.sync()
+    wal.truncate(1)
+    wal.compact(2, 2)
+    for entry in entries(3, last, 2, 4000):
+        wal.append([entry])
+        wal.note_commit(entry.index)
+        wal.sync()
+    assert wal.segment_numbers()[0] == 2
+    wal.close()
+    return fs.kill()
+
+
+@pytest.mark.parametrize("archived", range(2, 6))
+def test_a_log_opens_whose_oldest_segment_replaces_a_longer_tail(archived):
+    wal = opened(log_after_a_lost_tail(5), archived)
+    assert (stored_entries(wal), wal.recovery.dropped) == (entries(3, 5, 2, 4000), "")
+
+
+def test_a_start_reads_the_archive_only_up_to_the_replacement_of_a_tail():
+    fs = log_after_a_lost_tail(100)
+    opened(fs, 100)
+    assert fs.read_bytes < sum(len(fs.contents(path)) for path in fs.files()) / 4
+
+
+def test_the_segment_that_replaces_a_tail_must_not_be_missing():
+    fs = log_after_a_lost_tail(5)
+    fs.remove(path := segment_path(WAL, 2))
+    with pytest.raises(WalDamaged, match=rf"{path}.*missing"):
+        Wal.open(WAL, fs, archived=5)
+    wal = opened(fs, 5)
+    assert (stored_entries(wal), wal.recovery.dropped) == (
+        entries(5, 5, 2, 4000),
+        "the segments before number 3 were removed",
+    )
 
 
 def test_an_entry_is_found_in_bounded_steps_and_memory():
