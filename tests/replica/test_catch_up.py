@@ -5,9 +5,11 @@ from dataclasses import replace
 import pytest
 
 from raftnode.replica.snapshots import catch_up
+from raftnode.storage.inspect import DataDirReader
 from raftnode.storage.wal_open import segment_path
 from raftnode.wire import client as wire
-from tests.support.replicas import DATA, SETTINGS, Cluster, local_value, put
+from raftnode.wire.kv import PutExpiring, encode
+from tests.support.replicas import DATA, SETTINGS, Cluster, change, local_value, put, remove
 
 VALUE = b"v" * 500
 
@@ -121,6 +123,48 @@ def test_a_member_with_a_full_disk_gets_no_entries_until_it_has_space():
     assert sent
 
 
+def test_an_older_member_gets_the_archive_only_up_to_a_level_that_it_lacks():
+    """The leader refuses to connect to such a member. The test lifts that guard to reach the one behind it."""
+    trio = Trio()
+    cluster, client = trio.cluster, trio.client
+    cluster.kill(trio.behind)
+    trio.write(10)
+    lock = wire.Write(client.next_id(), 0, 1, 0, encode(PutExpiring(b"lock", b"", 600_000)))
+    assert isinstance(client.ask(trio.leader, lock), wire.Written)
+    trio.write(20)
+    trio.compact()
+    (level_index,) = cluster.levels
+    assert cluster.nodes[trio.leader].storage.archive.has(level_index)
+
+    cluster.replica(trio.leader).admission.level = cluster.nodes[trio.behind].level = 1
+    cluster.restart(trio.behind)
+    cluster.run_for(0.5)
+    assert cluster.replica(trio.behind).node.last_log_index == level_index - 1
+
+
+@pytest.mark.parametrize("is_running", [False, True])
+def test_a_removed_member_gets_no_more_of_the_archive(is_running, monkeypatch):
+    monkeypatch.setattr(catch_up, "ENTRIES_AT_ONCE", 1)
+    monkeypatch.setattr(catch_up, "WINDOW_REQUESTS", 1)
+    trio = Trio()
+    trio.go_on_without_it()
+    cluster, leader = trio.cluster, trio.leader
+    sender = cluster.replica(leader)._catch_up
+    send, sent = sender._send, []
+    sender._send = lambda peer, request: sent.append(request) or send(peer, request)
+    cluster.restart(trio.behind)
+    cluster.run_until(lambda: sent and sent[-1].entries)
+    if not is_running:
+        cluster.kill(trio.behind)
+    assert isinstance(trio.client.ask(leader, change(trio.client, remove(trio.behind))), wire.MembersChanged)
+    assert sent[-1].prev_log_index + 1 < cluster.nodes[leader].storage.archive.end.index
+
+    sent.clear()
+    cluster.run_for(2)
+    assert not sent
+    assert "snapshot.sending" not in cluster.nodes[leader].event_types()
+
+
 def test_a_deposed_leader_loses_its_long_tail_and_keeps_its_past():
     trio = Trio()
     trio.behind = old = trio.cluster.leader()
@@ -137,6 +181,36 @@ def test_a_deposed_leader_loses_its_long_tail_and_keeps_its_past():
     trio.compact()
     assert not trio.gets_a_snapshot()
     assert local_value(trio.cluster, old, b"lost") is None
+
+
+def test_a_deposed_leader_whose_tail_filled_segments_restarts_after_its_next_snapshot():
+    trio = Trio()
+    cluster = trio.cluster
+    trio.behind = old = cluster.leader()
+    for node in trio.others:
+        cluster.kill(node)
+    for _ in range(300):
+        trio.client.send(old, put(trio.client, b"lost"))
+    cluster.run_for(0.5)
+    cluster.kill(old)
+    for node in trio.others:
+        cluster.nodes[node].settings = SETTINGS
+        cluster.restart(node)
+    trio.write(10)
+    trio.compact()
+    assert trio.gets_a_snapshot()
+    trio.write(30)
+    cluster.settle()
+    trio.client.ask(old, wire.TriggerSnapshot(trio.client.next_id()))
+    cluster.run_for(1.5)
+    cluster.kill(old)
+
+    with DataDirReader(DATA, cluster.nodes[old].fs) as reader:
+        found = reader.verify()
+    assert (found.damage, found.past_damage) == ([], [])
+    cluster.restart(old)
+    assert cluster.nodes[old].storage.archive.first_index == found.first_index < 20
+    cluster.settle()
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 from hashlib import sha256
+from itertools import pairwise
 from pathlib import Path
 from random import Random
 
@@ -27,8 +28,9 @@ ENTRY_BYTES = 580
 class Lone:
     """A cluster of one node, with several segments between two snapshots."""
 
-    def __init__(self, **settings: float) -> None:
-        self.cluster = Cluster(1, settings=replace(SETTINGS, snapshot_retain=RETAIN, **settings), segment_bytes=2048)
+    def __init__(self, *, segment_bytes: int = 2048, **settings: float) -> None:
+        chosen = replace(SETTINGS, snapshot_retain=RETAIN, **settings)
+        self.cluster = Cluster(1, settings=chosen, segment_bytes=segment_bytes)
         self.node, self.client = self.cluster.nodes[self.cluster.leader()], self.cluster.client()
 
     def back_up(self, times: int = 1, *, pause: float = 0.0) -> int:
@@ -254,6 +256,24 @@ def test_clients_read_the_archive_like_the_rest_of_the_log() -> None:
     assert digest == sha256(log_digest_input(entries)).digest()
     lone.restart()
     assert [view.entry for view in read(last)] == entries
+
+
+@pytest.mark.parametrize(
+    ("request_type", "answer_type"), [(wire.GetLogDigest, wire.LogDigest), (wire.GetLog, wire.LogResult)]
+)
+def test_a_reader_of_the_archive_indexes_a_segment_in_many_turns(
+    request_type: type, answer_type: type, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftnode.storage.archive.STEP_BYTES", 2 * ENTRY_BYTES)
+    monkeypatch.setattr("raftnode.storage.archive.ROW_BYTES", 2 * ENTRY_BYTES)
+    lone = Lone(segment_bytes=120 * ENTRY_BYTES)
+    lone.back_up(13)
+    lone.restart()
+    fs, totals = lone.node.fs, [lone.node.fs.read_bytes]
+    monkeypatch.setattr(lone.cluster.observer, "turned", lambda node, rests: totals.append(fs.read_bytes))
+    assert isinstance(lone.client.ask(1, request_type(lone.client.next_id(), 60, 110)), answer_type)
+    assert totals[-1] - totals[0] > 50 * ENTRY_BYTES, "the segment was not indexed before"
+    assert max(after - before for before, after in pairwise(totals)) < 20 * ENTRY_BYTES
 
 
 def test_a_reload_gives_up_the_past() -> None:
