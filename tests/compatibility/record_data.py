@@ -147,6 +147,8 @@ def write_past(admin: Client, billing: Client) -> None:
     raftctl("snapshot trigger")
     with running_gateway(ADDRESS, GATEWAY, credentials="new/pki/n1-gateway"):
         call(GATEWAY, "kv/put", tls_of(BILLING), key=b"app/colors/1", value=b"written again")
+    raftctl(f"member add obs --address {OBSERVER} --observer --no-wait")
+    raftctl("member remove obs --yes")
     keep_moment(admin, "after the deletion")
     raftctl("snapshot trigger")
     keep_moment(admin, "at the end")

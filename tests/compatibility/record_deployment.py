@@ -21,6 +21,7 @@ from raftctl.main import run
 from raftnode import __version__
 
 DATA, FILE = Path("n1"), Path("prod/cluster.toml")
+SPARE_RECORD = Path("backups/deployment.json")
 PACKAGE, PLATFORM = f"{__version__}+1", ("wheels", "3.11", "x86_64")
 RAFTNODE = (sys.executable, "-m", "raftnode")
 LIFETIMES = {
@@ -46,12 +47,15 @@ class LocalMachine:
                 return json.dumps(self._report()).encode()
             case "install":
                 self._is_installed = True
-            case "certificate" | "settings":
+            case "certificate" | "settings" | "record":
                 (DATA / "tls").mkdir(0o700, parents=True, exist_ok=True)
                 for name in files.keys() - {"cluster.toml"}:
                     # tls/deployed-from has the path of the cluster file.
                     (DATA / name).write_bytes(files[name].replace(os.getcwdb(), b"/home/admin"))
                     (DATA / name).chmod(0o600)
+                if step == "record":
+                    SPARE_RECORD.parent.mkdir(exist_ok=True)
+                    shutil.copyfile(DATA / "tls" / "deployment.json", SPARE_RECORD)
             case "schedule_backups":
                 job = {Path(name).name: files[name] for name in files if name.startswith("job/")}
                 self._backup_job = {name: hashlib.sha256(content).hexdigest() for name, content in job.items()}
@@ -79,6 +83,7 @@ class LocalMachine:
             **identity(DATA),
             "backup_job": self._backup_job,
             "record": text(DATA / "tls" / "deployment.json"),
+            "spare_record": text(SPARE_RECORD),
             "settings": text(DATA / "node.toml"),
             "authorities": text(DATA / "tls" / "ca.crt"),
             "node": {"is_enabled": self._is_running, "is_running": self._is_running, "tls": tls},

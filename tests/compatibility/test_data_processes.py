@@ -31,6 +31,10 @@ GATEWAYS, DEPLOYMENTS = sorted(HERE.glob("*/gateway")), sorted(HERE.glob("*/depl
 PASTS = sorted(HERE.glob("*/past"))
 RECORDS = [path for path in DEPLOYMENTS if (path / "n1" / "tls" / "deployment.json").exists()]
 """The deployments whose machines hold the record."""
+SPARE_RECORDS = [path for path in DEPLOYMENTS if (path / "backups").exists()]
+"""The deployments whose machines hold it beside the backups too."""
+TIMED_CHANGES = [path for path in PASTS if path.parent.name != "0.5.0"]
+"""The pasts with changes of the members."""
 
 
 def name_of(path: Path) -> str:
@@ -229,6 +233,8 @@ def test_each_moment_of_a_retained_past_is_read_by_revision_and_by_time(
 def test_a_deletion_in_a_retained_past_has_its_author_and_is_undone(old: Path, copy: Path, own_address: str) -> None:
     """The key that a gateway's client wrote after the deletion keeps its value."""
     known = json.loads((old / "restore.json").read_text())
+    # The search ends at the last entry, and this start has added some.
+    known.pop("searched", None)
     undo = ("kv", "restore", "app/colors/", "-o", "json", "-e", own_address)
     assert json.loads(raftctl(copy, *undo, "--dry-run")).items() >= known.items()
     written = lines(raftctl(copy, "log", "tail", "--by", "billing", "-o", "jsonl", "-e", own_address))
@@ -239,6 +245,14 @@ def test_a_deletion_in_a_retained_past_has_its_author_and_is_undone(old: Path, c
     expected = {item.get("key") or item["key_b64"]: item for item in before_deletion + last}
     restored = keys_in(raftctl(copy, "kv", "export", "-e", own_address))
     assert {item.get("key") or item["key_b64"]: item for item in restored} == expected
+
+
+@pytest.mark.parametrize("old", TIMED_CHANGES, ids=name_of)
+def test_a_change_of_members_has_its_author_and_its_time(old: Path, copy: Path) -> None:
+    known = [entry for entry in lines((old / "export.jsonl").read_text()) if entry.get("kind") == "configuration"]
+    chosen = ("--where", "kind=config", "--by", "admin", "--since", known[0]["ts"])
+    found = lines(raftctl(copy, "log", "range", *chosen, "-o", "jsonl", "--data-dir", "n1"))
+    assert [(entry["index"], entry["ts"]) for entry in found] == [(entry["index"], entry["ts"]) for entry in known]
 
 
 async def go_on(node: Node[Inventory], state: Path) -> None:
@@ -313,6 +327,8 @@ def site(
         # Git does not keep the modes of keys and their directories.
         for path in (target, *target.rglob("*")):
             path.chmod(0o700)
+    if old in SPARE_RECORDS:
+        shutil.copytree(old / "backups", site.root(1) / "var/lib/raftnode-backups")
     (site.root(1) / "etc/raftnode").mkdir(parents=True)
     shutil.copy("prod/cluster.toml", site.root(1) / "etc/raftnode")
     package = state["package"] if Path(state["package"]).exists() else site.package(state["package"])
@@ -360,3 +376,15 @@ def test_the_record_on_a_machine_refuses_a_stale_directory_and_refreshes_it(old:
     site.follow(refusal["next"])
     assert stamp_in(Path("prod")) == stamp_in(old / "prod")
     assert [file.read_bytes() for file in files] == [(old / file).read_bytes() for file in files]
+
+
+@pytest.mark.parametrize("old", SPARE_RECORDS, ids=name_of)
+def test_the_record_beside_the_backups_refreshes_a_stale_directory_after_a_wipe(old: Path, site: Loopback) -> None:
+    site.raftctl(f"snapshot save backup.snap -e 127.0.0.1:{site.port} --credentials prod/pki/admin")
+    site.systemctl(1, "stop")
+    shutil.rmtree(site.data(1))
+    shutil.copy(old / "stale-state.json", "prod/deployed/state.json")
+    refusal = site.deploy("--restore backup.snap --yes", code=8)
+    assert refusal["code"] == "E_STALE"
+    site.follow(refusal["next"])
+    assert stamp_in(Path("prod")) == stamp_in(old / "prod")
