@@ -41,6 +41,8 @@ _EARLY_FRACTION: Final = re.compile(r"([\d-]{7,9}\d\D\d\d)(:\d\d)?([.,].*)")
 """A date with a fraction before the seconds. Python 3.14 rejects it, and earlier versions add it to the seconds."""
 _DATE_WITH_ZONE: Final = re.compile(r"\d{4}-\d\d-\d\d\+\d\d:?\d\d")
 _HAS_TIME: Final = re.compile(r":|\d[ T]\d", re.IGNORECASE)
+_FIRST_BOUND: Final = datetime(1000, 1, 1, tzinfo=UTC).timestamp()
+_LAST_BOUND: Final = datetime(MAXYEAR, 12, 31, 23, 59, 59, tzinfo=UTC).timestamp()
 
 
 class _Reading(NamedTuple):
@@ -139,7 +141,7 @@ def _note_zone(option: str, text: str, parsed: datetime | float) -> None:
 def parse_range(since: str | None, until: str | None, now: float, *, cursors: bool = True) -> Range:
     """Return the range of the two options at the time `now`. `cursors`: --since may be one. Raises UsageError."""
     if cursors and since is not None and _CURSOR.fullmatch(since) and not _TIME_OF_DAY.fullmatch(since):
-        return Range(parse_cursor(since), None, None if until is None else _moment("--until", until, now))
+        return Range(parse_cursor(since), None, None if until is None else _bound(_moment("--until", until, now)))
     begin = None if since is None else _moment("--since", since, now, cursors=cursors)
     end = None if until is None else _moment("--until", until, now, begin)
     if begin is not None and end is not None and begin > end:
@@ -148,7 +150,12 @@ def parse_range(since: str | None, until: str | None, now: float, *, cursors: bo
             f"from {_local(begin)} to {_local(end)}, in local time",
             "pass the earlier time to --since; a time without a date means its most recent occurrence",
         )
-    return Range({}, begin, end)
+    return Range({}, _bound(begin), _bound(end))
+
+
+def _bound(moment: float | None) -> float | None:
+    """Return the nearest moment whose year has four digits in UTC, because the times of events are compared as text."""
+    return None if moment is None else min(max(moment, _FIRST_BOUND), _LAST_BOUND)
 
 
 def parse_cursor(text: str) -> dict[int, int]:

@@ -586,6 +586,19 @@ def test_one_cursor_resumes_the_stream_of_all_nodes(cluster: FakeCluster, cli: C
     ]
 
 
+@pytest.mark.parametrize(
+    ("bound", "is_past"),
+    [("9999-12-31T23:59:59-05:00", False), ("9999-12-31T23:59:59.999999", False), ("0300-01-01", True)],
+)
+def test_a_bound_beyond_the_years_of_four_digits_keeps_its_order(
+    cluster: FakeCluster, cli: Cli, bound: str, is_past: bool
+) -> None:
+    """The times of events are compared as text, in which the year 10000 comes before 2026, and 300 after it."""
+    cluster.events = [event(1, 1), event(2, 2)]
+    counts = [len(cli(f"events list {option} {bound} -o json").json["events"]) for option in ("--since", "--until")]
+    assert counts == ([2, 0] if is_past else [0, 2])
+
+
 def test_a_cursor_may_name_members_that_were_removed(cluster: FakeCluster, cli: Cli) -> None:
     """A message says that their later events are missing. One that names no member is refused."""
     cluster.events = [event(1, 1), event(2, 2), event(1, 3)]
