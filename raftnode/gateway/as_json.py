@@ -112,8 +112,9 @@ def _value(field: Field, value: Any, depth: int) -> Any:
         return _message(kind, value, depth + 1)
     if kind is bytes:
         try:
-            text = value.replace("\n", "").replace("\r", "")
-            return base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True)
+            # Both alphabets are allowed. From Python 3.15 on, `altchars` accepts only one.
+            text = value.replace("\n", "").replace("\r", "").replace("-", "+").replace("_", "/")
+            return base64.b64decode(text + "=" * (-len(text) % 4), validate=True)
         except (AttributeError, ValueError):
             raise ValueError(f"{field.name} must be base64") from None
     if kind is int:
