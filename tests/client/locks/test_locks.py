@@ -123,8 +123,10 @@ def test_without_renewals_check_raises_in_time(nodes: FakeCluster, client: Clien
 def test_a_fork_does_not_hold_the_lock(nodes: FakeCluster) -> None:
     """Nor does it release the lock of its parent."""
     program = """
-        import os
+        import os, warnings
         from raftnode.client import Client, LockLost
+        # The lock's renewer is a thread, and this fork is the subject of the test.
+        warnings.filterwarnings("ignore", ".*multi-threaded", DeprecationWarning)
         client = Client(os.environ["ENDPOINTS"])
         with client.lock("cron/report") as lock:
             child = os.fork()
