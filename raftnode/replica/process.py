@@ -1,5 +1,7 @@
 """What a replica knows about the process that it runs in. A replica cannot find this out, because it does no I/O."""
 
+from collections.abc import Set
+
 from raftnode.wire.client import TlsStatus
 from raftnode.wire.details import NodeDetails
 
@@ -21,6 +23,10 @@ class Process:
 
     def save_quotas(self, quotas: dict[int, int]) -> None:
         """Keep the members' quotas, by their ids, for the next run."""
+
+    def listed_voters(self) -> Set[str] | None:
+        """Return the names of the voters that the node's cluster file lists now; None: it has no usable file."""
+        return None
 
     def tls_status(self) -> TlsStatus | None:
         """Return how the node protects its connections."""

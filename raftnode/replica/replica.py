@@ -35,6 +35,7 @@ from raftnode.replica.membership.admission import Admission
 from raftnode.replica.membership.applied_config import AddressUpdater, AppliedMembers
 from raftnode.replica.membership.member_quotas import MemberQuotas
 from raftnode.replica.membership.removals import Removals
+from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.peers import Peers
 from raftnode.replica.process import Process
 from raftnode.replica.reporting.audit import Refusals
@@ -215,8 +216,10 @@ class Replica:
         budget = memory_budget(self.settings, process.memory_limit())
         self._quotas = MemberQuotas(context, process=process, own_bytes=budget.quota_bytes)
         quota = Quota(context, machine=self.machine, members=self._quotas, budget=budget)
+        self.write_gate = WriteGate(context, process=process)
         self.status = StatusReport(
             context,
+            write_gate=self.write_gate,
             quota=quota,
             machine=self.machine,
             process=process,
@@ -237,6 +240,7 @@ class Replica:
             log=self._log,
             levels=self.levels,
             quota=quota,
+            write_gate=self.write_gate,
             status=self.status,
             snapshots=self.snapshots,
             snapshot_store=self.snapshot_store,
@@ -271,6 +275,7 @@ class Replica:
             connectivity=connectivity,
             auto_transfer=auto_transfer,
             address_updater=AddressUpdater(context),
+            write_gate=self.write_gate,
             transfers=transfers,
             durability=durability,
             quorum_watch=self._quorum_watch,
@@ -344,6 +349,11 @@ class Replica:
     def is_stopping(self) -> bool:
         """Whether the node takes no more requests."""
         return self._shutdown.has_begun
+
+    @property
+    def is_removed(self) -> bool:
+        """Whether this node has learned that it is no longer a member."""
+        return self._removals.is_removed
 
     @property
     def shutdown_ready(self) -> bool:

@@ -12,6 +12,7 @@ from raftnode.replica.leadership.failure_detector import FailureDetector
 from raftnode.replica.leadership.leadership_transfer import AutoTransfer, Transfers
 from raftnode.replica.membership.address_book import DRAINED_PRIORITY, member_context
 from raftnode.replica.membership.applied_config import AddressUpdater
+from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.reporting.events import EventValue
 from raftnode.replica.reporting.outages import FailoverTimer, QuorumWatch, WriteWatch
 from raftnode.replica.requests.router import Router
@@ -34,6 +35,7 @@ class Transitions(Component):
         connectivity: Connectivity,
         auto_transfer: AutoTransfer,
         address_updater: AddressUpdater,
+        write_gate: WriteGate,
         transfers: Transfers,
         durability: Durability,
         quorum_watch: QuorumWatch,
@@ -50,6 +52,7 @@ class Transitions(Component):
         self._connectivity = connectivity
         self._auto_transfer = auto_transfer
         self._address_updater = address_updater
+        self._write_gate = write_gate
         self._transfers = transfers
         self._durability = durability
         self._quorum_watch = quorum_watch
@@ -121,6 +124,7 @@ class Transitions(Component):
         self._transport.set_members(others)
         self._connectivity.members_changed(others)
         self._snapshots.members_changed()
+        self._write_gate.members_changed()
         drained = member_context(self._configuration, self._node.node_id).drained
         if not self._address_book.shut_out:
             self._node.set_priority(DRAINED_PRIORITY if drained else self._priority)

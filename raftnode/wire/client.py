@@ -706,6 +706,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """Whether the present state is expected to stay replayable after the next snapshot."""
     past_limit: str = ""
     """Why the past is much shorter than `snapshot.retain`, as a `PastLimit`; empty: it is not."""
+    awaited_voters: tuple[str, ...] = ()
+    """The nodes that must get their votes before a newly formed cluster accepts its first write."""
 
     @property
     def is_first_release(self) -> bool:

@@ -114,6 +114,16 @@ class MemberContext(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Where the others connect to it."""
     drained: bool = False
     """It is about to be stopped: it leads only if no other voter can. A node of 0.1.0 ignores this."""
+    demoted: bool = False
+    """An operator has once taken its vote away, so it asks for none, even if it has missed that entry."""
+    awaited_voters: tuple[str, ...] = ()
+    """The nodes that must get a vote before the cluster's first write. It is the same for all members."""
+
+    def encode(self) -> bytes:
+        """Return the context of a ConfChange. Without the last two fields, it has the bytes of earlier releases."""
+        if self.demoted or self.awaited_voters:
+            return msgspec.msgpack.encode(self)
+        return msgspec.msgpack.encode((self.name, self.address, self.drained))
 
 
 _contexts = msgspec.msgpack.Decoder(MemberContext)
@@ -121,7 +131,7 @@ _contexts = msgspec.msgpack.Decoder(MemberContext)
 
 def encode_member_context(name: str, address: str, *, drained: bool = False) -> bytes:
     """Return the context of a ConfChange for a member `name` that listens at `address` ("host:port")."""
-    return msgspec.msgpack.encode(MemberContext(name, address, drained))
+    return MemberContext(name, address, drained).encode()
 
 
 def decode_member_context(data: bytes | None) -> MemberContext:

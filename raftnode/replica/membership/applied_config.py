@@ -13,7 +13,6 @@ from raftnode.replica.membership.address_book import member_context
 from raftnode.replica.membership.conf_change import describe_changes
 from raftnode.replica.reporting.events import EventLog
 from raftnode.storage.data_dir import NodeIdentity
-from raftnode.wire.peer import encode_member_context
 
 
 class AppliedMembers:
@@ -27,6 +26,8 @@ class AppliedMembers:
         self._on_removed = on_removed
         self._reported_to = 0
         """The last log entry whose changes were already recorded as events."""
+        self.has_had_vote = False
+        """Whether a configuration that was applied in this run shows that this node is or was a voter."""
         self._is_known = identity.capacity == "voter"
         if not self._is_known:
             # A joining node got this list of members from the cluster. The list may include a change that is rolled
@@ -57,7 +58,10 @@ class AppliedMembers:
         # A snapshot may be older than a joining node's list of members. Members added after it were not removed.
         if removed := {node for node in gone if node <= configuration.highest_id}:
             self._on_removed(removed)
-        self._is_known = self._is_known or self._identity.node_id in configuration.members()
+        me = self._identity.node_id
+        self._is_known = self._is_known or me in configuration.members()
+        if me in configuration.voter_union() or member_context(configuration, me).demoted:
+            self.has_had_vote = True
 
     def apply(self, entry: LogEntry, asked_by: Mapping[str, str]) -> Configuration:
         """Apply a configuration entry, emit an event for each member that it changes, and return its configuration.
@@ -104,7 +108,7 @@ class AddressUpdater(Component):
         changes = []
         for node, address in moved.items():
             known = member_context(self._node.configuration, node)
-            changes.append(ConfChange.update(node, encode_member_context(known.name, address, drained=known.drained)))
+            changes.append(ConfChange.update(node, replace(known, address=address).encode()))
         try:
             self._node.propose_conf_change(changes, time_ms=self._time_ms())
         except ProposalRejected as error:

@@ -14,6 +14,7 @@ from raftnode.core.membership import ConfChange, Configuration, apply_changes
 from raftnode.core.status import PeerStatus, RaftStatus
 from raftnode.core.types import NodeId
 from raftnode.replica.membership.address_book import address_reason, drain_reason, member_context
+from raftnode.replica.membership.write_gate import awaited_voters, with_awaited_voters
 from raftnode.wire.address import normal_address, parse_member_address, parse_node_name
 from raftnode.wire.client import MemberAction, MemberOperation, MemberStatus
 from raftnode.wire.codes import Refusal
@@ -117,6 +118,8 @@ def plan_change(
         for operation in operations
         if (change := _change(operation, configuration, status, up, roll, force=force or caught_up)) is not None
     ]
+    if changes and (awaited := awaited_voters(configuration)):
+        changes = with_awaited_voters(configuration, changes, awaited)
     target = apply_changes(configuration, changes) if changes else configuration
     if not accept_quorum_loss and (
         reason := drain_reason(configuration, target, up) or address_reason(configuration, target, up, status.node_id)
@@ -184,7 +187,7 @@ def _change(
     if operation.action in (MemberAction.ADD_VOTER, MemberAction.ADD_LEARNER, MemberAction.ADD_OBSERVER):
         return _addition(operation, configuration, roll)
     node = operation.node_id
-    is_member = node in configuration.members()
+    is_member, known = node in configuration.members(), member_context(configuration, node)
     match operation.action:
         case MemberAction.REMOVE:
             roll.taken.pop(node, None)
@@ -200,11 +203,12 @@ def _change(
         case MemberAction.UPDATE:
             return _update(operation, configuration, roll)
         case MemberAction.DRAIN | MemberAction.UNDRAIN:
-            known, drained = member_context(configuration, node), operation.action is MemberAction.DRAIN
-            context = encode_member_context(known.name, known.address, drained=drained)
+            drained = operation.action is MemberAction.DRAIN
+            context = replace(known, drained=drained).encode()
             return None if known.drained == drained else ConfChange.update(node, context)
         case _:
-            return None if node in configuration.learners else ConfChange.demote(node)
+            context = replace(known, demoted=True).encode()
+            return None if node in configuration.learners else ConfChange.demote(node, context)
 
 
 def _update(operation: MemberOperation, configuration: Configuration, roll: _Roster) -> ConfChange | None:
@@ -220,7 +224,7 @@ def _update(operation: MemberOperation, configuration: Configuration, roll: _Ros
             taken = f"the address {operation.address} is taken: node {other} ({entry.name}) has it"
             raise ChangeRefused(Refusal.TAKEN, taken)
     roll.taken[node] = wanted
-    return ConfChange.update(node, encode_member_context(known.name, operation.address, drained=known.drained))
+    return ConfChange.update(node, replace(known, address=operation.address).encode())
 
 
 def _addition(operation: MemberOperation, configuration: Configuration, roll: _Roster) -> ConfChange | None:

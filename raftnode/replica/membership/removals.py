@@ -32,6 +32,8 @@ class Removals(Component):
         self._timer = context.timers.timer(self._hang_up)
         # A timer, because a starting node may find its removal while it still reads its log.
         self._leave_timer = context.timers.timer(self._leave)
+        self.is_removed = False
+        """Whether this node has learned of its own removal."""
         self._leaving: set[NodeId] = set()
         self._untold: set[NodeId] = set()
         """The removed nodes that were not refused yet. The first refusal tells them of their removal."""
@@ -61,7 +63,7 @@ class Removals(Component):
             self._shut_out("node.wiped", reason, ADVICE_WIPED)
 
     def _leave(self, now: float) -> None:
-        address_book = self._address_book
+        address_book, self.is_removed = self._address_book, True
         reason = f"{address_book.own_name} was removed from cluster {address_book.identity.cluster_name}"
         self._shut_out("node.removed", reason, ADVICE)
 

@@ -14,6 +14,7 @@ from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.leadership.failure_detector import HealthByMember, MemberHealth
 from raftnode.replica.membership.conf_change import NEVER_MS, member_statuses
+from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.process import Process
 from raftnode.replica.requests.quota import Quota
 from raftnode.replica.snapshots.healing import Healer
@@ -40,6 +41,7 @@ class StatusReport(Component):
         snapshots: Snapshots,
         healer: Healer,
         quota: Quota,
+        write_gate: WriteGate,
         connectivity: Connectivity,
         heard: Mapping[NodeId, float],
         instances: Mapping[NodeId, str],
@@ -53,6 +55,7 @@ class StatusReport(Component):
         self._snapshots = snapshots
         self._healer = healer
         self._quota = quota
+        self._write_gate = write_gate
         self._connectivity = connectivity
         self._heard = heard
         self._instances = instances
@@ -114,6 +117,7 @@ class StatusReport(Component):
             past_at="" if oldest is None else oldest.created_at,
             retains_past=self._snapshots.survives_next,
             past_limit="" if limit is None else limit.value,
+            awaited_voters=self._write_gate.awaited,
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

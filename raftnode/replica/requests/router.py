@@ -16,6 +16,7 @@ from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.failure_detector import FailureDetector
 from raftnode.replica.leadership.leadership_transfer import TransfereePicker, Transfers
 from raftnode.replica.levels import Levels
+from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.process import Process
 from raftnode.replica.reporting.audit import ADMIN_REQUESTS, Audit
 from raftnode.replica.reporting.status import StatusReport
@@ -59,6 +60,7 @@ class Router(Component):
         log: CommittedLog,
         levels: Levels,
         quota: Quota,
+        write_gate: WriteGate,
         status: StatusReport,
         snapshots: Snapshots,
         snapshot_store: SnapshotStore,
@@ -75,7 +77,13 @@ class Router(Component):
         self._access = Access(context, machine=machine, replies=replies, audit=audit)
         self.statuses = Statuses(context, failure_detector=failure_detector, status=status, replies=replies)
         self.writes = Writes(
-            context, machine=machine, durability=durability, levels=levels, quota=quota, replies=replies
+            context,
+            machine=machine,
+            durability=durability,
+            levels=levels,
+            quota=quota,
+            gate=write_gate,
+            replies=replies,
         )
         self.expiry = Expiry(context, machine=machine, durability=durability)
         self.reads = Reads(context, machine=machine, expiry=self.expiry, replies=replies)

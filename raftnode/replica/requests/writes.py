@@ -10,7 +10,7 @@ answered BUSY if one of these limits is reached:
     slow commands that are not applied  SLOW_COMMANDS_MAX
     results that sessions remember      7/8 of the machine's limit, at which every node discards whole sessions
 
-`quota.py` limits the size of the data.
+`quota.py` limits the size of the data, and `write_gate.py` holds back the first write of a new cluster.
 """
 
 from collections.abc import Hashable
@@ -36,6 +36,7 @@ from raftnode.machine.sessions.machine import (
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.levels import Levels
+from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.requests.inflight import Inflight
 from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.replies import Replies, refusal
@@ -140,12 +141,14 @@ class Writes(Component):
         durability: Durability,
         levels: Levels,
         quota: Quota,
+        gate: WriteGate,
         replies: Replies,
     ) -> None:
         super().__init__(context)
         self._machine = machine
         self._levels = levels
         self._quota = quota
+        self._gate = gate
         self._uncommitted_bytes_max = min(UNCOMMITTED_BYTES_MAX, quota.budget.request_bytes)
         self._durability = durability
         self._replies = replies
@@ -259,6 +262,9 @@ class Writes(Component):
         """Return whether one more entry may wait for a quorum. If not, answer the client NO_SPACE or BUSY."""
         if self._durability.full:
             self._replies.fail_no_space(client, request_id)
+            return False
+        if self._gate.awaited:
+            self._replies.fail(client, request_id, ErrorCode.BUSY, self._gate.reason)
             return False
         if self._uncommitted_bytes.total + self._batch_bytes >= self._uncommitted_bytes_max:
             self._uncommitted_bytes.release(self._node.commit_index)

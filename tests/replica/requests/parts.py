@@ -21,6 +21,7 @@ from raftnode.replica.levels import Levels
 from raftnode.replica.membership.address_book import AddressBook
 from raftnode.replica.membership.admission import Admission
 from raftnode.replica.membership.member_quotas import MemberQuotas
+from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.process import Process
 from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.requests.expiry import Expiry
@@ -137,6 +138,7 @@ class Parts:
         admission = Admission(self.address_book.identity, {}, lambda node, instance: None)
         self.expiry = Expiry(**self.handed_in("machine", "durability"))
         self.levels = Levels(admission=admission, has_snapshot=lambda: False, **self.handed_in("machine", "durability"))
+        self.gate = WriteGate(self.context, process=Process())
         quotas = MemberQuotas(self.context, process=Process(), own_bytes=0)
         self.quota = Quota(self.context, machine=self.machine, members=quotas, budget=memory_budget(SETTINGS, 0))
         self.connectivity = Connectivity(self.context)
@@ -163,6 +165,7 @@ class Parts:
             "log",
             "levels",
             "quota",
+            "gate",
             "expiry",
             "replies",
             "failure_detector",

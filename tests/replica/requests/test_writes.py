@@ -11,7 +11,7 @@ from raftnode.wire.client import NOT_DONE, UNKNOWN, ErrorCode
 from raftnode.wire.kv import CompareAndSet, Put, encode
 from tests.replica.requests.parts import SETTINGS, Parts
 
-HANDED_IN = ("machine", "durability", "levels", "quota", "replies")
+HANDED_IN = ("machine", "durability", "levels", "quota", "gate", "replies")
 
 
 def leading() -> tuple[Parts, Writes]:

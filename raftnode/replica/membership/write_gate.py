@@ -1,0 +1,88 @@
+"""Holds back the first write of a cluster that one node has formed, until the other voters have joined.
+
+The founder is a majority of one, so a write would be acknowledged with a single copy. The gate also protects the
+clients if a cluster was formed by mistake: the nodes with data never join it.
+
+The names of the awaited voters are in the context of every member, because the founder may lose the leadership or its
+disk. A name leaves that list in the entry that gives the node its vote, and no entry adds one. So the gate opens once,
+and a write that follows that entry cannot be committed without it.
+"""
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from raftnode.core.errors import ProposalRejected
+from raftnode.core.membership import ConfChange, Configuration, apply_changes
+from raftnode.core.types import NodeRole
+from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.membership.address_book import member_context
+from raftnode.replica.process import Process
+
+REVIEW_SECONDS: Final = 1.0
+"""How often a leader with a closed gate reads its cluster file."""
+
+
+def awaited_voters(configuration: Configuration) -> tuple[str, ...]:
+    """Return the names of the nodes that must get a vote before the first write."""
+    lists = (member_context(configuration, voter).awaited_voters for voter in configuration.voters)
+    return max(lists, key=len, default=())
+
+
+def with_awaited_voters(
+    configuration: Configuration, changes: Sequence[ConfChange], awaited: Iterable[str]
+) -> list[ConfChange]:
+    """Return `changes`, extended so that every member lists the nodes of `awaited` that then still lack a vote.
+
+    Raises ProposalRejected if the changes are invalid.
+    """
+    target = apply_changes(configuration, changes) if changes else configuration
+    voters = {member_context(target, voter).name for voter in target.voters}
+    remaining = tuple(name for name in awaited if name not in voters)
+    by_member = {change.peer: change for change in changes}
+    for member in (*target.voters, *target.learners, *target.learners_next, *target.observers):
+        known = member_context(target, member)
+        if known.awaited_voters != remaining:
+            change = by_member.get(member, ConfChange.update(member))
+            by_member[member] = replace(change, context=replace(known, awaited_voters=remaining).encode())
+    return list(by_member.values())
+
+
+class WriteGate(Component):
+    """Knows the awaited voters. A leader stops waiting for those that its cluster file no longer lists as voters."""
+
+    def __init__(self, context: ReplicaContext, *, process: Process) -> None:
+        super().__init__(context)
+        self._process = process
+        self._timer = context.timers.timer(self._review)
+        self.awaited: tuple[str, ...] = ()
+        """The gate is closed while this is not empty."""
+
+    @property
+    def reason(self) -> str:
+        """Why no write is accepted; empty: the gate is open."""
+        if not self.awaited:
+            return ""
+        return f"the new cluster accepts no writes until these nodes have joined as voters: {', '.join(self.awaited)}"
+
+    def members_changed(self) -> None:
+        """Follow the core's configuration."""
+        self.awaited = awaited_voters(self._node.configuration)
+        if self.awaited:
+            self._timer.set(self._clock() + REVIEW_SECONDS)
+
+    def _review(self, now: float) -> None:
+        configuration = self._node.configuration
+        if not (awaited := awaited_voters(configuration)):
+            return
+        self._timer.set(now + REVIEW_SECONDS)
+        if self._node.role is not NodeRole.LEADER or (listed := self._process.listed_voters()) is None:
+            return
+        if changes := with_awaited_voters(configuration, (), (name for name in awaited if name in listed)):
+            try:
+                self._node.propose_conf_change(changes, time_ms=self._time_ms())
+            except ProposalRejected as error:
+                # Another change is in progress, and the next review tries again.
+                if not error.temporary:
+                    raise
