@@ -62,6 +62,9 @@ DataDirOption = Annotated[Path, _path("--data-dir", "DIR", "The node's data dire
 ConfigOption = Annotated[
     Path | None, _path("--config", "FILE", f"The settings file. Default: {data_files.SETTINGS} in the data directory.")
 ]
+CredentialsOption = Annotated[
+    Path | None, _path("--credentials", "DIR", "The directory with the TLS files. Default: tls in the data directory.")
+]
 TimeoutOption = Annotated[
     str, typer.Option("--timeout", metavar="DURATION", help="How long to wait, such as 500ms, 1.5s or 4m2s.")
 ]
@@ -114,14 +117,44 @@ def format_command(
 
 
 @app.command()
-def run(data_dir: DataDirOption, config: ConfigOption = None) -> None:
+def run(
+    cluster_file: Annotated[
+        Path | None, _path("--cluster-file", "FILE", "Join or form this file's cluster if the node has no data.")
+    ] = None,
+    name: Annotated[str | None, typer.Option("--name", metavar="NODE", help="This node's name in the file.")] = None,
+    data_dir: Annotated[
+        Path | None, _path("--data-dir", "DIR", "The node's data directory. Default: its data_dir in the file.")
+    ] = None,
+    rejoin: Annotated[
+        bool, typer.Option("--rejoin", help="Take an empty directory for a lost disk, and replace the former member.")
+    ] = False,
+    credentials: CredentialsOption = None,
+    config: ConfigOption = None,
+) -> None:
     """Run a node in the foreground until SIGTERM or SIGINT.
 
-    Example: raftnode run --data-dir /var/lib/raftnode
-    """
-    from raftnode.daemon.run import run_node
+    With --cluster-file and --name, every node can run the same line at every start. A node with data runs at once. A
+    node without data joins the cluster. The file's first voter forms a new one only if every other node answers that it
+    has no data either. In any doubt, the node waits, and logs why.
 
-    raise typer.Exit(run_node(data_dir, config))
+    Use --rejoin only where an empty directory always means a lost disk, and never a volume that failed to mount.
+
+    With only --data-dir, the directory must have been created by 'raftnode format' or 'raftnode join'.
+
+    Example: raftnode run --cluster-file cluster.toml --name n1 --data-dir /var/lib/raftnode
+    """
+    from raftnode.daemon.start import start
+
+    raise typer.Exit(
+        start(
+            data_dir=data_dir,
+            config=config,
+            cluster_file=cluster_file,
+            name=name,
+            credentials=credentials,
+            rejoin=rejoin,
+        )
+    )
 
 
 @app.command()
@@ -135,14 +168,7 @@ def join(
     observer: Annotated[
         bool, typer.Option("--observer", help="Join as a permanent read-only replica that never votes.")
     ] = False,
-    credentials: Annotated[
-        Path | None,
-        _path(
-            "--credentials",
-            "DIR",
-            "The directory with the TLS files. Default: tls in the data directory.",
-        ),
-    ] = None,
+    credentials: CredentialsOption = None,
     timeout: TimeoutOption = "10s",
 ) -> None:
     """Add this node to a running cluster.

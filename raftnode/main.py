@@ -3,11 +3,14 @@
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any, Final
 
 from raftnode.cli_common.errors import EXIT_INTERRUPTED, EXIT_OK, CommandError, access_error, settle_code
 from raftnode.cli_common.journal import at_level
 from raftnode.cli_common.streams import ReaderGone, closed_output, open_standard_streams, use_utf8
 from raftnode.wire.files import expand_home
+
+_PATH_OPTIONS: Final = ("--data-dir", "--config", "--cluster-file", "--credentials")
 
 
 def main() -> None:
@@ -20,14 +23,14 @@ def main() -> None:
         if sys.stdout is None:
             _fail(closed_output("raftnode"))
     try:
-        paths = run_paths(sys.argv[2:]) if is_run else None
-        if paths is None:
+        options = run_options(sys.argv[2:]) if is_run else None
+        if options is None:
             from raftnode.commands import run_typer
 
             sys.exit(run_typer())
-        from raftnode.daemon.run import run_node
+        from raftnode.daemon.start import start
 
-        sys.exit(run_node(*paths))
+        sys.exit(start(**options))
     except CommandError as problem:
         _fail(problem)
     except PermissionError as error:
@@ -47,20 +50,25 @@ def main() -> None:
         raise
 
 
-def run_paths(arguments: Sequence[str]) -> tuple[Path, Path | None] | None:
-    """Return the data directory and the settings file of `raftnode run`; None if typer must read the arguments.
+def run_options(arguments: Sequence[str]) -> dict[str, Any] | None:
+    """Return the options of `raftnode run`, by the names of `start()`; None if typer must read the arguments.
 
     The usual arguments are read here, so that a node does not keep typer in memory for as long as it runs.
     """
-    given: dict[str, Path] = {}
+    given: dict[str, Any] = {}
     words = iter(arguments)
     for word in words:
-        name, equals, value = word.partition("=")
-        path = value if equals else next(words, "")
-        if name not in ("--data-dir", "--config") or not path or given.get(name, Path(path)) != Path(path):
+        if word == "--rejoin":
+            given["rejoin"] = True
+            continue
+        option, equals, text = word.partition("=")
+        text = text if equals else next(words, "")
+        if option not in (*_PATH_OPTIONS, "--name") or not text:
             return None
-        given[name] = Path(expand_home(path))
-    return (given["--data-dir"], given.get("--config")) if "--data-dir" in given else None
+        value = Path(expand_home(text)) if option in _PATH_OPTIONS else text
+        if given.setdefault(option[2:].replace("-", "_"), value) != value:
+            return None
+    return given if "data_dir" in given or "cluster_file" in given else None
 
 
 def _fail(problem: CommandError) -> None:

@@ -217,7 +217,7 @@ def test_every_command_in_the_examples_is_one_that_the_programs_take(script: Pat
         check_command(program, arguments)
 
 
-@pytest.mark.parametrize("line", ["raftctl kv got a", "raftctl status --jsn", "raftnode run", "raftnode jion -h"])
+@pytest.mark.parametrize("line", ["raftctl kv got a", "raftctl status --jsn", "raftnode join", "raftnode jion -h"])
 def test_a_command_that_does_not_exist_is_noticed(line: str) -> None:
     """The check of the commands is one: it refuses an unknown command, an unknown option, a missing argument."""
     ((program, arguments),) = commands_in(line)

@@ -29,7 +29,7 @@ from typing import Any, Final, Self, TypeVar
 from raftnode.wire import legacy
 from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, NodeStatus
 from raftnode.wire.codes import refusal_of
-from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, REJECT_TLS_REQUIRED
+from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, REJECT_TLS_REQUIRED, Waiting
 from raftnode.wire.kv import KeyValue
 from raftnode.wire.txn import Cause
 
@@ -79,6 +79,8 @@ class ConnectionFailed(ClientError):
         self.foreign_id = ""
         """The id of that other cluster; "": not known."""
         self.unreached = unreached
+        self.waiting: Waiting | None = None
+        """What the node said if it has no data, and waits to join or form a cluster."""
         super().__init__(f"{address}: {reason}")
 
     @property

@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import tomli_w
 
@@ -29,7 +29,7 @@ from raftnode.config import data_files
 from raftnode.config.settings import SettingsError, one_of, parse_toml, read_file, unknown, whole_number
 from raftnode.core.membership import Configuration, make_configuration
 from raftnode.wire.address import is_loopback, normal_address, parse_address, parse_member_address, parse_node_name
-from raftnode.wire.files import decode_text, expand_home
+from raftnode.wire.files import decode_text, expand_home, open_regular
 from raftnode.wire.frame import FrameError
 from raftnode.wire.peer import decode_member_context, encode_member_context
 
@@ -81,7 +81,26 @@ class ClusterFile:
         `tolerate` is for the file of an existing cluster. It is called with each error that matters only for a new
         cluster: an unknown key, or an address that only the machine itself can dial. Version 0.1.0 accepted both.
         """
-        data = read_file(path) or b""
+        return cls._parse(path, read_file(path) or b"", data_dirs=data_dirs, tolerate=tolerate)
+
+    @classmethod
+    def load_for_boot(cls, path: Path) -> "ClusterFile":
+        """Read `path` as `load()` does, but number the nodes in their order, because the leader gives the ids.
+
+        The boot line reads the file repeatedly, so it must be a regular file.
+        """
+        return cls._parse(path, read_file(path, opener=open_regular) or b"", ignore_ids=True)
+
+    @classmethod
+    def _parse(
+        cls,
+        path: Path,
+        data: bytes,
+        *,
+        data_dirs: bool = False,
+        tolerate: Callable[[SettingsError], None] | None = None,
+        ignore_ids: bool = False,
+    ) -> "ClusterFile":
         flaws: list[SettingsError] = []
 
         def flawed(error: SettingsError, next_step: str) -> None:
@@ -91,7 +110,11 @@ class ClusterFile:
             flaws.append(error)
 
         try:
-            file = cls._checked(path, parse_toml(path, data), flawed, data_dirs=data_dirs)
+            document = parse_toml(path, data)
+            if ignore_ids:
+                for number, table in enumerate(_node_tables(document), 1):
+                    table["id"] = number
+            file = cls._checked(path, document, flawed, data_dirs=data_dirs)
         except SettingsError as error:
             if error.key:
                 error.locate(_find_line(decode_text(data), error.key))
@@ -124,6 +147,15 @@ class ClusterFile:
             if data_dirs and node.data_dir is None:
                 raise SettingsError(path, f"node[{number}].data_dir", None, "is missing: it must be a path")
         return cls(path, name, given or derived_id(name, nodes), given or "", nodes)
+
+    def describes(self, cluster_name: str, cluster_id: str) -> bool:
+        """Return whether a cluster has the file's name, and its id if the file gives one."""
+        return cluster_name == self.name and self.given_id in ("", cluster_id)
+
+    @property
+    def title(self) -> str:
+        """The cluster's name for a message, with the id if the file gives one."""
+        return f"{self.name} with the id {self.given_id}" if self.given_id else self.name
 
     def configuration(self) -> Configuration:
         """Return the first configuration: the voters."""
@@ -182,6 +214,37 @@ class ClusterFile:
                     f"{did_you_mean(nearest(name, known))}see them: raftctl cluster list -f {quote(str(self.path))}",
                 )
         return tuple(node for node in self.nodes if not names or node.name in names)
+
+
+class Outline(NamedTuple):
+    """The parts of a cluster file that matter to a node with data. A text is empty if the file lacks it."""
+
+    name: str
+    given_id: str
+    data_dirs: dict[str, Path]
+    """By the node's name."""
+
+
+def read_outline(path: Path) -> Outline:
+    """Read these parts, even if the rest of the file is invalid. Raises SettingsError if it is no TOML file."""
+    document = parse_toml(path, read_file(path, opener=open_regular) or b"")
+    cluster = document.get("cluster")
+    if not isinstance(cluster, dict):
+        cluster = {}
+    data_dirs: dict[str, Path] = {}
+    for table in _node_tables(document):
+        if isinstance(data_dir := table.get("data_dir"), str) and data_dir:
+            data_dirs.setdefault(str(table.get("name")), _data_path(path, data_dir))
+    return Outline(str(cluster.get("name", "")), str(cluster.get("id", "")), data_dirs)
+
+
+def _node_tables(document: dict[str, Any]) -> list[dict[str, Any]]:
+    tables = document.get("node")
+    return [table for table in tables if isinstance(table, dict)] if isinstance(tables, list) else []
+
+
+def _data_path(file: Path, data_dir: str) -> Path:
+    return file.parent / expand_home(data_dir, str(file.parent))
 
 
 def founders(configuration: Configuration, data: Path) -> tuple[ClusterNode, ...]:
@@ -278,7 +341,7 @@ def _node(path: Path, number: int, table: object, flawed: _Flawed, data_dirs: bo
         id=_parsed(path, f"{where}id", table.get("id"), whole_number(1, NODE_ID_MAX)),
         name=_parsed(path, f"{where}name", table.get("name"), parse_node_name),
         address=_parsed(path, f"{where}address", table.get("address"), _address),
-        data_dir=None if data_dir is None else path.parent / expand_home(data_dir, str(path.parent)),
+        data_dir=None if data_dir is None else _data_path(path, data_dir),
         kind=_parsed(path, f"{where}kind", table.get("kind", "voter"), one_of(*KINDS)),
     )
     try:

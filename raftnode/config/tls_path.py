@@ -1,4 +1,4 @@
-"""Reads where an embedded node keeps its TLS files. Only its program has `credentials=`, so the node records that."""
+"""Reads where a node keeps its TLS files. It records the `credentials=` of its program, or its `--credentials`."""
 
 import os
 from pathlib import Path
@@ -8,9 +8,9 @@ from raftnode.wire.files import open_regular, read_limited
 
 
 def recorded_tls_dir(data_dir: str | os.PathLike[str]) -> Path | None:
-    """Return the directory from which an embedded node read its TLS files at its last start.
+    """Return the directory from which a node read its TLS files at its last start.
 
-    None: there is no readable record. The daemon, a node without TLS and a node of 0.2.0 write none.
+    None: there is no readable record. A daemon without that option, a node without TLS and one of 0.2.0 write none.
     """
     try:
         with open(Path(data_dir, data_files.TLS_PATH), "rb", opener=open_regular) as file:

@@ -1,6 +1,6 @@
 """What a node needs from the program that it runs in: the daemon, or a program with an embedded node."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -40,6 +40,9 @@ class Host(Protocol):
 
     def machine_warnings(self) -> list[str]:
         """Return the warnings about an embedded machine."""
+
+    def listed_voters(self) -> Set[str] | None:
+        """Return the names of the voters that the node's cluster file lists now; None: it has no usable file."""
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         """Called once when the node's files and its port are open. `on_settings` takes settings that changed."""

@@ -3,12 +3,12 @@
 Each step may be repeated, because the command first checks what was already done.
 
     no data directory, not a member   ->  ask the leader to add it as a learner, then format
-    no data directory, a member that never held data (a crash between the two steps)  ->  format
+    no data directory, a member that no other member has met (a crash between the two steps)  ->  format
     a data directory of this member  ->  nothing to do, unless the node was removed later
 """
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -24,6 +24,7 @@ from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, run
 from raftnode.client.dispatch.dispatcher import Dispatcher
+from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.dispatch.leader_search import ask_up_to_leader, settled_leader
 from raftnode.client.errors import ClientError, NoLeader, NotAllowed, OutcomeUnknown, Refused, WrongCluster
 from raftnode.config import data_files
@@ -31,7 +32,15 @@ from raftnode.config.cluster_file import move_away
 from raftnode.config.paths import exists
 from raftnode.core.membership import Configuration, make_configuration
 from raftnode.provisioning.claim import Claim, difference
-from raftnode.provisioning.format import data_dir_problem, existing_identity, formatting, leave_template
+from raftnode.provisioning.format import (
+    check_writable,
+    data_dir_problem,
+    existing_identity,
+    formatting,
+    has_data,
+    leave_template,
+)
+from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, format_data_dir
 from raftnode.wire.address import same_address
 from raftnode.wire.calls import MachineId, conflict
@@ -62,6 +71,8 @@ class JoinRequest:
     """The credentials for TLS; None: those in the data directory, if it has any."""
     machine: MachineId | None = None
     """The machine of a program that joins with its embedded node; None: the command, which joins any cluster."""
+    wants_vote: bool = False
+    """Whether the node itself asks for a vote when it has caught up. Only the boot line does."""
 
     @property
     def capacity(self) -> str:
@@ -103,6 +114,9 @@ def join(request: JoinRequest) -> Joined:
         leader = _check_same(request, trust, identity)
         listed, is_embedded = _listed_address(leader, identity), identity.machine is not None
         return Joined(identity.node_id, False, leader is not None, _access_of(leader), is_embedded, listed)
+    # Check now, because a member without a directory would degrade the cluster.
+    if not has_data(request.data_dir):
+        check_writable(request.data_dir)
     lost = ""
 
     def left() -> tuple[str, str, str]:
@@ -119,7 +133,7 @@ def join(request: JoinRequest) -> Joined:
         deadline = Deadline(request.timeout)
         while True:
             try:
-                status, members = run(_ensure_member(request, dispatcher, deadline))
+                status, members = run(_ensure_member(request, dispatcher, deadline, trust))
             except WrongCluster as error:
                 raise _mixed(error) from error
             except NotAllowed as error:
@@ -132,9 +146,13 @@ def join(request: JoinRequest) -> Joined:
                 if not deadline.pause(RETRY_PAUSE_S):
                     raise _gave_up(request, error, lost) from error
             else:
-                return Joined(
-                    _format(request, status, members), True, True, _access_of(status), status.machine is not None
-                )
+                break
+        try:
+            node_id = format_member(request, status, members)
+        except CommandError as error:
+            what = f"{request.name} is a member now, but {request.data_dir} is not formatted"
+            raise errors.UnknownOutcomeError(what, f"{error.what}: {error.why}", _again(request)) from None
+    return Joined(node_id, True, True, _access_of(status), status.machine is not None)
 
 
 def _again(request: JoinRequest) -> str:
@@ -217,7 +235,7 @@ def _check_machine(request: JoinRequest, leader: NodeStatus) -> None:
 
 
 async def _ensure_member(
-    request: JoinRequest, dispatcher: Dispatcher, deadline: Deadline
+    request: JoinRequest, dispatcher: Dispatcher, deadline: Deadline, trust: "TlsConfig | None"
 ) -> tuple[NodeStatus, Sequence[MemberStatus]]:
     """Return the leader's status and the members, including this node.
 
@@ -229,7 +247,7 @@ async def _ensure_member(
         _check_machine(request, asked.status)
     for member in leader.members:
         if request.name == member.name or same_address(request.address, member.address):
-            _check_resumable(request, member)
+            _check_resumable(request, member, leader, trust)
             if leader.configuration_index <= leader.commit_index:
                 return leader, leader.members
             # Its addition may still be rolled back. A repeated request is answered when the addition is committed.
@@ -239,7 +257,23 @@ async def _ensure_member(
     return leader, change.members
 
 
-def _check_resumable(request: JoinRequest, member: MemberStatus) -> None:
+def has_had_data(member: MemberStatus, statuses: Iterable[NodeStatus]) -> bool:
+    """Return whether one of these nodes knows a data directory of a member, and so would refuse any other.
+
+    The leader's `match_index` alone is not enough, because it is 0 after an election.
+    """
+    known = (other for status in statuses for other in status.members if other.id == member.id)
+    return any(other.instance_id or other.match_index for other in known)
+
+
+def _ask_members(leader: NodeStatus, trust: "TlsConfig | None") -> list[NodeStatus]:
+    """Return the statuses of the leader, and of the other members that answer."""
+    addresses = [member.address for member in leader.members if member.address and member.id != leader.node_id]
+    found = ask_all(addresses, GetStatus(0), Deadline(PEER_QUERY_TIMEOUT_S), trust=trust).answers.values()
+    return [leader, *(answer.status for answer in found if answer.status.cluster_id == leader.cluster_id)]
+
+
+def _check_resumable(request: JoinRequest, member: MemberStatus, leader: NodeStatus, trust: "TlsConfig | None") -> None:
     if request.name != member.name or not same_address(request.address, member.address):
         raise ConflictError(
             f"the cluster has another member {member.name} at {member.address}",
@@ -248,7 +282,7 @@ def _check_resumable(request: JoinRequest, member: MemberStatus) -> None:
             f"raftctl member remove {quote(member.name)} {request.options}",
             code="E_MEMBER_EXISTS",
         )
-    if member.kind != request.capacity or member.match_index:
+    if member.kind != request.capacity or has_had_data(member, _ask_members(leader, trust)):
         raise errors.RefusedError(
             f"{member.name} is a {member.kind} of the cluster, and {request.data_dir} is not formatted",
             "a member that has lost its data directory cannot rejoin under its old id",
@@ -257,7 +291,8 @@ def _check_resumable(request: JoinRequest, member: MemberStatus) -> None:
         )
 
 
-def _format(request: JoinRequest, leader: NodeStatus, members: Sequence[MemberStatus]) -> int:
+def format_member(request: JoinRequest, leader: NodeStatus, members: Sequence[MemberStatus]) -> int:
+    """Create the data directory of the node that `members` include. Return its id. Raises CommandError."""
     own = next((m for m in members if m.name == request.name), None)
     if own is None:
         raise Unreachable(
@@ -278,6 +313,7 @@ def _format(request: JoinRequest, leader: NodeStatus, members: Sequence[MemberSt
                 capacity=request.capacity,
                 configuration=members_configuration(members),
                 machine=request.machine.as_tuple() if request.machine else leader.machine,
+                wants_vote=request.wants_vote,
             )
             leave_template(request.data_dir)
     return own.id

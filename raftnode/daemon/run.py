@@ -3,7 +3,8 @@
 import asyncio
 import gc
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Set
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TextIO, cast
 
@@ -33,24 +34,43 @@ from raftnode.storage.data_dir_check import DataDirLost
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire.calls import MachineId
 
+MakeDaemon = Callable[[DataDir, Path, NodeSettings, LogWriter, PauseMonitor], "Daemon"]
 
-def run_node(data_path: Path, config: Path | None = None) -> int:
+
+def run_node(data_path: Path, config: Path | None = None, make_daemon: MakeDaemon | None = None) -> int:
     """Run the node of the data directory until a signal ends it; return the process's exit code.
 
     Raises SettingsError or CommandError if the node cannot start.
     """
     with denials_explained(str(data_path)):
-        return _run_node(data_path, config)
+        return _run_node(data_path, config, make_daemon or Daemon)
 
 
-def _run_node(data_path: Path, config: Path | None) -> int:
+def _run_node(data_path: Path, config: Path | None, make_daemon: MakeDaemon) -> int:
     occupy_standard_descriptors()
     config = config or data_path / data_files.SETTINGS
     settings = NodeSettings.load(config, missing_ok=is_default(config, data_path))
     data_dir = open_data_dir(data_path)
-    with background_stderr() as stderr, PauseMonitor() as pause_monitor:
+    with node_log(data_dir.identity.node_name, settings) as log, PauseMonitor() as pause_monitor:
+        try:
+            with asyncio.Runner(loop_factory=new_event_loop) as runner:
+                daemon = make_daemon(data_dir, config, settings, log, pause_monitor)
+                failure = runner.run(serve(data_dir, config, settings, log, daemon))
+        except DataDirLost as lost:
+            raise lost_while_running(lost, data_dir.identity) from lost
+        finally:
+            data_dir.close()
+    if failure is None:
+        daemon.stopped()
+    return _exit_code(failure)
+
+
+@contextmanager
+def node_log(node_name: str, settings: NodeSettings) -> Iterator[LogWriter]:
+    """Give the log of a node, which a thread writes to standard error."""
+    with background_stderr() as stderr:
         log = LogWriter(
-            data_dir.identity.node_name,
+            node_name,
             level=settings.log_level,
             format=settings.log_format,
             wall_clock=time.time,
@@ -59,16 +79,10 @@ def _run_node(data_path: Path, config: Path | None) -> int:
         )
         stderr.notice = lambda count: log.text("warn", "log.lines_dropped", {"lines": count})
         try:
-            with asyncio.Runner(loop_factory=new_event_loop) as runner:
-                daemon = Daemon(data_dir, config, settings, log, pause_monitor)
-                return _exit_code(runner.run(serve(data_dir, config, settings, log, daemon)))
-        except DataDirLost as lost:
-            raise lost_while_running(lost, data_dir.identity) from lost
+            yield log
         except SystemExit:
             log.line("info", "node.stopped", reason="a stop was requested during startup")
             raise
-        finally:
-            data_dir.close()
 
 
 def _exit_code(failure: Exception | None) -> int:
@@ -104,6 +118,9 @@ class Daemon:
     def machine_warnings(self) -> list[str]:
         return []
 
+    def listed_voters(self) -> Set[str] | None:
+        return None
+
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         self._controls = Controls(
             runtime,
@@ -125,6 +142,9 @@ class Daemon:
 
     async def serving(self, replica: Replica) -> None:
         await self._supervisor.keep_informed(replica.summary)
+
+    def stopped(self) -> None:
+        """Called after an orderly stop. Raises CommandError if the process must not exit with 0."""
 
 
 def is_default(config: Path, data_path: Path) -> bool:

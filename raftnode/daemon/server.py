@@ -9,7 +9,7 @@ import asyncio
 import os
 import random
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Set
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -121,8 +121,8 @@ class Server(Process):
         await check_free(listen, settings.http_listen)
         self._wal, snapshots, boot = open_storage(data_dir, settings)
         cleanup.callback(self._wal.abandon)
-        if self._host.machine_id is not None:
-            self._tls_files.record_directory(in_use=security.mode != OFF)
+        is_chosen = self._host.machine_id is not None or self._host.tls_directory is not None
+        self._tls_files.record_directory(in_use=is_chosen and security.mode != OFF)
         log_start(log, data_dir, settings, boot, security.mode)
         events = open_events(data_dir, settings, boot, log)
         if (cut := self._wal.recovery.cut) is not None:
@@ -295,6 +295,9 @@ class Server(Process):
 
     def save_quotas(self, quotas: dict[int, int]) -> None:
         save_quotas(self._data_dir.path, quotas, self._log)
+
+    def listed_voters(self) -> Set[str] | None:
+        return self._host.listed_voters()
 
     def tls_status(self) -> TlsStatus:
         return self._runtime.tls_status()

@@ -72,10 +72,10 @@ async def _check_security(data_path: Path, settings: NodeSettings) -> str:
     return listen
 
 
-async def open_security(files: TlsFiles, settings: NodeSettings, listen: str) -> Security:
-    """Return the security of a node that listens at `listen`. Raises CommandError if the node must not start."""
+async def open_security(files: TlsFiles, settings: NodeSettings, listen: str | None) -> Security:
+    """Return the security of a node that listens at `listen`, or nowhere. Raises CommandError if it must not start."""
     addresses: list[str] = []
-    if not settings.tls_mode and not files.exist:
+    if listen is not None and not settings.tls_mode and not files.exist:
         try:
             addresses = await listen_addresses(listen)
         except OSError as error:

@@ -227,6 +227,9 @@ class NodeThread:
     def machine_warnings(self) -> list[str]:
         return self._adapter.warnings()
 
+    def listed_voters(self) -> None:
+        return None
+
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         assert isinstance(runtime, LocalRuntime)
         self._runtime, self._replica = runtime, replica

@@ -1,5 +1,8 @@
 """Writes data directories: the identity of a node, its first configuration, and a node.toml to edit."""
 
+import errno
+import os
+import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -18,11 +21,13 @@ from raftnode.provisioning.claim import Claim, difference
 from raftnode.provisioning.lost_data import PeerRecord
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.data_dir import (
+    MOUNT,
     DataDirDamaged,
     DataDirError,
     NoDataDir,
     NodeIdentity,
     StoredMachine,
+    check_unused,
     format_data_dir,
     read_identity,
 )
@@ -130,14 +135,67 @@ def existing_identity(path: Path) -> NodeIdentity | None:
         ) from error
 
 
+def has_data(path: Path) -> bool:
+    """Return whether a directory has a node's data; False: it is missing or empty. Raises CommandError for all else.
+
+    Settings, certificates and the remains of an unfinished format are no data.
+    """
+    if existing_identity(path) is not None:
+        return True
+    with _explained(path, "use"):
+        present = _nearest_entry(path)
+        if not present.is_dir():
+            kind = "is a link that leads nowhere" if not present.exists() else "is not a directory"
+            raise DataDirError(str(path), f"{present} {kind}", f"{MOUNT}; or choose another path")
+        if present != path:
+            return False
+        # A format in another process has then either finished or not begun.
+        with locked_directory(str(path)):
+            if existing_identity(path) is not None:
+                return True
+            check_unused(RealFilesystem(), str(path))
+    return False
+
+
+def check_writable(path: Path) -> None:
+    """Raise CommandError if a data directory could not be written at `path`. Nothing is left behind."""
+    with _explained(path, "write"):
+        for directory in {_nearest_entry(path / name) for name in (data_files.WAL, data_files.SNAPSHOTS)}:
+            try:
+                with tempfile.TemporaryFile(dir=directory, buffering=0) as probe:
+                    probe.write(b"\0")
+            except OSError as error:
+                if error.errno in (errno.ENOSPC, errno.EDQUOT):
+                    raise NoSpaceError(f"{directory}: {error.strerror}") from error
+                # The name of the temporary file would only confuse.
+                raise OSError(error.errno, error.strerror, str(directory)) from None
+
+
+def _nearest_entry(path: Path) -> Path:
+    """Return `path`, or the last of its parents that has an entry in its directory. Raises OSError."""
+    for candidate in (path, *path.parents):
+        try:
+            os.lstat(candidate)
+        except (FileNotFoundError, NotADirectoryError):
+            continue
+        return candidate
+    raise FileNotFoundError(errno.ENOENT, "the working directory does not exist", str(path))
+
+
 @contextmanager
 def formatting(path: Path) -> Iterator[None]:
     """Keep other commands from formatting `path`, which is created if missing. Explains errors as CommandError."""
+    with _explained(path, "write"):
+        RealFilesystem().make_directory(str(path))
+        with locked_directory(str(path)):
+            yield
+
+
+@contextmanager
+def _explained(path: Path, verb: str) -> Iterator[None]:
     with denials_explained():
         try:
-            RealFilesystem().make_directory(str(path))
-            with locked_directory(str(path)):
-                yield
+            yield
         except DataDirError as error:
             raise data_dir_problem(error) from error
         except NoSpaceError as error:
@@ -149,7 +207,7 @@ def formatting(path: Path) -> Iterator[None]:
             ) from error
         except (OSError, StorageError) as error:
             raise ConflictError(
-                f"cannot write the data directory {path}",
+                f"cannot {verb} the data directory {path}",
                 str(error),
                 "check the path, its permissions and the free space",
                 code="E_DATA_DIR",

@@ -88,7 +88,7 @@ class DataDirDamaged(DataDirError):
 
 
 class NodeIdentity(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A node's identity. Only its feature level and its machine change in its data directory.
+    """A node's identity. Only its feature level, its machine and `wants_vote` change in its data directory.
 
     `address` is the "host:port" at which others reach it. `configuration` is the cluster's first one; later ones are in
     the log or a snapshot. `instance_id` is random; after a restore it also names the snapshot, see `origin_of()`.
@@ -110,6 +110,8 @@ class NodeIdentity(msgspec.Struct, frozen=True, omit_defaults=True):
     """The machine of the program that last ran here; None: the key-value store."""
     declarations: tuple[dict[str, str], ...] = ()
     """The types and defaults of each version of that machine. Version 0.2.0 ignores them."""
+    wants_vote: bool = False
+    """Whether the boot line has joined as a learner that is to become a voter, and the node has had no vote yet."""
 
 
 def origin_of(instance_id: str) -> str:
@@ -137,6 +139,7 @@ def format_data_dir(
     origin: str = "",
     level: int = 1,
     machine: StoredMachine | None = None,
+    wants_vote: bool = False,
     wall_clock: Callable[[], float] = time.time,
 ) -> NodeIdentity:
     """Make a node's data directory. Raises DataDirError if it already holds data.
@@ -147,7 +150,7 @@ def format_data_dir(
     if capacity not in CAPACITIES:
         raise ValueError(f"capacity is {capacity!r}: it is one of {', '.join(CAPACITIES)}")
     fs, path = fs or RealFilesystem(), fspath(path)
-    _check_unused(fs, path)
+    check_unused(fs, path)
     identity = NodeIdentity(
         _format_of(level, machine),
         cluster_id,
@@ -161,6 +164,7 @@ def format_data_dir(
         rfc3339(wall_clock()),
         level,
         machine,
+        wants_vote=wants_vote,
     )
     fs.make_directory(path)
     fs.make_directory(posixpath.join(path, data_files.SNAPSHOTS))
@@ -295,6 +299,10 @@ class DataDir:
         if (identity := replace(self.identity, machine=machine, declarations=declarations)) != self.identity:
             self._rewrite(identity)
 
+    def finish_join(self) -> None:
+        """Record that the node has had its vote, and must not ask for one again. Durable when this returns."""
+        self._rewrite(replace(self.identity, wants_vote=False))
+
     def _rewrite(self, identity: NodeIdentity) -> None:
         identity = replace(identity, format_version=_format_of(identity.level, identity.machine))
         _write_document(self._fs, posixpath.join(self.path, data_files.IDENTITY), identity)
@@ -365,7 +373,7 @@ def _impossible(identity: NodeIdentity) -> str | None:
     return f"a configuration lists a node as two kinds of member: {sorted(both)}" if both else None
 
 
-def _check_unused(fs: Filesystem, path: str) -> None:
+def check_unused(fs: Filesystem, path: str) -> None:
     """Raise DataDirError unless the directory is missing, empty, or left by a format that did not finish."""
     if not fs.exists(path):
         return
@@ -397,7 +405,8 @@ def _check_unused(fs: Filesystem, path: str) -> None:
             )
     for name in (data_files.WAL, data_files.SNAPSHOTS, data_files.EVENTS):
         directory = posixpath.join(path, name)
-        if name in names and fs.is_directory(directory) and not _log_untouched(fs, directory):
+        # A link may lead to a disk that is not mounted.
+        if name in names and not (fs.is_directory(directory) and _log_untouched(fs, directory)):
             raise DataDirError(
                 path,
                 f"it holds data in {name} without {data_files.IDENTITY}",

@@ -70,18 +70,37 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
     """The quotas of the node and of the other members, in bytes by id. Clients do not learn them."""
 
 
+class Waiting(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """What a node without data says about itself while it waits to join or form a cluster."""
+
+    node_name: str
+    cluster_name: str
+    run: str
+    """Random for each process, so that a node recognizes itself at an address."""
+    nodes_sha256: str
+    """The digest of the nodes in its cluster file, in their order."""
+    objection: str = ""
+    """Why it does not agree to a new cluster, such as an id in its file; empty: it agrees."""
+    reason: str = ""
+    """Why it waits, for a person; empty: it has not asked the other nodes yet."""
+    advice: str = ""
+    """What an operator can do."""
+
+
 class Rejected(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
     """The accepting side refuses and closes.
 
     `code` is one of the REJECT_ constants; `reason` is for a person. `cause` is one of the DENIED_ constants if the
     code is REJECT_DENIED; "" from earlier nodes.
     `wanted_id` is the node that was dialed if another one answered, else 0.
+    A client gets `waiting` with REJECT_WAITING.
     """
 
     code: str
     reason: str
     cause: str = ""
     wanted_id: int = 0
+    waiting: Waiting | None = None
 
 
 class Receiving(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=19):
@@ -102,6 +121,8 @@ REJECT_MACHINE: Final = "machine"
 """The nodes have different machines, or no version of their machine in common."""
 REJECT_BUSY: Final = "busy"
 """The node cannot admit the other side now. Nodes of 0.1.0 send this to clients above their limit."""
+REJECT_WAITING: Final = "waiting"
+"""The node has no data, and so no cluster id. Earlier releases would take a Welcome without one for another cluster."""
 
 REJECT_TLS_REQUIRED: Final = "tls_required"
 """A caller without TLS, or with TLS but neither certificate nor token."""

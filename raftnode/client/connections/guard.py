@@ -117,7 +117,9 @@ class ClusterGuard:
             if answer.code == REJECT_VERSION:
                 own = f"this client is {__version__}, and speaks version {PROTOCOL_VERSION}"
                 raise UnknownProtocol(address, f"{answer.reason}; {own}")
-            raise ConnectionFailed(address, f"refused the connection: {answer.reason}")
+            failure = ConnectionFailed(address, f"refused the connection: {answer.reason}")
+            failure.waiting = answer.waiting
+            raise failure
         if self._any_cluster:
             return answer
         if not self.cluster_id:

@@ -15,6 +15,7 @@ from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
 from raftnode.wire.client import ErrorCode, Failed, Request
+from raftnode.wire.hello import Waiting
 
 if TYPE_CHECKING:
     from raftnode.client.connections.tls import TlsConfig
@@ -75,6 +76,11 @@ class Answers(Generic[T]):
     def foreign_ids(self) -> dict[str, str]:
         """The id of the other cluster at each of these addresses, if it is known."""
         return {address: failure.foreign_id for address, failure in self.failures.items() if failure.foreign_id}
+
+    @property
+    def waiting(self) -> dict[str, Waiting]:
+        """The addresses of nodes that have no data and wait to join or form a cluster, each with what it said."""
+        return {address: failure.waiting for address, failure in self.failures.items() if failure.waiting}
 
     @property
     def denied(self) -> set[str]:

@@ -74,6 +74,8 @@ class Probes:
             return _answer(503, reason)
         if node.leader_id is None:
             return _answer(503, "the node knows no leader")
+        if reason := self._replica.write_gate.reason:
+            return _answer(503, reason)
         if self._replica.durability.cannot_store:
             return _answer(503, "the node's disk is full")
         if lag > lag_max:
@@ -85,6 +87,16 @@ class Probes:
         if node.role is NodeRole.LEADER and not self._replica.is_stopping:
             return _answer(200, f"the node leads in term {node.current_term}")
         return _answer(503, f"{address_book.name_of(node.leader_id)} leads" if node.leader_id else "no leader is known")
+
+
+def waiting_probe(target: str, reason: str) -> Response:
+    """Answer a GET of `target` for a node without data, which waits for `reason`."""
+    match target.partition("?")[0]:
+        case "/livez":
+            return _answer(200, "the node is running")
+        case "/readyz" | "/leader" | "/metrics":
+            return _answer(503, f"the node is waiting: {reason}")
+    return _answer(404, f"the paths are: {PATHS}")
 
 
 def _answer(status: int, text: str) -> Response:

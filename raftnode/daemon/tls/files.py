@@ -67,7 +67,7 @@ class TlsFiles:
     def load_credentials(self) -> Credentials:
         """Return the node's credentials after a successful test handshake. Raises UnusableFiles."""
         if stamp_of(self.directory / CERTIFICATE) is None:
-            raise self._unusable(f"there is no {self.directory / CERTIFICATE}")
+            raise self.unusable(f"there is no {self.directory / CERTIFICATE}")
         try:
             found = Credentials(self.directory)
             identity = found.certificate.identity
@@ -76,9 +76,9 @@ class TlsFiles:
             reason = str(error)
         # Raised here, so that the error has no cause: an unreadable file is handled like an invalid one.
         if reason:
-            raise self._unusable(reason)
+            raise self.unusable(reason)
         if (identity.kind, identity.cluster, identity.name) != (NODE, self.cluster, self.node):
-            raise self._unusable(
+            raise self.unusable(
                 f"{self.directory / CERTIFICATE} belongs to {identity} of cluster {identity.cluster}; "
                 f"this is node {self.node} of cluster {self.cluster}"
             )
@@ -90,7 +90,7 @@ class TlsFiles:
             return AccessList.load(self.directory / ACCESS_FILE)
         except (SettingsError, OSError) as error:
             reason = str(error)
-        raise self._unusable(reason, "correct it, or copy access.toml from the CA's directory again")
+        raise self.unusable(reason, "correct it, or copy access.toml from the CA's directory again")
 
     def record_directory(self, *, in_use: bool) -> None:
         """Write into the data directory where the files are, or remove that record. Raises StorageError."""
@@ -127,7 +127,8 @@ class TlsFiles:
             )
         return OFF
 
-    def _unusable(self, reason: str, next_step: str = "") -> UnusableFiles:
+    def unusable(self, reason: str, next_step: str = "") -> UnusableFiles:
+        """Return the error for files that cannot be used."""
         return UnusableFiles(
             f"{self.node} cannot use TLS with the files in {self.directory}",
             reason,

@@ -1,0 +1,10 @@
+"""The boot line, `raftnode run --cluster-file`: the same command for every node at every start. Begin with decision.py.
+
+decision.py   what a node without data does, given the answers of the others; no I/O
+witness.py    what it answers to them; no I/O
+survey.py     asks the other nodes
+port.py       serves its port and its HTTP probes while it waits
+waiting.py    repeats the decision, and carries it out, until the node has data
+line.py       the command: checks existing data, or waits for it, and runs the node
+member.py     what the running node does in addition: it asks for its vote, and exits if it was removed
+"""

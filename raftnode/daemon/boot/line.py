@@ -1,0 +1,83 @@
+"""`raftnode run --cluster-file`: runs a node that has data at once, and lets a node without data wait for it."""
+
+from functools import partial
+from pathlib import Path
+
+from raftnode.cli_common.errors import ConflictError, UsageError
+from raftnode.cli_common.streams import occupy_standard_descriptors
+from raftnode.config import data_files
+from raftnode.config.cluster_file import read_outline
+from raftnode.config.settings import SettingsError
+from raftnode.daemon.boot.member import BootedDaemon
+from raftnode.daemon.boot.waiting import BootLine, WaitingNode
+from raftnode.daemon.network.connection_limit import prepare_open_files
+from raftnode.daemon.run import node_log, run_node
+from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles
+from raftnode.provisioning.format import existing_identity, has_data
+from raftnode.provisioning.ownership import denials_explained
+
+
+def boot_node(
+    cluster_file: Path,
+    name: str,
+    data_dir: Path | None = None,
+    config: Path | None = None,
+    credentials: Path | None = None,
+    *,
+    rejoin: bool = False,
+) -> int:
+    """Run the node `name` until a signal ends it; return the process's exit code. Raises CommandError."""
+    occupy_standard_descriptors()
+    data_dir = data_dir or _listed_data_dir(cluster_file, name)
+    config = config or data_dir / data_files.SETTINGS
+    line = BootLine(cluster_file, name, data_dir, config, credentials and credentials.absolute(), rejoin)
+    with denials_explained(str(data_dir)):
+        _check_credentials(line)
+        if not has_data(data_dir):
+            prepare_open_files()
+            with node_log(name, line.read_settings()) as log:
+                WaitingNode(line, log).get_data()
+        _check_identity(line)
+    return run_node(data_dir, config, partial(BootedDaemon, cluster_file=cluster_file, credentials=line.credentials))
+
+
+def _listed_data_dir(cluster_file: Path, name: str) -> Path:
+    if (found := read_outline(cluster_file).data_dirs.get(name)) is None:
+        why = f"{cluster_file} has no [[node]] with this name and a data_dir"
+        raise UsageError(f"there is no data directory for {name}", why, "give --data-dir, or correct --name")
+    return found
+
+
+def _check_credentials(line: BootLine) -> None:
+    """Refuse --credentials without files, because a node at a loopback address would then run without TLS."""
+    files = TlsFiles(line.data_dir, "", line.name, line.config, line.credentials)
+    if line.credentials is not None and not files.exist:
+        raise files.unusable(f"there is no {files.directory / CERTIFICATE}")
+
+
+def _check_identity(line: BootLine) -> None:
+    """Refuse the data of another node or cluster. Nothing else in the file stops a node that has data."""
+    identity = existing_identity(line.data_dir)
+    if identity is None:
+        # The directory has just vanished, which the start explains.
+        return
+    try:
+        outline = read_outline(line.cluster_file)
+    except SettingsError:
+        # The node logs this when it starts.
+        outline = None
+    if identity.node_name != line.name:
+        found = f"--name is {line.name}"
+    elif outline is not None and outline.name not in ("", identity.cluster_name):
+        found = f"{line.cluster_file} has the name {outline.name}"
+    elif outline is not None and outline.given_id not in ("", identity.cluster_id):
+        found = f"{line.cluster_file} has the id {outline.given_id}"
+    else:
+        return
+    raise ConflictError(
+        f"{line.data_dir} has the data of another node or cluster",
+        f"it belongs to {identity.node_name} of the cluster {identity.cluster_name} with the id {identity.cluster_id}, "
+        f"but {found}",
+        "correct the file or the options, or mount the right volume; this command never moves or deletes data",
+        code="E_DATA_DIR",
+    )

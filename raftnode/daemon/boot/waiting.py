@@ -1,0 +1,256 @@
+"""Gets a node its data directory: asks the other nodes, decides, and acts, until the directory has data.
+
+Nothing is remembered between two rounds, so a node that crashes at any step continues from what the others answer.
+"""
+
+import asyncio
+import contextlib
+import os
+import time
+import uuid
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final, NamedTuple, assert_never
+
+from msgspec.structs import replace
+
+from raftnode.cli_common.errors import CommandError, ConflictError
+from raftnode.cli_common.text import printable
+from raftnode.client.connections.guard import ClusterGuard, load_tls_config
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import BlockingNetwork, run
+from raftnode.client.dispatch.dispatcher import Dispatcher
+from raftnode.client.errors import ClientError, Refused
+from raftnode.config import data_files
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.config.settings import NodeSettings, read_values
+from raftnode.core.clock import BOOT_CLOCK
+from raftnode.daemon.boot.decision import FOUNDER_ID, Add, Form, Refuse, Resume, Step, Wait, decide
+from raftnode.daemon.boot.port import Rejector, waiting_port
+from raftnode.daemon.boot.survey import take_survey
+from raftnode.daemon.boot.witness import Witness
+from raftnode.daemon.join import CHANGE_TIMEOUT_S, JoinRequest, format_member
+from raftnode.daemon.log import LogWriter
+from raftnode.daemon.run import is_default
+from raftnode.daemon.start_check import open_security
+from raftnode.daemon.tls.files import TlsFiles
+from raftnode.daemon.tls.security import OFF
+from raftnode.provisioning.format import check_writable, formatting, has_data, leave_template
+from raftnode.storage.data_dir import format_data_dir
+from raftnode.wire.client import MemberStatus, NodeStatus
+from raftnode.wire.files import open_regular
+from raftnode.wire.hello import REJECT_WAITING, Hello, Rejected
+from raftnode.wire.tls import CredentialsError
+
+if TYPE_CHECKING:
+    from raftnode.client.connections.tls import TlsConfig
+
+ROUND_PAUSE_S: Final = 0.5
+REFUSAL_PAUSE_S: Final = 2.0
+"""The pause after the leader has refused a change, because it records each attempt."""
+
+TEXT_CHARS_MAX: Final = 1000
+"""How much of the reason and of the advice a client gets."""
+
+
+@dataclass(frozen=True)
+class BootLine:
+    """The operator's options, with the directory of the node."""
+
+    cluster_file: Path
+    name: str
+    data_dir: Path
+    config: Path
+    credentials: Path | None = None
+    rejoin: bool = False
+
+    def read_settings(self) -> NodeSettings:
+        """Return the settings that the file has now. Raises SettingsError."""
+        missing_ok = is_default(self.config, self.data_dir)
+        values = read_values(self.config, missing_ok=missing_ok, opener=open_regular)
+        return NodeSettings.from_values(self.config, values)
+
+
+class _Setup(NamedTuple):
+    """Everything that the node's port depends on. If it changes, the port is opened again."""
+
+    settings: NodeSettings
+    listen: str | None
+    """None: the file does not list the node, and the settings have no address."""
+    cluster_name: str
+    tls_stamp: tuple[object, ...]
+
+
+class WaitingNode:
+    """A node without data. The port's thread calls `_reject()` and `_describe()`, which only read the attributes."""
+
+    _witness: Witness
+
+    def __init__(self, line: BootLine, log: LogWriter) -> None:
+        """Raises CommandError if the cluster file cannot be used."""
+        self._line, self._log = line, log
+        self._file = ClusterFile.load_for_boot(line.cluster_file)
+        self._wait = Wait("", "")
+        self._obstacle = ""
+        """An objection to a new cluster that the witness does not know; empty: there is none."""
+
+    def get_data(self) -> None:
+        """Return when the directory has data. Raises CommandError.
+
+        Invalid files end the node at its start. Later it waits until they are valid, because they may be half copied.
+        """
+        with contextlib.ExitStack() as port:
+            setup: _Setup | None = self._read_setup()
+            assert setup is not None
+            trust = self._open_port(port, setup)
+            while True:
+                try:
+                    if has_data(self._line.data_dir):
+                        return
+                    self._file = ClusterFile.load_for_boot(self._line.cluster_file)
+                    if (wanted := self._read_setup()) != setup:
+                        port.close()
+                        setup = None
+                        trust, setup = self._open_port(port, wanted), wanted
+                except CommandError as error:
+                    self._obstacle = "cannot use its files"
+                    self._pause(Wait(f"{error.what}: {error.why}", error.next_step))
+                    continue
+                self._obstacle = ""
+                survey = take_survey(self._file, trust)
+                me = self._witness.answer(self._file, BOOT_CLOCK())
+                self._take(decide(self._file, me, survey, rejoin=self._line.rejoin), trust)
+
+    # The port.
+
+    def _tls_files(self) -> TlsFiles:
+        line = self._line
+        return TlsFiles(line.data_dir, self._file.name, line.name, line.config, line.credentials)
+
+    def _read_setup(self) -> _Setup:
+        settings, node = self._line.read_settings(), self._file.node(self._line.name)
+        listen = settings.listen or (None if node is None else node.address)
+        return _Setup(settings, listen, self._file.name, self._tls_files().stamp)
+
+    def _open_port(self, port: contextlib.ExitStack, setup: _Setup) -> "TlsConfig | None":
+        """Serve until `port` is closed. Return the credentials for asking other nodes. Raises CommandError."""
+        settings, files = setup.settings, self._tls_files()
+        self._log.configure(settings.log_level, settings.log_format)
+        security = asyncio.run(open_security(files, settings, setup.listen))
+        try:
+            trust = None if security.mode == OFF else load_tls_config(files.directory)
+        except CredentialsError as error:
+            raise files.unusable(str(error)) from None
+        self._witness = Witness(self._line.name, os.urandom(8).hex(), BOOT_CLOCK())
+        rejector = Rejector(settings, security, self._log, self._reject)
+        port.enter_context(waiting_port(setup.listen, settings, rejector, self._log, self._describe))
+        return trust
+
+    def _reject(self, hello: Hello) -> Rejected:
+        now, wait = BOOT_CLOCK(), self._wait
+        self._witness.note_hello(hello, now)
+        rejected = Rejected(REJECT_WAITING, f"{self._line.name} has no data, and waits to join or form its cluster")
+        if hello.node_id:
+            # A member accepts only a short answer.
+            return rejected
+        answer = self._witness.answer(self._file, now)
+        # A volume may have been mounted since the last round.
+        is_mounted = os.path.lexists(self._line.data_dir / data_files.IDENTITY)
+        objection = "has data now" if is_mounted else self._obstacle or answer.objection
+        reason, advice = (printable(text)[:TEXT_CHARS_MAX] for text in (wait.reason, wait.advice))
+        return replace(rejected, waiting=replace(answer, objection=objection, reason=reason, advice=advice))
+
+    def _describe(self) -> str:
+        return printable(self._wait.reason) or "the node has no data, and is asking the other nodes"
+
+    # The steps.
+
+    def _take(self, step: Step, trust: "TlsConfig | None") -> None:
+        if isinstance(step, Wait):
+            self._pause(step)
+            return
+        if isinstance(step, Refuse):
+            advice = "correct the file's name, id or addresses, or stop the other cluster's nodes"
+            raise ConflictError(f"{self._line.name} refuses to join", step.reason, advice, code="E_OTHER_CLUSTER")
+        node = self._file.node(self._line.name)
+        assert node is not None, "a node that is not listed only waits"
+        self._obstacle = "is creating its data directory"
+        # A volume may have been mounted during the survey.
+        if has_data(self._line.data_dir):
+            return
+        check_writable(self._line.data_dir)
+        match step:
+            case Form():
+                self._form(node, step)
+            case Add():
+                self._add(node, step, trust)
+            case Resume(leader):
+                self._join(node, leader, leader.members)
+            case _:
+                assert_never(step)
+
+    def _pause(self, wait: Wait, seconds: float = ROUND_PAUSE_S) -> None:
+        if wait != self._wait:
+            self._wait = wait
+            self._log.line("warn", "node.waiting", reason=wait.reason, advice=wait.advice)
+        time.sleep(seconds)
+
+    def _form(self, node: ClusterNode, step: Form) -> None:
+        path, cluster_id = self._line.data_dir, uuid.uuid4().hex
+        with formatting(path):
+            format_data_dir(
+                path,
+                cluster_id=cluster_id,
+                cluster_name=self._file.name,
+                node_id=FOUNDER_ID,
+                node_name=node.name,
+                address=node.address,
+                capacity="voter",
+                configuration=step.configuration,
+            )
+            leave_template(path)
+        self._log.line(
+            "warn",
+            "cluster.formed",
+            cluster=self._file.name,
+            cluster_id=cluster_id,
+            reason="every node of the file has answered that it has no data; writes begin when all voters have joined",
+            advice="if all disks are ever lost, the nodes form an empty cluster again; to have an outage instead, "
+            f"write id = '{cluster_id}' under [cluster] in the file on every machine",
+        )
+
+    def _add(self, node: ClusterNode, step: Add, trust: "TlsConfig | None") -> None:
+        leader = step.leader
+        with contextlib.closing(BlockingNetwork(ClusterGuard(leader.cluster_id, trust=trust))) as network:
+            dispatcher = Dispatcher([leader.address], network)
+            try:
+                change = run(dispatcher.call_leader(step.request, Deadline(CHANGE_TIMEOUT_S)))
+            except Refused as error:
+                wait = Wait(f"the cluster refuses to add {node.name}: {error.reason}", "see: raftctl status")
+                self._pause(wait, REFUSAL_PAUSE_S)
+                return
+            except ClientError as error:
+                # The next survey shows whether the change was made.
+                self._pause(
+                    Wait(f"the request to add {node.name} failed: {error}", "if this lasts, run raftctl doctor")
+                )
+                return
+        # Without a change, another process has added this name since the survey, and may have used its id.
+        if change.changed:
+            self._join(node, leader, change.members)
+
+    def _join(self, node: ClusterNode, leader: NodeStatus, members: list[MemberStatus]) -> None:
+        request = JoinRequest(
+            (leader.address,),
+            node.name,
+            node.address,
+            self._line.data_dir,
+            observer=node.kind == "observer",
+            wants_vote=node.kind == "voter",
+        )
+        node_id = format_member(request, leader, members)
+        fields: dict[str, object] = {"cluster_id": leader.cluster_id, "node_id": node_id}
+        for former in leader.members:
+            if former.name == node.name and former.id != node_id:
+                fields["removed_id"] = former.id
+        self._log.line("info", "node.joined", cluster=leader.cluster_name, **fields)
