@@ -7,18 +7,21 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import msgspec
 import pytest
 
 from raftnode import commands
-from raftnode.cli_common.errors import ConflictError, NotAllowedError, RefusedError, UsageError
+from raftnode.cli_common.errors import ConflictError, NotAllowedError, RefusedError, UnknownOutcomeError, UsageError
 from raftnode.daemon.join import JoinRequest, join
 from raftnode.storage.data_dir import DataDir, format_data_dir, read_identity
+from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire import client as wire
 from raftnode.wire.tls import Credentials
 from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, FakeCluster
+from tests.support.permissions import deny
 from tests.support.replicas import first_configuration
 
 
@@ -171,3 +174,57 @@ def test_another_address_in_the_boot_line_does_not_move_a_member(
     assert "member update" not in "".join(capsys.readouterr())
     commands.join(cluster.endpoints, "n4", "127.0.0.1:2", tmp_path / "data")
     assert "raftctl member update n4 --address 127.0.0.1:2 -e" in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize("fault", ["foreign file", "no permission", "link to nowhere", "file above"])
+def test_an_unusable_directory_adds_no_member(
+    cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault: str
+) -> None:
+    data_dir, credentials = tmp_path / "top" / "data", authority().issue(tmp_path / "n4", "raft://demo/node/n4")
+    if fault == "link to nowhere":
+        data_dir.parent.symlink_to(tmp_path / "unmounted")
+    elif fault == "file above":
+        data_dir.parent.touch()
+    elif fault == "foreign file":
+        data_dir.mkdir(parents=True)
+        (data_dir / ".bashrc").touch()
+    else:
+        data_dir.parent.mkdir()
+        deny(monkeypatch, data_dir.parent, ["os.open", "os.mkdir"])
+    with pytest.raises(ConflictError) as caught:
+        join(request(cluster, data_dir, credentials))
+    assert (caught.value.code, len(cluster.members)) == ("E_DATA_DIR", 3)
+
+
+def test_a_directory_that_fails_after_the_addition_gives_an_unknown_outcome(
+    cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The exit codes 6, 8 and 9 promise that nothing was changed."""
+    asked = request(cluster, tmp_path / "data", authority().issue(tmp_path / "n4", "raft://demo/node/n4"))
+    with monkeypatch.context() as patch:
+        patch.setattr("raftnode.daemon.join.format_data_dir", Mock(side_effect=NoSpaceError("the disk is full")))
+        with pytest.raises(UnknownOutcomeError, match="n4 is a member now"):
+            join(asked)
+    assert join(asked)[:2] == (4, True)
+
+
+@pytest.mark.parametrize("witness", [1, 3])
+def test_an_id_is_not_used_again_if_any_member_knows_its_directory(
+    cluster: FakeCluster, tmp_path: Path, witness: int
+) -> None:
+    """After an election, the leader's match_index of a wiped learner is 0."""
+    credentials = authority().issue(tmp_path / "n4", "raft://demo/node/n4")
+    join(request(cluster, tmp_path / "first", credentials))
+
+    def remember(node: int, asked: wire.AnyRequest) -> wire.StatusResult | None:
+        if not isinstance(asked, wire.GetStatus):
+            return None
+        status = cluster.status(node)
+        met = "first" if node == witness else ""
+        members = [msgspec.structs.replace(m, instance_id=met, match_index=0) for m in status.members]
+        return wire.StatusResult(0, msgspec.structs.replace(status, members=members))
+
+    cluster.interfere = remember
+    with pytest.raises(RefusedError) as caught:
+        join(request(cluster, tmp_path / "second", credentials))
+    assert (caught.value.code, (tmp_path / "second").exists()) == ("E_MEMBER_WIPED", False)

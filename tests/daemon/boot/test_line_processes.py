@@ -1,0 +1,254 @@
+"""The boot line on real processes: what a waiting node answers, what stops a node, and the first write."""
+
+import math
+import re
+import shutil
+import socket
+import subprocess
+import urllib.error
+import urllib.request
+from itertools import pairwise
+
+import pytest
+import tomli_w
+from msgspec.structs import replace
+
+from raftnode.client import Client, NotDone
+from raftnode.client.connections.guard import load_tls_config
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
+from raftnode.config.cluster_file import ClusterFile
+from raftnode.config.tls_path import tls_dir_of
+from raftnode.daemon.boot.decision import Survey, decide
+from raftnode.daemon.boot.witness import Witness
+from raftnode.storage.data_dir import DataDir, format_data_dir, read_identity
+from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation
+from tests.support.certificates import authority
+from tests.support.processes import READY_SECONDS, free_ports, python_module
+
+
+def until(condition):
+    """Return the first true result."""
+    deadline = Deadline(READY_SECONDS)
+    while not (result := condition()):
+        assert deadline.pause(), "the condition has not become true"
+    return result
+
+
+class Site:
+    """Three machines with one cluster file, which gives the nodes no ids."""
+
+    def __init__(self, path):
+        self.path, self.file, self.processes = path, path / "cluster.toml", {}
+        self.addresses = {f"n{n}": f"127.0.0.1:{port}" for n, port in enumerate(free_ports(3), 1)}
+        self.write_file()
+
+    def write_file(self, names=("n1", "n2", "n3"), **cluster):
+        nodes = [{"name": name, "address": self.addresses[name], "data_dir": name} for name in names]
+        part = self.path / "part"
+        part.write_text(tomli_w.dumps({"cluster": {"name": "prod", **cluster}, "node": nodes}))
+        part.replace(self.file)
+
+    def start(self, name, *options):
+        line = python_module("raftnode", "run", "--cluster-file", str(self.file), "--name", name)
+        with (self.path / f"{name}.log").open("w") as log:
+            self.processes[name] = subprocess.Popen([*line, *map(str, options)], stderr=log)
+
+    def end(self, name):
+        return self.processes[name].wait(READY_SECONDS)
+
+    def stop(self, name):
+        self.processes[name].terminate()
+        return self.end(name)
+
+    def log(self, name):
+        return (self.path / f"{name}.log").read_text()
+
+    def ask(self, name, trust=None):
+        return ask_all([self.addresses[name]], GetStatus(0), Deadline(5), trust=trust)
+
+    def objections(self, name, trust=None):
+        return [said.objection for said in self.ask(name, trust).waiting.values()]
+
+    def status(self, name):
+        return next((answer.status for answer in self.ask(name).answers.values()), None)
+
+    def client(self, timeout=READY_SECONDS):
+        return Client(list(self.addresses.values()), timeout=timeout)
+
+    def form(self):
+        for name in self.addresses:
+            self.start(name)
+        until(lambda: all(map(self.status, self.addresses)))
+        with self.client() as client:
+            client.put("greeting", "hello")
+
+    def change(self, action, name):
+        with self.client() as client:
+            (member,) = (member for member in client.members() if member.name == name)
+            client.call(ChangeMembers(0, [MemberOperation(action, member.id)]))
+
+    def kinds(self):
+        with self.client() as client:
+            return {member.name: member.kind for member in client.members()}
+
+
+@pytest.fixture
+def site(tmp_path):
+    made = Site(tmp_path)
+    yield made
+    for process in made.processes.values():
+        process.kill()
+        process.wait()
+
+
+def http_status(port, path):
+    try:
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}{path}") as got:
+            return got.status
+    except urllib.error.HTTPError as error:
+        error.close()
+        return error.code
+
+
+def test_a_waiting_node_answers_with_tls_over_http_and_to_systemd_and_writes_nothing(site, tmp_path, monkeypatch):
+    (port,) = free_ports(1)
+    (tmp_path / "node.toml").write_text(f'[http]\nlisten = "127.0.0.1:{port}"\n')
+    own = authority().issue(tmp_path / "tls", "raft://prod/node/n1")
+    trust = load_tls_config(authority().issue(tmp_path / "admin", "raft://prod/client/admin?role=admin"))
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind("")
+        systemd.settimeout(READY_SECONDS)
+        monkeypatch.setenv("NOTIFY_SOCKET", "@" + systemd.getsockname()[1:].decode())
+        site.start("n1", "--credentials", own, "--config", tmp_path / "node.toml")
+        assert systemd.recv(4096).startswith(b"READY=1\nWATCHDOG=1\nSTATUS=waiting")
+    (said,) = until(lambda: [said for said in site.ask("n1", trust).waiting.values() if said.reason])
+    assert all(site.addresses[name] in said.reason for name in ("n2", "n3"))
+    plain = site.ask("n1")
+    assert (plain.waiting, plain.denial.code) == ({}, "tls_required")
+    assert [http_status(port, path) for path in ("/livez", "/readyz", "/leader")] == [200, 503, 503]
+    until(lambda: site.objections("n1", trust) == [""])
+    assert site.stop("n1") == 0
+    reasons = re.findall(r"event=node.waiting (.*)", site.log("n1"))
+    assert (reasons != [], any(one == other for one, other in pairwise(reasons))) == (True, False)
+    assert not (tmp_path / "n1").exists()
+
+
+def test_a_waiting_node_reads_its_file_again_and_survives_an_invalid_one(site):
+    site.write_file(id="exists")
+    for name in site.addresses:
+        site.start(name)
+    until(lambda: all("raftnode format" in site.log(name) for name in site.addresses))
+    site.file.write_text("[cluster")
+    until(lambda: site.objections("n2") == ["cannot use its files"])
+    site.write_file()
+    until(lambda: all(map(site.status, site.addresses)))
+    with site.client() as client:
+        client.put("greeting", "hello")
+    assert set(site.kinds().values()) == {"voter"}
+    assert read_identity(site.path / "n2").cluster_id in site.log("n1").partition("cluster.formed")[2].splitlines()[0]
+
+
+def test_a_new_cluster_takes_no_write_until_each_voter_has_joined_or_left_the_file(site, tmp_path):
+    """The founder's directory is that of a node which has crashed right after its decision."""
+    file = ClusterFile.load_for_boot(site.file)
+    answers = {node.address: Witness(node.name, "run", 0.0).answer(file, math.inf) for node in file.nodes}
+    step = decide(file, answers[site.addresses["n1"]], Survey(waiting=answers), rejoin=False)
+    identity = {"cluster_id": "new", "cluster_name": "prod", "node_id": 1, "node_name": "n1", "capacity": "voter"}
+    format_data_dir(tmp_path / "n1", address=site.addresses["n1"], configuration=step.configuration, **identity)
+    (port,) = free_ports(1)
+    (tmp_path / "n1" / "node.toml").write_text(f'[http]\nlisten = "127.0.0.1:{port}"\n')
+    site.start("n1")
+    site.start("n2")
+    until(lambda: (status := site.status("n1")) and status.awaited_voters == ("n3",))
+    with site.client(timeout=1) as client, pytest.raises(NotDone):
+        client.put("greeting", "hello")
+    assert http_status(port, "/readyz") == 503
+
+    site.write_file(["n1", "n2"])
+    with site.client() as client:
+        client.put("greeting", "hello")
+        site.write_file()
+        for name in ("n1", "n2"):
+            site.stop(name)
+            site.start(name)
+        until(lambda: site.status("n1"))
+        client.put("greeting", "again")
+
+
+def test_only_the_names_and_the_id_in_the_file_stop_a_node_with_data(site, tmp_path):
+    node = {"id": 1, "name": "n1", "address": site.addresses["n1"], "data_dir": "n1"}
+    site.file.write_text(tomli_w.dumps({"cluster": {"name": "prod"}, "node": [node]}))
+    subprocess.run(python_module("raftnode", "format", "--cluster-file", str(site.file), "--name", "n1"), check=True)
+    cluster_id = read_identity(tmp_path / "n1").cluster_id
+    for name, cluster in (("n2", {}), ("n1", {"id": "other"}), ("n1", {"name": "test", "typo": 1})):
+        site.write_file(**cluster)
+        site.start(name, "--data-dir", tmp_path / "n1")
+        assert (site.end(name), "E_DATA_DIR" in site.log(name)) == (8, True)
+
+    site.write_file(["n2", "n3"], id=cluster_id)
+    without_it = site.file.read_text()
+    for text, is_unusable in ((without_it, False), (without_it + "\n[typo]\n", True), ("[cluster", True)):
+        site.file.write_text(text)
+        site.start("n1", "--data-dir", tmp_path / "n1")
+        until(lambda: site.status("n1"))
+        assert (site.stop("n1"), "cluster_file.unusable" in site.log("n1")) == (0, is_unusable)
+
+
+@pytest.mark.parametrize("damage", ["identity.json", "boots.json", "wal", "link"])
+def test_a_damaged_directory_is_not_taken_for_an_empty_one(site, tmp_path, damage):
+    if damage == "link":
+        (tmp_path / "n1").symlink_to(tmp_path / "unmounted")
+    else:
+        (tmp_path / "n1").mkdir()
+        (tmp_path / "n1" / damage).write_text("damaged")
+    site.start("n1", "--rejoin")
+    assert (site.end("n1") in (1, 8), "E_DATA_DIR" in site.log("n1")) == (True, True)
+
+
+def test_credentials_without_files_are_refused(site, tmp_path):
+    """A node at a loopback address would otherwise run without TLS."""
+    site.start("n1", "--credentials", tmp_path / "missing")
+    assert (site.end("n1"), "E_TLS_FILES" in site.log("n1")) == (2, True)
+
+
+def test_a_node_records_credentials_outside_its_directory_for_the_diagnosis(site, tmp_path):
+    for name in site.addresses:
+        site.start(name, "--credentials", authority().issue(tmp_path / f"tls-{name}", f"raft://prod/node/{name}"))
+    until(lambda: all(tls_dir_of(tmp_path / name) == tmp_path / f"tls-{name}" for name in site.addresses))
+
+
+def test_a_member_runs_when_its_volume_is_mounted_late(site, tmp_path):
+    site.form()
+    before = read_identity(tmp_path / "n3").node_id
+    site.stop("n3")
+    (tmp_path / "n3").rename(tmp_path / "volume")
+    site.start("n3")
+    until(lambda: "mount its volume" in site.log("n3"))
+    (tmp_path / "volume").rename(tmp_path / "n3")
+    assert until(lambda: site.status("n3")).node_id == before
+
+
+def test_a_demoted_member_stays_a_learner_even_if_it_has_not_recorded_its_vote(site, tmp_path):
+    site.form()
+    site.stop("n3")
+    data_dir = DataDir.open(tmp_path / "n3")
+    data_dir._rewrite(replace(data_dir.identity, wants_vote=True))
+    data_dir.close()
+    site.change(MemberAction.DEMOTE, "n3")
+    site.start("n3")
+    until(lambda: not read_identity(tmp_path / "n3").wants_vote)
+    assert site.kinds()["n3"] == "learner"
+
+
+def test_a_removed_member_exits_and_keeps_its_data_also_with_rejoin(site, tmp_path):
+    site.form()
+    identity = read_identity(tmp_path / "n3")
+    site.change(MemberAction.REMOVE, "n3")
+    assert site.end("n3") == 6
+    site.start("n3", "--rejoin")
+    assert (site.end("n3"), "E_MEMBER_REMOVED" in site.log("n3")) == (6, True)
+    assert (read_identity(tmp_path / "n3").instance_id, sorted(site.kinds())) == (identity.instance_id, ["n1", "n2"])
+    shutil.rmtree(tmp_path / "n3")
+    site.start("n3")
+    until(lambda: site.kinds().get("n3") == "voter")
