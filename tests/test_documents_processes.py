@@ -52,8 +52,8 @@ for job in $(jobs -p); do wait "$job"; done
 cd "$machines/own"
 unset RAFTCTL_ENDPOINTS
 {context}
-raftctl wait --health healthy
-{status}
+{wait}
+raftctl status
 python - <<'END'
 {program}
 END
@@ -100,11 +100,10 @@ def readme_session() -> str:
     """Return the snippets as one script, with the lines for the first machine repeated for the others."""
     _tour_and_tests, start, _transcript, _deploy, program = blocks(README)
     assert start.startswith(INSTALL)
-    steps = OPERATIONS["by-hand"].partition("\n## Use cloud-init or Ansible\n")[2].partition("\n##")[0]
-    snippets = re.findall(r"^ +```sh\n(.*?)^ +```$", steps, re.MULTILINE | re.DOTALL)
-    certificates, copy, bootstrap, check = map(textwrap.dedent, snippets)
+    certificates, _start, check = snippets_of("Use cloud-init or Ansible")
+    copy, bootstrap = snippets_of("Use the bootstrap script")
     bootstrap = bootstrap.replace("/usr/share/doc/raftctl/", "")
-    context, status = check.splitlines()
+    context, wait = check.splitlines()
 
     def on_each(line: str) -> list[str]:
         return [line.replace("n1", f"n{number}").replace("10.0.0.11", f"10.0.0.1{number}") for number in (1, 2, 3)]
@@ -115,9 +114,16 @@ def readme_session() -> str:
         copies="\n".join(on_each(copy)),
         bootstraps="\n".join(on_each(f'(HOME="$machines/10.0.0.11"; {bootstrap.strip()}) >&2 &')),
         context=context,
-        status=status,
+        wait=wait,
         program=program,
     )
+
+
+def snippets_of(heading: str, language: str = "sh") -> list[str]:
+    """Return the code in a section of the guide for provisioning by hand, up to the next heading."""
+    section = OPERATIONS["by-hand"].partition(f"\n## {heading}\n")[2].partition("\n##")[0]
+    found = re.findall(rf"^ *```{language}\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL)
+    return [textwrap.dedent(snippet) for snippet in found]
 
 
 def test_a_terminal_shows_the_transcript_of_the_readme(tmp_path: Path) -> None:
@@ -223,40 +229,60 @@ def test_a_backup_restores_into_a_new_cluster_as_the_manual_says(tmp_path: Path)
         cluster.kill()
 
 
-def test_a_node_that_lost_its_disk_comes_back_as_the_manual_says(tmp_path: Path) -> None:
-    """With TLS: the section's own lines, then the line for people whose own certificates do not work any more."""
-    base = neighboring_ports(4)  # the last one plays the default, where no node listens
-    cluster_file, data = tmp_path / "prod" / "cluster.toml", tmp_path / "prod" / "data" / "n3"
-    commands = re.compile(r"^ *(raft(?:ctl|node) .+)$", re.MULTILINE)
-    section = OPERATIONS["by-hand"].partition("\n## Remove a node by hand\n")[2].partition("\n## ")[0]
-    # The section refers to the steps for a new node, whose example is n4.
-    assert "](#add-a-node-by-hand)" in section
-    steps = OPERATIONS["by-hand"].partition("\n## Add a node by hand\n")[2].partition("\n## ")[0]
-    typed = commands.findall(section + steps.replace("n4", "n3").replace("10.0.0.14", "10.0.0.13"))
-    assert [line.split()[1] for line in typed] == ["member", "join", "run", "member"]
-    typed[2] += " >node.log 2>&1 &"
-    (own,) = (line for line in commands.findall(OPERATIONS["tls"]) if "/var/lib/raftnode" in line)
-    lines = [
-        f"raftctl cluster init prod --tls --base-port {base}",
-        "raftctl cluster up -f prod/cluster.toml",
-        f"export RAFTCTL_ENDPOINTS=127.0.0.1:{base},127.0.0.1:{base + 1} RAFTCTL_CREDENTIALS=prod/pki/admin",
-        "raftctl cluster down -f prod/cluster.toml --node n3 --kill",
-        "rm -r prod/data/n3 && mkdir -m 700 prod/data/n3 && cp -r prod/pki/n3 prod/data/n3/tls",
-        *typed,
-        f"export RAFTCTL_ENDPOINTS=127.0.0.1:{base + 3} && unset RAFTCTL_CREDENTIALS",
-        own,
-    ]
-    session = with_ports("\n".join(lines), base, range(base, base + 3)).replace(
-        "/var/lib/raftnode", shlex.quote(str(data))
+LIFE = """
+set -euo pipefail
+trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT
+# A directory stands for a machine, and a background process for its service.
+boot() {{
+  mkdir -p -m 700 "$1" && cp -r "pki/$1" "$1/tls"
+  {line} 2>>"$1.log" &
+  printf -v "$1" %s $!
+}}
+{certificates}
+for name in n1 n2 n3; do boot $name; done
+{check}
+raftctl kv put greeting hello
+printf '[[node]]\\nid = 4\\nname = "n4"\\naddress = "10.0.0.14:7001"\\n' >>cluster.toml
+{add_certificate}
+boot n4
+{added}
+{remove}
+wait $n4 || echo "n4 has exited with $?"
+kill -9 $n3 && {{ wait $n3 || rm -r n3; }}
+boot n3
+until grep -q 'mount its volume' n3.log; do kill -0 $n3 && sleep 0.1; done
+{replace}
+raftctl wait --health healthy --timeout 2m
+raftctl kv get greeting
+export RAFTCTL_CONFIG=none.toml RAFTCTL_ENDPOINTS=10.0.0.15:7001
+{own}
+"""
+
+
+def test_one_line_forms_grows_shrinks_and_heals_a_cluster_as_the_manual_says(tmp_path: Path) -> None:
+    """With TLS: the sections' own lines, then the line for people whose own certificates do not work any more."""
+    ports = free_ports(5)  # the last one plays the default, where no node listens
+    (file,), (drop_in,) = (snippets_of("Use cloud-init or Ansible", language) for language in ("toml", "ini"))
+    (tmp_path / "cluster.toml").write_text(with_ports(file, 0, ports))
+    line = drop_in.splitlines()[-1].removeprefix("ExecStart=").replace("/etc/raftnode/", "")
+    certificates, _start, check = snippets_of("Use cloud-init or Ansible")
+    add_certificate, added = snippets_of("Add a node by hand")
+    (own,) = re.findall(r"^ *(raft(?:ctl|node) .*/var/lib/raftnode.*)$", OPERATIONS["tls"], re.MULTILINE)
+    session = LIFE.format(
+        line=line.replace("%l", "$1").replace("/var/lib/raftnode", "$1"),
+        certificates=certificates,
+        check=check,
+        add_certificate=add_certificate,
+        added=added,
+        remove=snippets_of("Remove a node by hand")[0],
+        replace=snippets_of("Replace a node by hand")[0],
+        own=own.replace("/var/lib/raftnode", "n3"),
     )
-    environment = shell_environment(tmp_path)
-    try:
-        done = subprocess.run(["bash", "-euc", session], cwd=tmp_path, env=environment, capture_output=True, text=True)
-    finally:
-        if cluster_file.exists():
-            assert raftctl_main.run(["cluster", "down", "-f", str(cluster_file), "--kill"]) == 0
+    command, environment = ["bash", "-c", with_ports(session, 0, ports)], shell_environment(tmp_path)
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
-    assert "cluster prod  HEALTHY  3/3 voters up" in done.stdout.partition("n3 at ")[2]
+    assert "n4 has exited with 6\n" in done.stdout
+    assert "cluster prod  HEALTHY  3/3 voters up" in done.stdout.partition("\nhello\n")[2]
 
 
 def run_in(folder: Path, cluster: ProcessCluster, line: str) -> None:
