@@ -126,7 +126,10 @@ class BootedDaemon(Daemon):
     async def _ask_for_vote(self) -> None:
         identity, book = self._directory.identity, self._replica.address_book
         address = book.address_of(book.leader_id)
-        if not address or identity.node_name not in (self.listed_voters() or ()):
+        # A node that has not applied its own addition is still catching up.
+        if not address or identity.node_id not in self._replica.members.configuration.learners:
+            return
+        if identity.node_name not in (self.listed_voters() or ()):
             return
         own = self._runtime.security.credentials
         credentials = None if own is None else own.directory
