@@ -6,5 +6,6 @@
     status_report.py, top_report.py   show that view
     verification.py, comparison.py    check that the members have the same log and keys
 
-problems.py, certificates.py, quota.py and gateway_health.py find the problems that `status` and `doctor` both report.
+problems.py, split.py, waiting.py, certificates.py, quota.py and gateway_health.py find the problems that `status` and
+`doctor` both report.
 """

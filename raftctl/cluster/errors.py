@@ -4,8 +4,11 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftctl.cluster.health import view_of
+from raftctl.cluster.split import SPLIT_ADVICE, describe_side, rival_leaders, split_headline
+from raftctl.cluster.waiting import advice_of, forming_problems, reason_of
+from raftctl.output.text import escape_text
 from raftnode import __version__
-from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.advice import Advice, advise, raftctl
 from raftnode.cli_common.denials import connection_denied
 from raftnode.cli_common.errors import (
     CommandError,
@@ -20,10 +23,11 @@ from raftnode.cli_common.errors import (
     Unreachable,
     UsageError,
 )
+from raftnode.cli_common.text import name_list
 from raftnode.client import errors as client
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
-from raftnode.wire.client import ErrorCode
+from raftnode.wire.client import ErrorCode, NodeStatus
 from raftnode.wire.codes import Refusal
 
 CHECK_EFFECT: Final = "check whether it took effect before trying again"
@@ -61,6 +65,8 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
                 error.reason,
                 "use the same version as the nodes",
             )
+        case client.NoNodeAnswers(failures=failures) if has_waiting_nodes(error):
+            return _only_waiting(failures)
         case client.NoNodeAnswers():
             return Unreachable(
                 "no node answers",
@@ -109,6 +115,29 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
             return InternalError(str(error), "this is a bug in raftctl", "set RAFTCTL_DEBUG=1 to see the traceback")
 
 
+def has_waiting_nodes(error: BaseException | None) -> bool:
+    """Return whether an error says that only nodes without data answer."""
+    return isinstance(error, client.NoNodeAnswers) and any(failure.waiting for failure in error.failures.values())
+
+
+def _only_waiting(failures: Mapping[str, client.ConnectionFailed]) -> Unreachable:
+    """Return the error with the reasons and the advice of the nodes without data, and why the others are silent."""
+    names: dict[str, set[str]] = {}
+    advice: dict[str, None] = {}
+    silent = []
+    for _, failure in sorted(failures.items()):
+        if (node := failure.waiting) is None:
+            silent.append(str(failure))
+        else:
+            names.setdefault(reason_of(node), set()).add(escape_text(node.node_name))
+            advice[advice_of(node)] = None
+    reasons = []
+    for reason, nodes in names.items():
+        verb = "is" if len(nodes) == 1 else "are"
+        reasons.append(f"{name_list(sorted(nodes))} {verb} waiting without data: {reason}")
+    return Unreachable("no node with data answers", "; ".join([*reasons, *silent]), "; ".join(advice))
+
+
 def _no_leader(error: client.NoLeader) -> NoLeaderError:
     """Return the error that says why no leader took a request: the reason that a node gave, and who is not up."""
     view = view_of(error.statuses, Answers(error.failures.values()))
@@ -121,6 +150,9 @@ def _no_leader(error: client.NoLeader) -> NoLeaderError:
             taker = f"{view.without_leader}: it did not accept"
     elif view.voters_up < view.quorum:
         taker = f"{leader.node_name} is the leader, but has no quorum: it did not accept"
+    elif forming := forming_problems(leader):
+        taker, reasons, advice = f"{leader.node_name} did not accept", (forming[0].fact,), Advice(forming[0].advice)
+        said = []
     elif leader.commit_index < leader.last_log_index:
         # These statuses do not show a voter that answers and acknowledges nothing.
         committed = f"{leader.commit_index} of its {leader.last_log_index} entries"
@@ -133,7 +165,19 @@ def _no_leader(error: client.NoLeader) -> NoLeaderError:
     )
 
 
+def rivals_among_endpoints(error: BaseException | None) -> tuple[NodeStatus, ...]:
+    """Return the leaders of clusters with one name, if an error says that the endpoints belong to these."""
+    if not isinstance(error, client.WrongCluster) or not error.is_mixed:
+        return ()
+    name = next(name for name, cluster_id in error.found if cluster_id == error.expected)
+    return rival_leaders(error.statuses, name)
+
+
 def _wrong_cluster(error: client.WrongCluster) -> UsageError:
+    if rivals := rivals_among_endpoints(error):
+        what = f"the endpoints belong to different clusters, and {split_headline(rivals)}"
+        choose = f"unless that is intended, {SPLIT_ADVICE}; to ask one of them, pass --cluster-id"
+        return UsageError(what, "; ".join(map(describe_side, rivals)), choose)
     told = "; ".join(f"{name} ({id_}) at {', '.join(addresses)}" for (name, id_), addresses in error.found.items())
     advice = advise("use the endpoints of only one cluster; see where they come from", "config explain")
     if error.is_mixed:

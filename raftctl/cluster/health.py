@@ -15,6 +15,7 @@ from raftctl.cluster.problems import (
     replaced_problems,
     snapshot_problem,
 )
+from raftctl.cluster.split import rival_leaders, split_problem
 from raftctl.cluster.view import (
     CUT_OFF,
     DOWN,
@@ -30,12 +31,14 @@ from raftctl.cluster.view import (
     has_taken_part,
     may_work_unseen,
 )
+from raftctl.cluster.waiting import forming_problems, waiting_member_problem
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise
 from raftnode.client.connections.membership import find_leader
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
 from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
+from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import LAGGING_ENTRIES, MemberState
 
 FRESH_MS: Final = 3000
@@ -67,6 +70,8 @@ class FailedProbes(NamedTuple):
     """The addresses whose node runs, but does not admit this client."""
     foreign_ids: Mapping[str, str] = {}
     """The id of the other cluster at an address of `foreign`, if it is known."""
+    waiting: Mapping[str, Waiting] = {}
+    """The answers of the nodes without data."""
 
 
 def build_view(
@@ -79,6 +84,8 @@ def build_view(
     denied: Collection[str] = (),
     heard: Collection[int] = (),
     foreign_ids: Mapping[str, str] | None = None,
+    waiting: Mapping[str, Waiting] | None = None,
+    others: Sequence[NodeStatus] = (),
 ) -> View:
     """Return the view of the cluster from the answers. There must be at least one.
 
@@ -86,8 +93,9 @@ def build_view(
     it. At `foreign`, another cluster answers; at `denied`, a node that refuses this client; at `unreached`, not even a
     machine. `failures` has the reason for each address without a status. The nodes in `heard` run, although they did
     not answer. `now` is the time of the answers; None: they are new. `foreign_ids` has the other clusters' ids.
+    `waiting` has the nodes without data. `others` has further answers, which may show a second cluster with this name.
     """
-    silent = FailedProbes(refused, foreign or {}, failures or {}, unreached, denied, foreign_ids or {})
+    silent = FailedProbes(refused, foreign or {}, failures or {}, unreached, denied, foreign_ids or {}, waiting or {})
     leader = find_leader(statuses)
     source = leader or max(statuses, key=lambda s: (s.configuration_index, s.term))
     own = {s.node_id: s for s in statuses}
@@ -98,6 +106,9 @@ def build_view(
     met = {m.id for status in statuses for m in status.members if m.instance_id}
     members = tuple(_member(m, own.get(m.id), leader, commit, silent, useless, met) for m in source.members)
     leads = followed_leader(statuses) if leader is None else leader.node_id
+    without_data = {m.id for m in members if m.waiting}
+    if leads in without_data:
+        leads = None
     if leader is None and leads is not None:
         # If a follower cannot connect to the leader but still follows it, the leader runs. Otherwise, it may have
         # just died.
@@ -112,7 +123,7 @@ def build_view(
         # All members may be healthy.
         members = tuple(m if m.status else m._replace(state="unreachable", up=False, reason="") for m in members)
     rejected = {m.id for m in members if m.state == REJECTED}
-    welcome = [m for m in source.members if m.id not in rejected]
+    welcome = [m for m in source.members if m.id not in rejected | without_data]
     # Leave out wiped and removed nodes: the others refuse them, which says nothing about the network.
     reporting = [s for s in statuses if s.node_id in {m.id for m in welcome}]
     connections = list(connection_problems(welcome, reporting, silent.failures, leads))
@@ -121,13 +132,16 @@ def build_view(
     quorum = len(voters) // 2 + 1
     # Nodes with the old data refuse those of a new cluster, so this is not a network problem.
     causes = replaced or connections
-    found = [*copy_problems(statuses), *causes, *damage_problems(reporting)]
+    found = [*forming_problems(leader), *copy_problems(statuses), *causes, *damage_problems(reporting)]
     found += [snapshot_problem(s.node_name, s.snapshot_failure) for s in reporting if s.snapshot_failure]
     found += [*certificate_problems(statuses, now), *reload_problems(statuses)]
     if alone:
         health, problems = "no-quorum", tuple(_cut_off_problems(alone, members, quorum, silent, found))
     else:
         health, problems = _judge(leader, members, up, quorum, silent, found)
+    if rivals := rival_leaders([*statuses, *others], source.cluster_name):
+        # The other problems are effects of this one, and their advice would give up one of the clusters.
+        health, problems = "degraded" if health == HEALTHY else health, (split_problem(rivals),)
     return View(
         source.cluster_id,
         source.cluster_name,
@@ -140,7 +154,20 @@ def build_view(
         source.joint,
         commit,
         problems,
+        rivals,
+        _waiting_outside(members, silent.waiting),
     )
+
+
+def _waiting_outside(members: Sequence[Member], waiting: Mapping[str, Waiting]) -> dict[str, Waiting]:
+    """Return the waiting nodes that are not at a member's address. One process may answer at several addresses."""
+    seen = {member.waiting.run for member in members if member.waiting}
+    outside = {}
+    for address, node in sorted(waiting.items()):
+        if node.run not in seen:
+            seen.add(node.run)
+            outside[address] = node
+    return outside
 
 
 def view_of(statuses: Sequence[NodeStatus], answers: Answers[StatusResult], now: float | None = None) -> View:
@@ -155,6 +182,9 @@ def view_of(statuses: Sequence[NodeStatus], answers: Answers[StatusResult], now:
         denied=answers.denied,
         heard=answers.heard,
         foreign_ids=answers.foreign_ids,
+        waiting=answers.waiting,
+        # `statuses` has one node for each id, but two clusters may use the same ids.
+        others=[*(answer.status for answer in answers.answers.values()), *answers.foreign_statuses],
     )
 
 
@@ -182,7 +212,7 @@ def _member(
         up = not cut_off and state != FULL
     else:
         foreign = listed.address in silent.foreign
-        heard = heard and listed.address not in silent.refused
+        heard = heard and listed.address not in silent.refused and listed.address not in silent.waiting
         state = FOREIGN if foreign else "unreachable" if heard else _fault(listed) or DOWN
         if state == DOWN and listed.address in silent.denied:
             state = "unreachable"
@@ -213,6 +243,7 @@ def _member(
         foreign_id=silent.foreign_ids.get(listed.address, ""),
         is_unreached=listed.address in silent.unreached,
         is_closed=listed.address in silent.refused,
+        waiting=silent.waiting.get(listed.address) if own is None else None,
     )
 
 
@@ -356,6 +387,9 @@ def _member_problem(member: Member, silent: FailedProbes, found: Sequence[Proble
 
     `found` has the problems of connections. Only a cluster that has a quorum can remove a member.
     """
+    code = f"{member.kind}.{member.state}"
+    if member.waiting is not None:
+        return waiting_member_problem(code, member.name, member.waiting, is_removable=has_quorum and member.has_run)
     explained = _EXPLAINED.get(member.state)
     is_undialed = any((problem.code, problem.subject) == ("connection.failed", member.name) for problem in found)
     if member.state == DOWN and member.is_closed and is_undialed and member.seen_ms is not None:
@@ -370,7 +404,7 @@ def _member_problem(member: Member, silent: FailedProbes, found: Sequence[Proble
         text = f"{member.name} was added, and has never answered the leader"
     else:
         text = f"{member.name} is {member.condition}" + (f": {explained}" if explained else "")
-    problem = Problem(f"{member.kind}.{member.state}", member.name, text)
+    problem = Problem(code, member.name, text)
     if member.state == REJECTED and has_quorum:
         return problem._replace(advice="remove it, then", command=Advice(ShellCommand("raftnode join --help")))
     return problem
@@ -379,7 +413,7 @@ def _member_problem(member: Member, silent: FailedProbes, found: Sequence[Proble
 def _election_problems(members: Sequence[Member], failures: Mapping[str, str]) -> Iterator[Problem]:
     """Give the reasons for a missing leader: silent nodes, what the others say, and the voter with the longest log."""
     for member in members:
-        if member.status is None and member.address in failures:
+        if member.status is None and member.waiting is None and member.address in failures:
             text = f"{member.name} at {member.address}: {failures[member.address]}"
             yield Problem("election.silent", member.name, text, cause=failures[member.address])
     names = {member.id: member.name for member in members}

@@ -3,7 +3,9 @@
 from collections.abc import Mapping
 from typing import Final
 
+from raftctl.cluster.split import side_record
 from raftctl.cluster.view import CUT_OFF, Member, View
+from raftctl.cluster.waiting import waiting_record
 from raftctl.output.report import Column, Highlight, Report
 from raftctl.output.text import escape_text, human_duration
 from raftnode.wire.counted import counted
@@ -36,6 +38,9 @@ def verdict(view: View) -> Highlight:
 def headline(view: View) -> str:
     """Return "cluster demo  HEALTHY  3/3 voters up, quorum 2, tolerates 1 more failure"."""
     name, health = verdict(view)
+    if view.rivals:
+        # The numbers would be those of only one of them.
+        return f"{name}{health}  two clusters answer"
     # A node that is cut off does not know the state of the others.
     state = "answer" if any(problem.code == CUT_OFF for problem in view.problems) else "up"
     counts = f"{view.voters_up}/{counted(view.voters, 'voter')} {state}, quorum {view.quorum}"
@@ -55,6 +60,8 @@ def status_report(view: View, failures: Mapping[str, str]) -> Report:
         data={
             **view.record(),
             "unanswered": [{"endpoint": a, "reason": r} for a, r in sorted(failures.items())],
+            "waiting": [{"endpoint": address, **waiting_record(node)} for address, node in view.waiting.items()],
+            "clusters": [side_record(leader) for leader in view.rivals],
         },
         title=headline(view),
         columns=STATUS_COLUMNS,

@@ -7,10 +7,12 @@ from raftctl.cluster.certificates import tls_record
 from raftctl.cluster.problems import (
     Problem,
 )
+from raftctl.cluster.waiting import waiting_record
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.wire.client import NodeStatus, QuotaStatus
+from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import MemberState
 
 HEALTHY: Final = "healthy"
@@ -66,10 +68,14 @@ class Member(NamedTuple):
     """Whether no leader is known, so that the member is not known to be up to date."""
     is_closed: bool = False
     """Whether no program listens at its address."""
+    waiting: Waiting | None = None
+    """The answer of the node without data that waits at its address. The member is then not up."""
 
     @property
     def condition(self) -> str:
         """Its state for a sentence. A node may still run if its address is closed or its machine does not answer."""
+        if self.waiting is not None:
+            return "waiting without data"
         if self.state == DOWN and self.is_closed:
             return "down or listening on another address"
         if self.state == DOWN and self.is_unreached:
@@ -84,6 +90,8 @@ class Member(NamedTuple):
     @property
     def state_text(self) -> str:
         """Its state for people, which says if a healthy member has storage faults, has no leader or is drained."""
+        if self.waiting is not None:
+            return "waiting"
         if self.state != HEALTHY:
             return self.state
         if self.is_damaged:
@@ -97,6 +105,8 @@ class Member(NamedTuple):
         """Why it has no `status`, in a few words."""
         if self.state == FOREIGN:
             return f"another cluster answers at the address of {self.name}"
+        if self.waiting is not None:
+            return f"{self.name} is {self.condition}"
         return f"{self.name} does not answer"
 
     def record(self) -> dict[str, Any]:
@@ -128,6 +138,7 @@ class Member(NamedTuple):
             "drained": self.drained,
             "priority": status.priority if status else None,
             "level": status.level if status else None,
+            "waiting": waiting_record(self.waiting) if self.waiting else None,
         }
 
 
@@ -145,6 +156,10 @@ class View(NamedTuple):
     joint: bool
     commit_index: int
     problems: tuple[Problem, ...]
+    rivals: tuple[NodeStatus, ...] = ()
+    """The leaders of the clusters that have this name, if there are several. That is then the only problem."""
+    waiting: Mapping[str, Waiting] = {}
+    """The nodes without data that wait at other addresses than the members', by address."""
 
     @property
     def is_embedded(self) -> bool:
@@ -183,6 +198,8 @@ class View(NamedTuple):
         """Whether the cluster waits for its first leader: too few voters are up, and none has ever had a leader."""
         answering = [m.status for m in self.members if m.status is not None and m.state != REJECTED]
         if any(problem.code == OTHER_CLUSTER for problem in self.problems):
+            return False
+        if self.rivals or any(m.waiting for m in self.members):
             return False
         is_empty = bool(answering) and not any(map(has_taken_part, answering))
         return is_empty and self.voters_up < self.quorum and self.leader is None and not self.unreachable_leader

@@ -15,6 +15,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CHECK
 from raftctl.cluster.certificates import present_access
 from raftctl.cluster.connection import Cluster
+from raftctl.cluster.errors import has_waiting_nodes
 from raftctl.cluster.fetch import UNKNOWN_DIR
 from raftctl.cluster.status_report import headline
 from raftctl.cluster.view import HEALTHY, View
@@ -93,6 +94,8 @@ def doctor(
     try:
         facts = ask_cluster(ctx, ask)
     except Unreachable as error:
+        if has_waiting_nodes(error.__cause__):
+            raise
         here = [n.data_path for n in file.nodes if n.data_dir and os.path.isdir(n.data_dir)] if file else []
         here = here or list(filter(None, [ctx.endpoint_origin.data_dir]))
         where = [word for path in here or [UNKNOWN_DIR] for word in ("--data-dir", path)]

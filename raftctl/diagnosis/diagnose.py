@@ -3,13 +3,16 @@
 Each kind of finding is one function in `CHECKS`, which derives it from the facts without I/O.
 """
 
+import time
 from collections.abc import Callable, Iterator, Sequence
 from itertools import chain
 from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
+from raftctl.cluster.errors import rivals_among_endpoints
 from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
+from raftctl.cluster.health import build_view
 from raftctl.cluster.view import HEALTHY, View
 from raftctl.diagnosis import backups, damage, event_checks, gateways, members, nodes, settings, votes
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, worst
@@ -32,6 +35,7 @@ Check = Callable[[Facts], Iterator[Finding]]
 HEALTH: Final[tuple[Check, ...]] = (
     members.member_findings,
     members.cluster_findings,
+    members.find_awaited_voters,
     damage.find_damaged_files,
     event_checks.find_failed_snapshots,
     nodes.find_machine_warnings,
@@ -41,6 +45,7 @@ HEALTH: Final[tuple[Check, ...]] = (
 
 CHECKS: Final[tuple[Check, ...]] = (
     votes.find_replaced_cluster,
+    votes.find_two_clusters,
     votes.find_twins,
     members.find_moved_members,
     nodes.find_slow_disks,
@@ -59,6 +64,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     settings.find_plain_connections,
     settings.find_ending_clients,
     votes.find_removed_nodes,
+    members.find_waiting_nodes,
     event_checks.find_refused_nodes,
     event_checks.find_flapping,
     gateways.find_stopped_gateways,
@@ -73,9 +79,14 @@ CHECKS: Final[tuple[Check, ...]] = (
 )
 """All checks. Equally urgent findings are shown in this order, so that causes come before their effects."""
 
+SPLIT_CHECKS: Final[tuple[Check, ...]] = (votes.find_replaced_cluster, votes.find_two_clusters)
+"""The only checks if two clusters have one name. The others would advise giving up the nodes of one of them."""
+
 
 def diagnose(facts: Facts, checks: Sequence[Check] = CHECKS) -> list[Finding]:
     """Return what is wrong, the most urgent first."""
+    if facts.view.rivals:
+        checks = SPLIT_CHECKS
     return by_urgency(map(_explain_unknown, chain.from_iterable(check(facts) for check in checks)))
 
 
@@ -150,6 +161,8 @@ def ask_cluster(ctx: CommandContext, examine: Callable[["Cluster"], Facts]) -> F
             with ctx.cluster(endpoints) as cluster:
                 return examine(cluster)
         except CommandError as error:
+            if rivals := rivals_among_endpoints(error.__cause__):
+                return Facts(time.time(), build_view(rivals[:1], others=rivals[1:]))
             asked = endpoints or ctx.source.endpoints
             own = _own_endpoints(asked, error.__cause__)
             if not own or len(own) == len(asked):

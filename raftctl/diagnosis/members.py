@@ -22,6 +22,7 @@ from raftctl.cluster.problems import (
     replaced_data,
 )
 from raftctl.cluster.view import CUT_OFF, DOWN, FOREIGN, FULL, Member
+from raftctl.cluster.waiting import forming_problems, outsider_problems
 from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.diagnosis.remedies import Step
 from raftctl.output.text import human_duration
@@ -54,6 +55,8 @@ SEEN_MS_MAX: Final = 10**12
 
 PASSING: Final = ("starting", "catching-up", "lagging", "electing")
 """States that usually end without help."""
+
+_WAIT_FOR_HEALTH: Final = Step(raftctl("wait --health healthy --timeout 1m"))
 
 
 def member_findings(facts: Facts) -> Iterator[Finding]:
@@ -146,6 +149,20 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
         yield Finding(Severity.CRITICAL, problem.code, "", problem.text, evidence=tuple(evidence)).with_step(step)
 
 
+def find_awaited_voters(facts: Facts) -> Iterator[Finding]:
+    """A new cluster that accepts no writes, because some of its voters have not joined."""
+    for problem in forming_problems(facts.view.leader):
+        finding = Finding(Severity.CRITICAL, problem.code, "", problem.text)
+        yield finding.with_step(_WAIT_FOR_HEALTH)
+
+
+def find_waiting_nodes(facts: Facts) -> Iterator[Finding]:
+    """Endpoints whose nodes have no data, and have not joined the cluster."""
+    for address, problem in zip(facts.view.waiting, outsider_problems(facts.view.waiting), strict=True):
+        again = raftctl("status -e", address)
+        yield Finding(Severity.WARNING, problem.code, problem.subject, problem.fact, again, evidence=(problem.advice,))
+
+
 def _copy_finding(facts: Facts, problem: Problem) -> Finding:
     """Return the finding for a member that two processes run as, with the command that stops the copy."""
     name, member = problem.subject, facts.member(problem.subject)
@@ -194,6 +211,10 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     main, member = problems[0], facts.member(name)
     assert member is not None, "a problem is about a member, or about none"
     word = main.code.rpartition(".")[2]
+    if member.waiting is not None:
+        advice = main.advice + ": " + main.command if main.command else main.advice
+        finding = Finding(_severity(facts, member, word), main.code, name, main.fact, evidence=(advice,))
+        return finding.with_step(_way_out(facts, member, word))
     known = _known_state(facts, member)
     text, *evidence = (known if known and p.code.endswith(f".{DOWN}") else p.text for p in problems)
     is_awaited = not member.has_run and name not in facts.processes
@@ -334,7 +355,7 @@ def _if_it_is_gone(facts: Facts, member: Member) -> Iterator[str]:
 def _known_state(facts: Facts, member: Member) -> str:
     """Return the state of a silent member whose process can be seen on this machine; empty for other members."""
     process = facts.processes.get(member.name)
-    if process is None or member.state != DOWN or not member.has_run:
+    if process is None or member.state != DOWN or not member.has_run or member.waiting is not None:
         return ""
     runs = process.process is not None and not process.is_stopped
     return f"{member.name} is running, but does not answer" if runs else f"{member.name} is down"
@@ -375,6 +396,9 @@ def _why_down(facts: Facts, member: Member) -> str:
 
 def _way_out(facts: Facts, member: Member, word: str) -> Step:
     """Return the next step for a member in the state `word`."""
+    if member.waiting is not None:
+        # A volume that is not mounted looks like a lost disk.
+        return Step("lsblk -f", facts.machine_of(member.name)) if member.has_run else _WAIT_FOR_HEALTH
     return _WAYS.get(word, _look_at_events)(facts, member)
 
 
@@ -522,7 +546,7 @@ def _ping(member: Member) -> str:
 
 
 def _wait(facts: Facts, member: Member) -> Step:
-    return Step(raftctl("wait --health healthy --timeout 1m"))
+    return _WAIT_FOR_HEALTH
 
 
 def _look_at_events(facts: Facts, member: Member) -> Step:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from raftctl.cluster.problems import COPIED, COPY_ADVICE
+from raftctl.cluster.split import SPLIT, SPLIT_ADVICE, describe_side, split_headline
 from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, renew_before_joining
 from raftctl.diagnosis.remedies import Target
 from raftnode.cli_common.advice import advise_shell, raftctl
@@ -16,6 +17,8 @@ def find_missing_votes(facts: Facts) -> Iterator[Finding]:
     Nothing is reported while another voter is expected: a learner catches up, or a removed node must join again.
     """
     view = facts.view
+    if view.leader is not None and view.leader.awaited_voters:
+        return
     if view.voters < 3:
         severity = Severity.NOTE if facts.is_on_one_machine else Severity.WARNING
         count = "1 voter tolerates" if view.voters == 1 else "2 voters tolerate"
@@ -94,6 +97,13 @@ def find_twins(facts: Facts) -> Iterator[Finding]:
             raftctl("status -e", wrong),
             evidence=(COPY_ADVICE,),
         )
+
+
+def find_two_clusters(facts: Facts) -> Iterator[Finding]:
+    """Clusters with one name that each have a leader. Only their operator knows which data matters."""
+    if rivals := facts.view.rivals:
+        evidence = (*map(describe_side, rivals), SPLIT_ADVICE)
+        yield Finding(Severity.CRITICAL, SPLIT, "", split_headline(rivals), MANUAL, evidence=evidence)
 
 
 def find_replaced_cluster(facts: Facts) -> Iterator[Finding]:

@@ -79,6 +79,8 @@ class ConnectionFailed(ClientError):
         self.foreign_id = ""
         """The id of that other cluster; "": not known."""
         self.unreached = unreached
+        self.is_rejected = False
+        """Whether a node rejected the Hello for a reason that has no subclass, such as being busy or waiting."""
         self.waiting: Waiting | None = None
         """What the node said if it has no data, and waits to join or form a cluster."""
         super().__init__(f"{address}: {reason}")
@@ -280,11 +282,18 @@ class WrongCluster(Refused):
     """The endpoints are not all in one cluster, or not in cluster `expected`.
 
     `found` has the endpoints of each cluster that answered, by the cluster's name and id. `reason` is what the
-    foreign nodes said.
+    foreign nodes said. `statuses` has the answers of the nodes of all these clusters.
     """
 
-    def __init__(self, expected: str, found: Mapping[tuple[str, str], Sequence[str]], reason: str) -> None:
+    def __init__(
+        self,
+        expected: str,
+        found: Mapping[tuple[str, str], Sequence[str]],
+        reason: str,
+        statuses: Sequence[NodeStatus] = (),
+    ) -> None:
         self.expected = expected
+        self.statuses = list(statuses)
         self.found = {cluster: list(endpoints) for cluster, endpoints in found.items()}
         super().__init__(reason, ErrorCode.REFUSED)
 

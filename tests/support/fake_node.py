@@ -32,8 +32,10 @@ from raftnode.wire.hello import (
     REJECT_CLUSTER,
     REJECT_TLS_PLAIN,
     REJECT_TLS_REQUIRED,
+    REJECT_WAITING,
     Hello,
     Rejected,
+    Waiting,
     Welcome,
     decode_hello,
 )
@@ -123,6 +125,11 @@ class FakeNode:
     def refuse(self, rejected: Rejected) -> None:
         """Answer every new connection with this from now on."""
         self._welcome = rejected
+
+    def wait_for_data(self, name: str, reason: str = "", advice: str = "") -> None:
+        """Answer every new connection as a node of the cluster demo that has no data."""
+        waiting = Waiting(name, "demo", f"run-{name}", "", reason=reason, advice=advice)
+        self.refuse(Rejected(REJECT_WAITING, f"{name} has no data", waiting=waiting))
 
     @property
     def open_connections(self) -> int:

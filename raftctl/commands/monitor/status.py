@@ -14,12 +14,15 @@ from raftctl.cluster.gateway_summary import gateways_of, with_gateways
 from raftctl.cluster.health import view_of
 from raftctl.cluster.problems import Problem
 from raftctl.cluster.quota import quota_problems
+from raftctl.cluster.split import SPLIT_ADVICE, SPLIT_ERROR, describe_side, split_headline
 from raftctl.cluster.status_report import status_report
 from raftctl.cluster.view import DOWN, View
+from raftctl.cluster.waiting import outsider_problems
 from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import positive_duration
 from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import ConditionFalse
 
 if TYPE_CHECKING:
     from raftctl.cluster.gateway_health import Gateway
@@ -46,7 +49,8 @@ def status(
     node, COMMIT is the last entry that the leader knows to be in its log. SEEN is the time since its last contact with
     the leader. An unknown number is `-`.
 
-    The command succeeds if any node answers; for a verdict, use `cluster health` or `wait`.
+    The command succeeds if any node with data answers; for a verdict, use `cluster health` or `wait`. But it fails if
+    it finds two clusters with one name: with 3, or with 2 if the endpoints could mean either.
 
     --watch shows the screen of `raftctl top`, or JSON lines in a pipe.
 
@@ -71,6 +75,7 @@ def status(
     - lost-log: Its log ends before an entry that it had acknowledged. Remove it, and let it join again.
     - rejected: The other members refuse it, because it was wiped or replaced. Remove it, and let it join again.
     - foreign: Another cluster answers at its address.
+    - waiting: A node without data answers at its address. In JSON, it is down or rejected, and has `waiting`.
 
     Problems go to standard error. The cluster is also degraded if a node has damaged files, cannot take snapshots, has
     rejected new settings or TLS files, or has a certificate that expires within 14 days (30 for its CA). There is only
@@ -83,10 +88,18 @@ def status(
     old settings or files), and `tls`, which has the fields of TlsStatus except `renew_at`, with null for an empty
     string. See STATUS REQUESTS in raftnode-protocol(7).
 
+    `waiting` lists the nodes without data that are not members, with their `reason` and `advice`. `clusters` is empty
+    unless several clusters have this name; it then has the `members` and the `last_log_index` of each.
+
     Example: raftctl status --watch=5s
     """
     if watch is None:
-        show(ctx, fetch(ctx), ctx.output.emit)
+        view, gateways, report = fetch(ctx)
+        if view.rivals:
+            ctx.output.emit(report)
+            sides = "; ".join(map(describe_side, view.rivals))
+            raise ConditionFalse(split_headline(view.rivals), sides, SPLIT_ADVICE, code=SPLIT_ERROR)
+        show(ctx, (view, gateways, report), ctx.output.emit)
     elif (screen := ctx.output.screen()) is not None:
         from raftctl.commands.monitor.live_screen import draw_live
 
@@ -102,7 +115,7 @@ def fetch(ctx: CommandContext) -> tuple[View, list["Gateway"], Report]:
     view = view_of(statuses, asked, cluster.now)
     members = {m.id for m in view.members}
     for status in statuses:
-        if view.leader is not None and status.node_id not in members:
+        if view.leader is not None and not view.rivals and status.node_id not in members:
             ctx.note(
                 advise(f"warning: {status.node_name} was removed from the cluster, but is still running; see", "doctor")
             )
@@ -119,7 +132,7 @@ def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emi
         differing = access_problem(statuses, present_access(ctx.authority))
         if view.reasons or differing:
             _explain(ctx, view, differing)
-        for problem in quota_problems(view):
+        for problem in (*outsider_problems(view.waiting), *quota_problems(view)):
             ctx.note("warning: " + problem.text)
         if warning := inherited_problem(statuses):
             note(f"warning: {warning}")

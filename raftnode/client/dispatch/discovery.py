@@ -66,6 +66,14 @@ class _MembersRound(Round[StatusResult]):
         return [member.address for member in answer.status.members if member.address]
 
 
+class _LeaderRound(Round[StatusResult]):
+    """Also asks the leaders that the answers name."""
+
+    def named_in(self, answer: StatusResult) -> list[str]:
+        status = answer.status
+        return [status.leader_address] if status.leader_address and status.role != "leader" else []
+
+
 class _SurveyRound(_MembersRound):
     """Follows the answers to the leader, and lets the guard learn the members."""
 
@@ -252,13 +260,18 @@ class KnownNodes:
             del found.failures[address]
 
     async def _ask_foreign_ids(self, found: StatusAnswers, deadline: Deadline) -> None:
-        """Add the ids of other clusters to the failures: a command that asks such a cluster needs its id."""
+        """Add the ids of other clusters to the failures: a command that asks such a cluster needs its id.
+
+        Their statuses are kept too, because one of them may have this cluster's name.
+        """
         if not found.foreign:
             return
-        round_: Round[StatusResult] = Round(found.foreign, self._time_to_explain(deadline))
+        round_ = _LeaderRound(found.foreign, self._time_to_explain(deadline))
         every = await self._network.ask_all(round_, GetStatus(0), any_cluster=True)
         for address, answer in every.answers.items():
-            found.failures[address].foreign_id = answer.status.cluster_id
+            found.foreign_statuses.append(answer.status)
+            if address in found.foreign:
+                found.failures[address].foreign_id = answer.status.cluster_id
 
     def _time_to_explain(self, deadline: Deadline) -> Deadline:
         """Return the deadline for asking nodes which cluster they belong to."""
@@ -290,7 +303,8 @@ class KnownNodes:
         for address, reason in sorted(found.foreign.items()):
             by_reason.setdefault(reason, []).append(address)
         reasons = "; ".join(f"{', '.join(addresses)}: {reason}" for reason, addresses in by_reason.items())
-        return every, WrongCluster(self._network.guard.cluster_id, whose, reasons)
+        statuses = [answer.status for answer in every.answers.values()]
+        return every, WrongCluster(self._network.guard.cluster_id, whose, reasons, statuses)
 
     async def look_for(
         self, deadline: Deadline, found: Callable[[StatusAnswers], bool], *, quick: bool

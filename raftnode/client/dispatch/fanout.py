@@ -14,7 +14,7 @@ from raftnode.client.connections.connection import Connection, ConnectionPool
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
-from raftnode.wire.client import ErrorCode, Failed, Request
+from raftnode.wire.client import ErrorCode, Failed, NodeStatus, Request
 from raftnode.wire.hello import Waiting
 
 if TYPE_CHECKING:
@@ -51,6 +51,8 @@ class Answers(Generic[T]):
         self.failures = {failure.address: failure for failure in failures}
         self.heard: set[int] = set()
         """The ids of nodes that did not answer, but that another node has heard from since they were asked."""
+        self.foreign_statuses: list[NodeStatus] = []
+        """The statuses of the other clusters' nodes that a survey has met, and of their leaders."""
 
     @property
     def reasons(self) -> dict[str, str]:

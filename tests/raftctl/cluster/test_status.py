@@ -293,6 +293,7 @@ def test_status_asks_every_member_from_one_endpoint(cluster: FakeCluster, cli: C
         "damaged_files",
         "snapshot_failure",
         "drained",
+        "waiting",
         "priority",
         "level",
     }

@@ -1,0 +1,89 @@
+"""What the commands say about nodes without data, and about a new cluster that waits for its voters."""
+
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from raftnode.wire.client import ErrorCode, Failed, GetStatus, StatusResult, Write
+from tests.raftctl.conftest import Cli
+from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode, Reply
+
+
+@pytest.mark.parametrize("command", ["status", "doctor", "cluster health", "wait --leader --timeout 1s"])
+def test_if_all_nodes_wait_their_reasons_are_the_error(cli: Cli, cluster: FakeCluster, command: str) -> None:
+    for number in (1, 2):
+        cluster.nodes[number].wait_for_data(f"n{number}", "n3 may have data", "start all nodes of the file")
+    cluster.stop(3)
+    got = cli(command)
+    assert (got.code, got.error) == (4, "E_UNREACHABLE")
+    assert "n1 and n2 are waiting without data: n3 may have data" in got.err
+    assert cluster.nodes[3].address in got.err
+    assert got.err.splitlines()[-1].strip() == "start all nodes of the file"
+
+
+def test_a_member_without_data_is_waiting_for_people_and_down_for_programs(cli: Cli, cluster: FakeCluster) -> None:
+    cluster.nodes[3].wait_for_data("n3", "its data directory is empty")
+    got = cli("status")
+    assert got.out.splitlines()[-1].split()[:4] == ["n3", "3", "voter", "waiting"]
+    assert "its data directory is empty; mount its volume" in got.err
+    member = cli("status -o json").json["members"][2]
+    assert (member["state"], member["up"]) == ("down", False)
+    assert member["waiting"]["reason"] == "its data directory is empty"
+
+    got = cli("doctor -o json")
+    (finding,) = got.json["findings"]
+    assert (got.code, finding["code"], finding["next"], finding["next_on"]) == (3, "voter.down", "lsblk -f", "n3")
+    assert "member remove n3" in finding["evidence"][0]
+    assert "raftnode join" not in got.out
+
+
+def test_without_a_quorum_no_waiting_member_is_to_be_removed_or_started(cli: Cli, cluster: FakeCluster) -> None:
+    cluster.leader = 0
+    for number in (2, 3):
+        cluster.nodes[number].wait_for_data(f"n{number}", "no leader answers", "mount their volumes")
+    for command in ("status", "doctor"):
+        got = cli(command)
+        assert "n2 is waiting without data: no leader answers" in got.out + got.err
+        assert "mount their volumes" in got.out + got.err
+        assert "remove" not in got.out + got.err
+
+
+def test_a_waiting_node_that_is_no_member_is_a_warning(cli: Cli, cluster: FakeCluster) -> None:
+    with FakeNode(lambda _request: HANG_UP) as node:
+        node.wait_for_data("n4", "the file has no node n4", "add it to the file")
+        endpoints = f"{cluster.endpoints},{node.address}"
+        got = cli("status -e", endpoints)
+        assert (got.code, "HEALTHY" in got.out) == (0, True)
+        assert "is waiting without data: the file has no node n4; add it to the file" in got.err
+        assert cli("status -o json -e", endpoints).json["waiting"][0]["endpoint"] == node.address
+        (finding,) = [f for f in cli("doctor -o json -e", endpoints).json["findings"] if f["severity"] != "note"]
+        assert (finding["code"], finding["severity"]) == ("node.waiting", "warning")
+
+
+@pytest.mark.parametrize(
+    ("command", "code"),
+    [
+        ("status", 0),
+        ("cluster health", 3),
+        ("cluster health --check", 2),
+        ("doctor", 3),
+        ("wait --health healthy --timeout 0", 3),
+        ("kv put key value --timeout 0.5s", 5),
+    ],
+)
+def test_a_new_cluster_says_for_which_voters_it_waits(cli: Cli, command: str, code: int) -> None:
+    with FakeCluster(1) as cluster:
+
+        def interfere(node: int, request: Any) -> Reply | None:
+            if isinstance(request, GetStatus):
+                return StatusResult(0, replace(cluster.status(node), awaited_voters=("n2", "n3")))
+            return Failed(0, ErrorCode.BUSY, "not yet") if isinstance(request, Write) else None
+
+        cluster.interfere = interfere
+        got = cli(command, "-e", cluster.endpoints)
+    said = got.out + got.err
+    assert (got.code, "HEALTHY" in said) == (code, False)
+    assert "accepts no writes until n2 and n3 have joined as voters" in said
+    assert "delete them from the cluster file on every machine" in said
+    assert "tolerates no failure" not in said
