@@ -119,7 +119,10 @@ def by_member_name(nodes: Sequence[ClusterNode], view: View) -> dict[str, Cluste
 
 
 def wrong_names_and_ids(file: ClusterFile, view: View) -> list[str]:
-    """Return the mistakes in the file about the cluster and its members. The leader chooses the id of a new member."""
+    """Return the mistakes in the file about the cluster and its members. The leader chooses the id of a new member.
+
+    The ids matter only to commands that format nodes, and a file does not show whether it is used for that.
+    """
     ids = {m.name: m.id for m in view.members}
     found = by_member_name(file.nodes, view)
     wrong = [
@@ -129,7 +132,7 @@ def wrong_names_and_ids(file: ClusterFile, view: View) -> list[str]:
             if name != node.name
         ),
         *(
-            f"the id of {name} is {ids[name]}, not {node.id}: correct the file"
+            f"the id of {name} is {ids[name]}, not {node.id}: correct the file, unless the nodes run the boot line"
             for name, node in found.items()
             if ids.get(name, node.id) != node.id
         ),
@@ -137,7 +140,8 @@ def wrong_names_and_ids(file: ClusterFile, view: View) -> list[str]:
     if not file.given_id and (wrong or file.id != view.cluster_id):
         # Without an id, it is derived from the nodes in the file, and changes with each correction.
         missing = f'write id = "{view.cluster_id}" under [cluster] in the file'
-        wrong.insert(0, f"{missing}; without it, a node that is formatted from the file belongs to another cluster")
+        why = "without it, a node that is formatted from the file belongs to another cluster"
+        wrong.insert(0, f"{missing}; {why}, but the boot line does not need it")
     return wrong
 
 

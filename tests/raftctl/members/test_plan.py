@@ -303,10 +303,11 @@ def test_no_name_of_a_member_steers_the_terminal(demo: Demo, cli: Cli) -> None:
 
 
 def test_an_id_that_the_leader_chose_is_to_be_corrected_in_the_file(demo: Demo, cli: Cli) -> None:
-    """cluster up would take the node for another one."""
+    """cluster up would take the node for another one. The boot line ignores the ids."""
     demo.all["n3"] = msgspec.structs.replace(demo.all["n3"], id=9)
     option = demo.write(n1="voter", n2="voter", n3="voter")
-    assert cli(f"cluster plan {option}").out.endswith("\nnote: the id of n3 is 3, not 9: correct the file\n")
+    note = "note: the id of n3 is 3, not 9: correct the file, unless the nodes run the boot line"
+    assert cli(f"cluster plan {option}").out.endswith(f"\n{note}\n")
 
 
 def test_a_file_without_the_clusters_id_gets_it_before_it_is_corrected(demo: Demo, cli: Cli) -> None:
