@@ -3,6 +3,7 @@
 import os
 import sys
 from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Any, TypeVar
@@ -93,14 +94,17 @@ def format_command(
         Path | None,
         _path("--data-dir", "DIR", "The directory to create. Default: the node's data_dir in the cluster file."),
     ] = None,
+    credentials: CredentialsOption = None,
 ) -> None:
     """Create the data directory for a voter of a new cluster.
 
-    The command never overwrites data, and may run before every start. If the directory is already this node's, it
-    succeeds and changes nothing, even if the members have changed. The file must still list the node.
+    Run it once for each first voter. In a boot script, use 'raftnode run --cluster-file' instead. The command never
+    overwrites data. If the directory is already this node's, it succeeds and changes nothing, even if the members have
+    changed. The file must still list the node.
 
-    A node that comes later, or has lost its data, must run 'raftnode join' instead. If another node shows that the
-    cluster has run, format refuses such a node with exit code 6. If none answers, it cannot know that.
+    A node that comes later, or has lost its data, must join instead. If another node shows that the cluster has run,
+    format refuses such a node with exit code 6. If none answers, it cannot know that. It also stops if a node refuses
+    to answer, so with TLS, first put this node's certificate in place.
 
     The file has a [cluster] with a name and an id, and a [[node]] with an id, a name and an address for each member:
     see node.toml(5).
@@ -110,7 +114,8 @@ def format_command(
     from raftnode.daemon.start_check import ask_peers, check_first_start
 
     cluster = ClusterFile.load(cluster_file)
-    path, identity, changed = format_node(cluster, name, data_dir, check_first_start, ask_peers=ask_peers)
+    check, ask = partial(check_first_start, credentials=credentials), partial(ask_peers, credentials=credentials)
+    path, identity, changed = format_node(cluster, name, data_dir, check, ask_peers=ask)
     node = f"node {identity.node_id} ({identity.node_name}) of cluster {identity.cluster_name}"
     say = "formatted" if changed else "was already formatted:"
     _say(f"{say} {path}: {node} {identity.cluster_id}; changed: {str(changed).lower()}")

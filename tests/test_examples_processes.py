@@ -8,6 +8,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 import tomllib
 import uuid
 from collections.abc import Iterator, Sequence
@@ -19,6 +20,9 @@ import tomli_w
 
 from raftctl import main as raftctl_main
 from raftnode.client import Client
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
+from raftnode.wire.client import GetStatus
 from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, free_ports, neighboring_ports, python_module
 
@@ -288,6 +292,27 @@ def test_the_operators_scripts_run_a_cluster_from_its_first_day_to_its_restorati
         found = client.get("number")
         assert found is not None
         assert 0 < int(found.value) <= acknowledged[-1]
+
+
+def test_a_voter_is_restored_while_a_restored_one_runs(machines: Machines) -> None:
+    """The running node refuses a caller without a certificate, so the script's checks must not be such callers."""
+    del machines.document["node"][2:]
+    machines.write()
+    for running in [machines.start("scripted-bootstrap.sh", name) for name in machines.names]:
+        running.finish()
+    backup, address = str(machines.path / "one.snap"), machines.document["node"][0]["address"]
+    admin = machines.environment["RAFTCTL_CREDENTIALS"]
+    assert raftctl_main.run(["snapshot", "save", backup, "-e", address, "--credentials", admin]) == 0
+    machines.stop(machines.names)
+    machines.document["cluster"]["id"] = "new@20200101T000000Z"
+    machines.write()
+    first = machines.start("restore.sh", backup, "n1")
+    while not ask_all([address], GetStatus(0), Deadline(1.0)).denied:
+        assert first.process.poll() is None, first.log.read_text()
+        time.sleep(0.2)
+    assert "moving the old data" in machines.start("restore.sh", backup, "n2").finish()
+    first.finish()
+    assert "its data stays" in machines.start("restore.sh", backup, "n2").finish()
 
 
 def test_the_scripts_keep_the_data_where_the_cluster_file_says(machines: Machines) -> None:

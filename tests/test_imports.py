@@ -125,6 +125,12 @@ RULES = (
         _own("provisioning", "cli_common", "config", "storage", "wire", "core"),
         forbidden=EVENT_LOOP,
     ),
+    # It alone asks other nodes, for both programs.
+    Rule(
+        "raftnode.provisioning.peer_query",
+        _own("provisioning", "client", "cli_common", "config", "wire"),
+        forbidden=EVENT_LOOP,
+    ),
     Rule("raftnode.client", _own("client", "lazy", "wire", "core"), forbidden=EVENT_LOOP),
     Rule("raftnode.client.async_client", _own("client", "wire", "core")),
     Rule("raftnode.client.connections.async_dialer", _own("client")),

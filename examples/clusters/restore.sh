@@ -78,10 +78,18 @@ with open(sys.argv[1], "rb") as identity, open(sys.argv[2], encoding="utf-8-sig"
     sys.exit(json.load(identity)["content"]["cluster_id"] != tomllib.loads(cluster.read())["cluster"].get("id"))
 ' "$old/identity.json" "$cluster_file"
 }
+is_of_backup() { # whether the data directory is of the cluster that the backup was taken from
+  raftctl snapshot inspect "$backup" -o json | "$reader" -P -c '
+import json, sys
+with open(sys.argv[1], "rb") as identity:
+    sys.exit(json.load(identity)["content"]["cluster_id"] != json.load(sys.stdin)["cluster_id"])
+' "$old/identity.json"
+}
 check_backup() {
   say "checking $backup"
   if [ "$(sed -n 2p <<<"$facts")" = voter ]; then
-    restore_node "$backup" "$cluster_file" "$name" "$data.new" --dry-run >/dev/null
+    # The nodes that are restored already answer only a caller with a certificate.
+    RAFTCTL_CREDENTIALS=$old/tls restore_node "$backup" "$cluster_file" "$name" "$data.new" --dry-run >/dev/null
   else
     # It joins the others, and gets its data from them.
     raftctl snapshot verify "$backup" >/dev/null
@@ -89,8 +97,9 @@ check_backup() {
 }
 
 if [ -e "$old/identity.json" ] && is_restored; then
-  # This fails if the cluster file still has the id of the backup's cluster.
-  check_backup
+  raftctl snapshot verify "$backup" >/dev/null
+  # This fails, because the cluster file still has the id of the backup's cluster.
+  if is_of_backup; then check_backup; fi
   say "$name already has the id in $cluster_file, so its data stays; to restore again, set a new id"
 elif [ -e "$old/identity.json" ]; then
   stop="kill \"\$(cat $(quoted "$old/LOCK"))\""

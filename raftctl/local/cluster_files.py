@@ -20,8 +20,9 @@ from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.format import existing_identity
-from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S, LostData, lost_data, no_data_advice
-from raftnode.provisioning.peer_records import cluster_beside, is_without_data, local_peer_records, readable_identity
+from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S, LostData, no_data_advice
+from raftnode.provisioning.peer_query import Caller, ask_nodes, caller_for
+from raftnode.provisioning.peer_records import cluster_beside, is_without_data, readable_identity
 from raftnode.storage.address_overrides import own_address, read_overrides
 from raftnode.storage.data_dir import DataDirError, read_identity
 from raftnode.storage.inspect import StorageError
@@ -219,15 +220,25 @@ def holder_of(data_dir: str) -> tuple[str, str] | None:
     return identity.cluster_name, identity.node_name
 
 
-def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path | None = None) -> LostData:
-    """Return what is left of the cluster of `node`, whose data directory is `path`, or the one in the cluster file."""
-    trust = usable_credentials(cluster)
-    asked = ask_all(
-        [voter.address for voter in cluster.voters], GetStatus(0), Deadline(PEER_QUERY_TIMEOUT_S), trust=trust
-    )
-    path = path or node.data_dir
-    assert path is not None, "the cluster file was read with its data directories"
-    return lost_data(cluster, node, path, local_peer_records(cluster, node), asked.answers.values())
+def find_lost_data(cluster: ClusterFile, node: ClusterNode) -> LostData:
+    """Return what is left of the cluster of `node`, whose data directory is the one in the cluster file."""
+    assert node.data_dir is not None, "the cluster file was read with its data directories"
+    return ask_nodes(cluster, node, node.data_dir, caller_here(cluster, node.data_dir), own_address=True).lost
+
+
+def caller_here(file: ClusterFile, path: Path) -> Caller:
+    """Return the credentials of the node whose data directory is `path`, and then those of this user.
+
+    Unusable credentials of the user only cause a warning, because the nodes may not need them.
+    """
+    caller = caller_for(file, path)
+    given = expand_home(os.environ.get("RAFTCTL_CREDENTIALS", ""))
+    for directory in filter(None, (given, local_credentials(file))):
+        try:
+            caller.trusts.append(load_credentials(directory))
+        except CommandError as error:
+            note(f"warning: the credentials cannot be used: {error.why}")
+    return caller
 
 
 def usable_credentials(file: ClusterFile) -> TlsConfig | None:

@@ -1,39 +1,24 @@
 """Finds out what keeps a node from starting: its address, its ports, its files for TLS, or lost data."""
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from raftnode.cli_common.denials import unusable_credentials
 from raftnode.cli_common.errors import CommandError, InternalError, NotFound
-from raftnode.client.connections.guard import load_tls_config
-from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.settings import NodeSettings
-from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
+from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.daemon.network.listener import check_free, check_ports, listen_addresses, listen_problem
 from raftnode.daemon.tls.files import TlsFiles, is_inherited
 from raftnode.daemon.tls.security import OFF, Security
 from raftnode.provisioning.format import data_dir_problem
-from raftnode.provisioning.lost_data import (
-    AS_NEW_MEMBER,
-    PEER_QUERY_TIMEOUT_S,
-    LostData,
-    PeerRecord,
-    check_never_ran,
-    lost_data,
-    no_data_advice,
-)
-from raftnode.provisioning.peer_records import cluster_beside, cluster_of, is_without_data, local_peer_records
+from raftnode.provisioning.lost_data import AS_NEW_MEMBER, LostData, PeerRecord, no_data_advice
+from raftnode.provisioning.peer_query import ask_nodes, caller_for, check_new_directory
+from raftnode.provisioning.peer_records import cluster_beside, cluster_of, is_without_data
 from raftnode.storage.address_overrides import own_address, read_overrides
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_identity
 from raftnode.storage.data_dir_check import DataDirLost
-from raftnode.wire.client import GetStatus
-from raftnode.wire.tls import CredentialsError
-
-if TYPE_CHECKING:
-    from raftnode.client.connections.tls import TlsConfig
 
 
 def check_security(data_path: Path, settings: NodeSettings) -> None:
@@ -90,28 +75,23 @@ async def open_security(files: TlsFiles, settings: NodeSettings, listen: str | N
     return security
 
 
-def find_lost_data(cluster: ClusterFile, node: ClusterNode, path: Path, tls: Sequence[Path] | None = None) -> LostData:
-    """Return what remains of the cluster of `node` if its data directory `path` is missing or empty.
-
-    `tls` has the directories with credentials for asking the other nodes; None: those of the data directories.
-    """
-    others = [voter for voter in cluster.voters if voter.id != node.id]
-    if tls is None:
-        tls = [tls_dir_of(directory) for directory in (path, *_directories(others))]
-    asked = ask_all(
-        [other.address for other in others], GetStatus(0), Deadline(PEER_QUERY_TIMEOUT_S), trust=_find_trust(tls)
-    )
-    return lost_data(cluster, node, path, local_peer_records(cluster, node), asked.answers.values())
+def check_first_start(cluster: ClusterFile, node: ClusterNode, path: Path, credentials: Path | None = None) -> None:
+    """Raise CommandError if `format` must not make a new directory. `credentials` is its option."""
+    caller = caller_for(cluster, path, credentials)
+    if credentials is not None and caller.problem:
+        raise unusable_credentials(caller.problem, f"give --credentials the directory with the files of {node.name}")
+    check_new_directory(ask_nodes(cluster, node, path, caller), "formatting", "give its directory with --credentials")
 
 
-def check_first_start(cluster: ClusterFile, node: ClusterNode, path: Path, tls: Sequence[Path] | None = None) -> None:
-    """Raise RefusedError if the node had data, because the other nodes would refuse it with a new directory."""
-    check_never_ran(find_lost_data(cluster, node, path, tls), "formatting")
+def ask_peers(
+    cluster: ClusterFile, node: ClusterNode, path: Path, credentials: Path | None = None
+) -> Iterable[PeerRecord]:
+    """Return what the other nodes than `node` have, as far as they answer or are on this machine."""
+    return _remains(cluster, node, path, credentials).peer_records.values()
 
 
-def ask_peers(cluster: ClusterFile, node: ClusterNode, path: Path) -> Iterable[PeerRecord]:
-    """Return what the other voters than `node` have, as far as they answer or are on this machine."""
-    return find_lost_data(cluster, node, path).peer_records.values()
+def _remains(cluster: ClusterFile, node: ClusterNode, path: Path, credentials: Path | None = None) -> LostData:
+    return ask_nodes(cluster, node, path, caller_for(cluster, path, credentials)).lost
 
 
 def lost_while_running(lost: DataDirLost, identity: NodeIdentity) -> CommandError:
@@ -120,7 +100,7 @@ def lost_while_running(lost: DataDirLost, identity: NodeIdentity) -> CommandErro
     what = f"the data directory {path} was {{}} while {identity.node_name} ran"
     if is_without_data(path):
         found = cluster_beside(path) or cluster_of(identity, path)
-        reason, advice = no_data_advice(path, None if found is None else find_lost_data(*found, path), ran=True)
+        reason, advice = no_data_advice(path, None if found is None else _remains(*found, path), ran=True)
         return NotFound(
             what.format("emptied" if path.exists() else "moved or deleted"), reason, advice, code="E_DATA_DIR"
         )
@@ -135,21 +115,5 @@ def lost_while_running(lost: DataDirLost, identity: NodeIdentity) -> CommandErro
 def no_data(path: Path, what: str, code: str) -> NotFound:
     """Return the error for a node that cannot start because its data directory `path` is missing or empty."""
     found = cluster_beside(path)
-    reason, advice = no_data_advice(path, None if found is None else find_lost_data(*found, path))
+    reason, advice = no_data_advice(path, None if found is None else _remains(*found, path))
     return NotFound(what, reason, advice, code=code)
-
-
-def _directories(nodes: list[ClusterNode]) -> list[Path]:
-    return [node.data_dir for node in nodes if node.data_dir is not None]
-
-
-def _find_trust(directories: Sequence[Path]) -> "TlsConfig | None":
-    """Return the first usable credentials in these directories; None: nodes with TLS will not answer."""
-    for tls in directories:
-        try:
-            if tls.exists():
-                return load_tls_config(tls)
-        except (CredentialsError, OSError):
-            # Another node's files may belong to another user.
-            continue
-    return None

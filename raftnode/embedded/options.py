@@ -15,13 +15,15 @@ from raftnode.config.settings import SETTINGS, NodeSettings, read_values, unknow
 from raftnode.core.errors import SerializationError
 from raftnode.daemon.join import JoinRequest, join
 from raftnode.daemon.loop import new_event_loop
-from raftnode.daemon.start_check import check_first_start, open_security
+from raftnode.daemon.start_check import open_security
 from raftnode.daemon.startup import check_machine, open_data_dir
 from raftnode.daemon.tls.files import TlsFiles
 from raftnode.daemon.tls.security import OFF
 from raftnode.machine.protocol import StateMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.provisioning.format import existing_identity, format_node
+from raftnode.provisioning.lost_data import check_never_ran
+from raftnode.provisioning.peer_query import Caller, ask_nodes
 from raftnode.storage.data_dir import DataDir, read_boots
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire.address import normal_address, parse_address, parse_member_address, parse_node_name, split_endpoints
@@ -152,7 +154,10 @@ class NodeOptions:
             files = TlsFiles(path, cluster.name, own.name, directory=self.credentials)
             with asyncio.Runner(loop_factory=new_event_loop) as runner:
                 security = runner.run(open_security(files, settings, settings.listen or own.address))
-            check_first_start(cluster, own, path, [] if security.mode == OFF else [files.directory])
+            caller = Caller()
+            if security.mode != OFF:
+                caller.add(files.directory)
+            check_never_ran(ask_nodes(cluster, own, path, caller).lost, "formatting")
 
         cluster = ClusterFile(self.path, name, derived_id(name, nodes), "", nodes)
         format_node(cluster, self.name, self.path, check, self.machine.as_tuple())

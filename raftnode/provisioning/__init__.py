@@ -3,5 +3,6 @@
 format.py      writes a new data directory
 claim.py       decides whether an existing directory is a given member's
 lost_data.py   decides whether a node without data may be formatted; peer_records.py reads its neighbors
+peer_query.py  asks the running nodes for that decision, and explains their refusals
 ownership.py   explains a denied permission by the owners of files
 """

@@ -1,6 +1,6 @@
 """Decides whether a data directory is that of the member that `raftnode format` or `raftnode join` names.
 
-Both may run before every start. A member's names and ids never change, but its address, its kind and the other members
+Both may be repeated at any time. A member's names and ids never change, but its address, its kind and the other members
 do. So these count only until its first start, when a difference is a mistake of the bootstrap.
 """
 

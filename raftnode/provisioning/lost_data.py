@@ -77,6 +77,13 @@ class LostData:
     """The members according to the running nodes, because the file may be older; empty: none with data answered."""
     needs_tls: bool = False
     """Whether a running node admits only callers with credentials."""
+    credentials: Path | None = None
+    """The directory with the node's TLS files, if they are not in its data directory."""
+
+    @property
+    def tls_directory(self) -> Path:
+        """Where the node's TLS files belong."""
+        return self.credentials or self.path / data_files.TLS
 
     @property
     def others(self) -> list[ClusterNode]:
@@ -174,9 +181,11 @@ class LostData:
     def _come_back(self, members: Sequence[ClusterNode]) -> str:
         node = next((member for member in self.members if member.name == self.node.name), self.node)
         steps = [join_command([member.address for member in members], node.name, node.address, self.path)]
+        if self.credentials is not None:
+            steps[0] += f" --credentials {quote(self.credentials)}"
         if self.is_member:
             steps.insert(0, f"raftctl member remove {quote(node.name)} --yes {self._options(members)}")
-        if self.needs_tls and not os.path.exists(tls := self.path / data_files.TLS):
+        if self.needs_tls and not os.path.exists(tls := self.tls_directory):
             make = f"on the machine that has the CA: raftctl tls node {quote(node.name)}"
             steps.insert(0, f"put its certificate into {quote(tls)} ({make})")
         where = "" if self.cluster.is_on_one_machine else ", on its machine"
@@ -187,7 +196,7 @@ class LostData:
     def _options(self, nodes: Sequence[ClusterNode]) -> str:
         """Return the options with which raftctl reaches these nodes from the lost node's machine."""
         endpoints = f"-e {quote(','.join(node.address for node in nodes))}"
-        return f"{endpoints} --credentials {quote(self.path / data_files.TLS)}" if self.needs_tls else endpoints
+        return f"{endpoints} --credentials {quote(self.tls_directory)}" if self.needs_tls else endpoints
 
 
 def lost_data(
@@ -239,12 +248,14 @@ def no_data_advice(path: Path, lost: LostData | None, *, ran: bool = False) -> t
     if ran:
         return "the node stopped, because its data is lost", f"{back}; if that is impossible, {AS_NEW_MEMBER}"
     name = "NAME" if lost is None else lost.node.name
-    make = f"raftnode format --cluster-file cluster.toml --name {quote(name)} --data-dir {quote(str(path))}"
+    options = f"--cluster-file cluster.toml --name {quote(name)} --data-dir {quote(str(path))}"
+    make = f"raftnode format {options}"
     way: str = advise_shell("the cluster has never run, so format it", make)
     if lost is None or not lost.peer_records:
         # No other node says whether the cluster has run.
         way = f"{MOUNT}; if the node had data there, {AS_NEW_MEMBER}"
         way += advise_shell("; only for a cluster that has never run, format it", make)
+    way += advise_shell("; in a boot script, use the boot line instead", f"raftnode run {options}")
     return "a node needs a directory that was formatted for it", way
 
 

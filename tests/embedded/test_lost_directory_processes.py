@@ -16,7 +16,7 @@ from tests.support.processes import READY_SECONDS
 
 @pytest.fixture(autouse=True)
 def _wait_for_slow_members(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftnode.daemon.start_check.PEER_QUERY_TIMEOUT_S", READY_SECONDS)
+    monkeypatch.setattr("raftnode.provisioning.peer_query.PEER_QUERY_TIMEOUT_S", READY_SECONDS)
 
 
 async def start(nodes: Nodes, name: str, **options: Any) -> Node[Counters]:

@@ -20,7 +20,8 @@ raftctl tls init
 for node in $(raftctl cluster list -f cluster.toml -o name); do
   raftctl tls node "$node"
   # With exit code 6, the cluster has run, and the error says how this node joins it. The others must start all the same.
-  raftnode format --cluster-file cluster.toml --name "$node" --data-dir "data/$node" || [ $? = 6 ]
+  raftnode format --cluster-file cluster.toml --name "$node" --data-dir "data/$node" --credentials "pki/$node" ||
+    [ $? = 6 ]
   install -d -m 700 "data/$node/tls"
   install -m 600 "pki/$node"/* "data/$node/tls"
 done

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.exports.export_sources import snapshot_file
-from raftctl.local.cluster_files import find_lost_data, is_surely_here, load_cluster_file
+from raftctl.local.cluster_files import caller_here, is_surely_here, load_cluster_file
 from raftctl.offline.data_dir import storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
@@ -21,7 +21,7 @@ from raftnode.cli_common.errors import InternalError, RefusedError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.provisioning.format import leave_template
-from raftnode.provisioning.lost_data import check_never_ran
+from raftnode.provisioning.peer_query import ask_nodes, check_new_directory
 from raftnode.storage.data_dir import DataDirError
 from raftnode.storage.inspect import StorageError
 from raftnode.storage.restore import check_unused
@@ -49,7 +49,8 @@ def restore(
 
     Follow RESTORE A BACKUP BY HAND in raft-operations(7). The nodes of the cluster file become the voters, and sessions
     are kept, so a write in the snapshot is not applied again. If the command fails, it leaves nothing in the directory.
-    It refuses a node that lost its data after the new cluster's start.
+    It refuses a node that lost its data after the new cluster's start, and stops if a node of the file refuses to
+    answer. It asks with the certificate in the directory's tls, or with that in RAFTCTL_CREDENTIALS.
 
     Standard input or a pipe is first checked and copied to TMPDIR or /tmp, which needs as much space as SNAPSHOT.
 
@@ -78,7 +79,8 @@ def restore(
     with snapshot_file(file) as source, opened(source) as (stored, chunks):
         _check_cluster(ctx, cluster, stored.cluster_id)
         _check_unused(path)
-        check_never_ran(find_lost_data(cluster, node, Path(path)), "restoring")
+        findings = ask_nodes(cluster, node, Path(path), caller_here(cluster, Path(path)), own_address=True)
+        check_new_directory(findings, "restoring", "set RAFTCTL_CREDENTIALS to its directory")
         sha256 = sha256_of(source)
         level = level_of(stored, name_of(file))
         machine = machine_of(stored)

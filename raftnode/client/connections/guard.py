@@ -118,7 +118,7 @@ class ClusterGuard:
                 own = f"this client is {__version__}, and speaks version {PROTOCOL_VERSION}"
                 raise UnknownProtocol(address, f"{answer.reason}; {own}")
             failure = ConnectionFailed(address, f"refused the connection: {answer.reason}")
-            failure.waiting = answer.waiting
+            failure.is_rejected, failure.waiting = True, answer.waiting
             raise failure
         if self._any_cluster:
             return answer

@@ -35,6 +35,7 @@ def answer_with(monkeypatch: pytest.MonkeyPatch, answers: Answers[StatusResult])
     """Stand in for the nodes on other machines."""
     for module in ("raftctl.local.cluster_files", "raftnode.client.dispatch.leader_search"):
         monkeypatch.setattr(f"{module}.ask_all", lambda *_, **__: answers)
+    monkeypatch.setattr("raftnode.provisioning.peer_query.run_round", lambda *_, **__: answers)
 
 
 def test_init_writes_the_file_and_formats_the_directories(made: Path) -> None:

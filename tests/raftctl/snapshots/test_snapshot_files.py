@@ -30,7 +30,9 @@ from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli, Outcome
 from tests.raftctl.data_dirs import OLD_CLUSTER, flip, log_entries, make_data_dir, make_snapshot
 from tests.raftctl.scripted import SnapshotNode
+from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, HANG_UP, FakeCluster, FakeNode, Reply, make_status
+from tests.support.processes import free_ports
 
 
 @pytest.fixture
@@ -462,6 +464,29 @@ def test_restore_refuses_a_member_that_lost_its_data(
             assert got.code == 6
             assert "m2 has lost its data: restoring is for a cluster that has never run  [E_LOST_DATA" in got.err
     assert not (tmp_path / "m2").exists()
+
+
+@pytest.mark.parametrize("where", ["data/tls", "outside"])
+@pytest.mark.parametrize(("met", "code"), [("", 0), ("instance", 6)])
+def test_restore_stops_at_a_refusal_and_asks_with_the_nodes_certificate(
+    snapshot: Path, tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch, where: str, met: str, code: int
+) -> None:
+    """snapshot restore: as on separate machines, the file names no data directories."""
+    members = [wire.MemberStatus(n, f"m{n}", "", "voter", instance_id=met * (n == 2)) for n in (1, 2)]
+    status = make_status(1, members, cluster_id="new-cluster", last_log_index=60)
+    tls = authority().issue(tmp_path / "tls-m1", "raft://demo/node/m1")
+    with FakeNode(lambda request: wire.StatusResult(request.id, status), credentials=tls) as node:
+        text = '[cluster]\nname = "demo"\nid = "new-cluster"\n'
+        for n, address in enumerate((node.address, f"127.0.0.1:{free_ports(1)[0]}"), 1):
+            text += f'[[node]]\nid = {n}\nname = "m{n}"\naddress = "{address}"\n'
+        (tmp_path / "new.toml").write_text(text)
+        restore = f"snapshot restore {snapshot} -f {tmp_path / 'new.toml'} --name m2 --data-dir {tmp_path / 'data'}"
+        got = cli(restore)
+        assert (got.code, got.error, (tmp_path / "data").exists()) == (9, "E_TLS_REQUIRED", False)
+        authority().issue(tmp_path / where, "raft://demo/node/m2")
+        if where == "outside":
+            monkeypatch.setenv("RAFTCTL_CREDENTIALS", str(tmp_path / where))
+        assert cli(restore).code == code
 
 
 def test_restore_takes_a_snapshot_that_does_not_name_its_cluster(tmp_path: Path, cluster_file: Path, cli: Cli) -> None:
