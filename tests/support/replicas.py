@@ -222,6 +222,8 @@ class Node:
         self.level = FEATURE_LEVEL
         """The newest feature level that its version knows. With 1 it behaves as 0.1.0 does, from the next start on."""
         self.replica: Replica | None = None
+        self.process = Process()
+        self.data_dir: DataDir | None = None
         self.storage: Wal | None = None
         self.failure: BaseException | None = None
         self.links: dict[int, bool] = {}
@@ -283,7 +285,7 @@ class Node:
         self.failure = self.seen = None
         self.links = {}
         self.fs.on_call = self._note_call
-        data_dir = DataDir.open(DATA, self.fs)
+        data_dir = self.data_dir = DataDir.open(DATA, self.fs)
         if data_dir.identity.level > self.level:
             data_dir.close()
             raise DataDirError(DATA, "identity.json has format 2", "run a newer version", is_newer_format=True)
@@ -307,7 +309,7 @@ class Node:
             transport=transport,
             events=self._open_events(data_dir),
             data_dir=data_dir,
-            process=Process(),
+            process=self.process,
             clock=self.clock,
             wall_clock=self.wall_clock,
             rng=random.Random(self.cluster.rng.getrandbits(32)),
@@ -610,10 +612,11 @@ class Cluster:
         room_bytes: int = 0,
         changes_max: int = CHANGES_MAX,
         unrecorded: Container[str] = (),
+        clock: Clock | None = None,
     ) -> None:
         self.seed = seed
         self.rng = random.Random(seed)
-        self.clock = Clock(1000.0)
+        self.clock = clock or Clock(1000.0)
         self.network: Network[Frame] = Network(
             self.clock, self._deliver, delay=(DELAY_SECONDS, DELAY_SECONDS), rng=self.rng
         )
@@ -644,9 +647,8 @@ class Cluster:
         self.on_event: Callable[[Event], None] | None = None
         """Told of each event before it happens."""
         self._events_at_once = 0
-        configuration = first_configuration(range(1, voters + 1))
         for node in range(1, voters + 1):
-            self.format(node, configuration, "voter")
+            self.format(node, first_configuration(range(1, voters + 1)), "voter")
         for found in self.nodes.values():
             found.start()
 

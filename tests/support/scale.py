@@ -41,6 +41,9 @@ LOCK_SEEDS = counted(2, 300)
 LEASE_SEEDS = counted(3, 200)
 """Upgrades to feature level 4, with leases and etcd's transactions, while nodes fail (tests/simulation/leases.py)."""
 
+BOOT_STORIES = counted(18, 600)
+"""Machines that all run the boot line, while files, disks and links change (tests/simulation/boot)."""
+
 LOCK_MODEL_STATES = scaled(2_000, 1_000_000)
 """States of each model of the rules for locks (tests/simulation/lock_models.py). The deep run needs fewer for all."""
 
@@ -133,6 +136,9 @@ FAULT_ROUNDS = counted(1, 3)
 
 GATEWAY_FAULT_CYCLES = scaled(1, 4)
 """How often each kind of fault happens in one round of tests/gateway/test_faults_processes.py."""
+
+BOOT_PROCESS_STORIES = counted(2, 20)
+"""Stories of the boot line on real processes, half of them with TLS (tests/faults/test_boot_processes.py)."""
 
 KILLS = scaled(5, 30)
 """How many times one round of tests/faults/test_kill_processes.py kills nodes."""
