@@ -15,7 +15,6 @@ from raftnode.wire.client import NodeStatus
 from raftnode.wire.tolerance import MemberState
 
 SPLIT: Final = "cluster.split"
-SPLIT_ERROR: Final = "E_TWO_CLUSTERS"
 
 SPLIT_ADVICE: Final = (
     "stop the clients, and keep all members and their data, because each cluster may have writes that the other lacks: "

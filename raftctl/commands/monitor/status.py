@@ -14,7 +14,6 @@ from raftctl.cluster.gateway_summary import gateways_of, with_gateways
 from raftctl.cluster.health import view_of
 from raftctl.cluster.problems import Problem
 from raftctl.cluster.quota import quota_problems
-from raftctl.cluster.split import SPLIT_ADVICE, SPLIT_ERROR, describe_side, split_headline
 from raftctl.cluster.status_report import status_report
 from raftctl.cluster.view import DOWN, View
 from raftctl.cluster.waiting import outsider_problems
@@ -22,7 +21,6 @@ from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import positive_duration
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import ConditionFalse
 
 if TYPE_CHECKING:
     from raftctl.cluster.gateway_health import Gateway
@@ -49,8 +47,8 @@ def status(
     node, COMMIT is the last entry that the leader knows to be in its log. SEEN is the time since its last contact with
     the leader. An unknown number is `-`.
 
-    The command succeeds if any node with data answers; for a verdict, use `cluster health` or `wait`. But it fails if
-    it finds two clusters with one name: with 3, or with 2 if the endpoints could mean either.
+    The command succeeds if any node with data answers; for a verdict, use `cluster health` or `wait`. If the
+    endpoints could mean either of two clusters, the exit code is 2.
 
     --watch shows the screen of `raftctl top`, or JSON lines in a pipe.
 
@@ -94,12 +92,7 @@ def status(
     Example: raftctl status --watch=5s
     """
     if watch is None:
-        view, gateways, report = fetch(ctx)
-        if view.rivals:
-            ctx.output.emit(report)
-            sides = "; ".join(map(describe_side, view.rivals))
-            raise ConditionFalse(split_headline(view.rivals), sides, SPLIT_ADVICE, code=SPLIT_ERROR)
-        show(ctx, (view, gateways, report), ctx.output.emit)
+        show(ctx, fetch(ctx), ctx.output.emit)
     elif (screen := ctx.output.screen()) is not None:
         from raftctl.commands.monitor.live_screen import draw_live
 

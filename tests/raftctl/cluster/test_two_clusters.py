@@ -49,7 +49,7 @@ def test_all_endpoints_that_show_both_clusters_say_so(
     for order, command in itertools.product(orders, ("status", "doctor", "cluster health")):
         got = cli(command, "-e", ",".join(nodes.nodes[node].address for node in order))
         said = " ".join((got.out + got.err).split())
-        assert got.code in (2, 3), said
+        assert got.code in ((0, 2) if command == "status" else (2, 3)), said
         assert "two clusters" in said
         assert "leads n1, last index 900" in said
         assert "n2 and n3, last index 0" in said
@@ -60,7 +60,7 @@ def test_all_endpoints_that_show_both_clusters_say_so(
 def test_programs_get_both_clusters(cli: Cli, nodes: FakeCluster) -> None:
     split(nodes, "beef", 2, lists_founder=True)
     got = cli("status -o json -e", nodes.endpoints)
-    assert (got.code, got.error, got.json["health"]) == (3, "E_TWO_CLUSTERS", "degraded")
+    assert (got.code, got.json["health"]) == (0, "degraded")
     sides = [(side["id"], side["members"], side["last_log_index"]) for side in got.json["clusters"]]
     assert sides == [("beef", ["n1"], 900), (CLUSTER_ID, ["n1", "n2", "n3"], 0)]
     (finding,) = cli("doctor -o json -e", nodes.endpoints).json["findings"]
@@ -70,7 +70,7 @@ def test_programs_get_both_clusters(cli: Cli, nodes: FakeCluster) -> None:
 def test_the_other_leader_is_found_through_its_follower(cli: Cli, nodes: FakeCluster) -> None:
     split(nodes, "beef", 2, lists_founder=True)
     got = cli("status --cluster-id beef -e", f"{nodes.nodes[1].address},{nodes.nodes[2].address}")
-    assert got.error == "E_TWO_CLUSTERS"
+    assert "two clusters have the name" in got.err
 
 
 def leading(node: int, term: int, states: dict[int, str | None], **fields: Any) -> NodeStatus:
