@@ -80,6 +80,11 @@ def restore(
         _check_cluster(ctx, cluster, stored.cluster_id)
         _check_unused(path)
         findings = ask_nodes(cluster, node, Path(path), caller_here(cluster, Path(path)), own_address=True)
+        if dry_run and findings.refusals:
+            # Scripts check a backup in this way before they put the certificate in place.
+            refusing = ", ".join(refusal.address for refusal in findings.refusals)
+            ctx.note(f"warning: {refusing} refused to answer; without --dry-run, that stops the command")
+            findings = findings._replace(refusals=())
         check_new_directory(findings, "restoring", "set RAFTCTL_CREDENTIALS to its directory")
         sha256 = sha256_of(source)
         level = level_of(stored, name_of(file))

@@ -483,6 +483,8 @@ def test_restore_stops_at_a_refusal_and_asks_with_the_nodes_certificate(
         restore = f"snapshot restore {snapshot} -f {tmp_path / 'new.toml'} --name m2 --data-dir {tmp_path / 'data'}"
         got = cli(restore)
         assert (got.code, got.error, (tmp_path / "data").exists()) == (9, "E_TLS_REQUIRED", False)
+        checked = cli(f"{restore} --dry-run")
+        assert (checked.code, "refused to answer" in checked.err) == (0, True)
         authority().issue(tmp_path / where, "raft://demo/node/m2")
         if where == "outside":
             monkeypatch.setenv("RAFTCTL_CREDENTIALS", str(tmp_path / where))
