@@ -75,13 +75,12 @@ class BootMachines:
         return (self._path / name / "data" / data_files.IDENTITY).exists()
 
     def wait_for(self, what: str, condition: Callable[[Found], object]) -> Found:
-        """Ask the running nodes until `condition` holds for their answers. Fail as soon as one of them exits."""
+        """Ask all nodes until `condition` holds for their answers. Fail as soon as one of them exits."""
         deadline = Deadline(PATIENCE)
         while True:
             for name, process in self._processes.items():
                 assert process.poll() is None, f"{name} exits with {process.returncode}"
-            running = [self.addresses[name] for name in self._processes]
-            found = ask_all(running, GetStatus(0), Deadline(10.0), trust=self.trust)
+            found = ask_all(self.addresses.values(), GetStatus(0), Deadline(10.0), trust=self.trust)
             if condition(found):
                 return found
             assert deadline.pause(), f"timed out: {what}"
