@@ -434,6 +434,8 @@ class MemberOperation(msgspec.Struct, frozen=True, array_like=True, gc=False):
     node_id: Number = 0
     name: str = ""
     address: str = ""
+    unless_demoted: bool = False
+    """For PROMOTE: change nothing if the member was ever demoted. Nodes before 0.7.0 ignore it."""
 
 
 OPERATIONS_MAX: Final = 100

@@ -57,12 +57,12 @@ FIXED: list[tuple[Request[Any], str]] = [
     (GetEvents(7, "1:4411", "member.*", 5, 1000), "962007a6313a34343131a86d656d6265722e2a05cd03e8"),
     (
         ChangeMembers(7, [MemberOperation(MemberAction.ADD_LEARNER, 0, "n4", "h:1")], True, True),
-        "9728079194ab6164645f6c6561726e657200a26e34a3683a31c3c300a0",
+        "9728079195ab6164645f6c6561726e657200a26e34a3683a31c2c3c300a0",
     ),
-    (ChangeMembers(7, [MemberOperation(MemberAction.REMOVE, 3)]), "9728079194a672656d6f766503a0a0c2c200a0"),
+    (ChangeMembers(7, [MemberOperation(MemberAction.REMOVE, 3)]), "9728079195a672656d6f766503a0a0c2c2c200a0"),
     (
         ChangeMembers(7, [MemberOperation(MemberAction.PROMOTE, 4)], wait_ms=1000),
-        "9728079194a770726f6d6f746504a0a0c2c2cd03e8a0",
+        "9728079195a770726f6d6f746504a0a0c2c2c2cd03e8a0",
     ),
     (TransferLeadership(7), "94290700c2"),
     (TransferLeadership(7, 2, True), "94290702c3"),
@@ -88,6 +88,11 @@ def test_a_request_has_the_bytes_that_it_always_had(request_: Request[Any], body
 def test_a_renewal_of_an_earlier_client_has_no_leases() -> None:
     """Earlier nodes skip the field, as they do with every field that they do not know."""
     assert decode_request(bytes.fromhex("9319079192c4016b09")) == KeepAlive(7, [(b"k", 9)])
+
+
+def test_a_promotion_of_an_earlier_client_has_no_condition() -> None:
+    earlier = decode_request(bytes.fromhex("9728079194a770726f6d6f746504a0a0c2c2cd03e8a0"))
+    assert earlier == ChangeMembers(7, [MemberOperation(MemberAction.PROMOTE, 4)], wait_ms=1000)
 
 
 def test_every_request_is_in_the_table_of_fixed_bytes_and_has_an_answer() -> None:

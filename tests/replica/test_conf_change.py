@@ -242,3 +242,16 @@ def test_a_drained_member_stays_so_when_it_moves_or_gets_a_vote() -> None:
         configuration = planned([change], status(configuration, {2, 3, 4}, {4}), force=False).target
     assert member_context(configuration, 4) == MemberContext("n4", "h:9", drained=True)
     assert kind_of(configuration, 4) == "voter"
+
+
+def test_a_members_own_request_for_a_vote_does_not_undo_a_demotion() -> None:
+    """It may have been under way while an operator promoted and demoted the member."""
+    own_request, everyone = MemberOperation(MemberAction.PROMOTE, 3, unless_demoted=True), {1, 2, 3}
+
+    def after(configuration: Configuration, operation: MemberOperation) -> Configuration:
+        return plan_change([operation], status(configuration, everyone, {3}), everyone, force=False).target
+
+    voter = after(first_configuration([1, 2], [3]), own_request)
+    demoted = after(after(voter, MemberOperation(MemberAction.DEMOTE, 3)), MemberOperation(MemberAction.DRAIN, 3))
+    assert (voter.voters, after(demoted, own_request).voters) == ((1, 2, 3), (1, 2))
+    assert after(demoted, promote(3)).voters == (1, 2, 3)

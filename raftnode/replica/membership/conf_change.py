@@ -195,7 +195,7 @@ def _change(
         case _ if not is_member:
             raise MemberUnknown(f"node {node} is not a member of this cluster")
         case MemberAction.PROMOTE:
-            if node in configuration.voters:
+            if node in configuration.voters or (operation.unless_demoted and known.demoted):
                 return None
             if not force and node in configuration.learners:
                 _require_caught_up(node, configuration, status, up)

@@ -35,6 +35,8 @@ class History(Observer):
         """The index of each member's demotion."""
         self.votes_asked: Counter[int] = Counter()
         """How many requests to promote each member have had no effect so far."""
+        self.operator_promotes: Counter[int] = Counter()
+        """How many of the operator's requests to promote each member may still arrive."""
         self.removed_by_operator: set[int] = set()
         self.removed_by_line: set[int] = set()
         """Like `removed_by_operator`, the members whose removal was requested."""
@@ -78,8 +80,7 @@ class History(Observer):
             assert self.votes_asked[node], f"{name} gets a vote that nobody has asked for"
             self.votes_asked[node] -= 1
             if self.demoted.pop(node, None):
-                # A request has no condition, so one that was under way still works. `Rules.asks()` forbids later ones.
-                self._site.note("a late request undoes a demotion", name)
+                assert self.operator_promotes[node], f"a late request of {name} undoes its demotion"
             assert self._site.kinds[name] == "voter", f"{name} has a vote, but no file lists it as a voter"
             self._awaited.discard(name)
         for node in set(before.voter_union()) & set(after.learners):

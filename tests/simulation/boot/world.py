@@ -202,9 +202,12 @@ class World:
             history.removed_by_operator.add(node)
         if action is MemberAction.PROMOTE:
             history.votes_asked[node] += 1
+            history.operator_promotes[node] += 1
         await self._tasks.sleep(pause)
         request = ChangeMembers(0, [MemberOperation(action, node)])
         answer = await self.site.call_leader(OUTSIDE, asked.address, request, 3.0, history.cluster_id)
+        if action is MemberAction.PROMOTE and not isinstance(answer, Failed | str):
+            history.operator_promotes[node] -= 1
         self.site.note(f"member {action.value}", f"{name}={node}: {answer if isinstance(answer, Failed | str) else ''}")
 
     async def _promote_and_demote(self, name: str) -> None:
