@@ -15,7 +15,7 @@ from typing import Final, TypeVar
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.membership import find_leader
-from raftnode.client.deadline import Deadline
+from raftnode.client.deadline import TRY_S_MIN, Deadline
 from raftnode.client.dispatch.fanout import HEAD_START_S, Answers, Round
 from raftnode.client.dispatch.network import ClientNetwork
 from raftnode.client.errors import (
@@ -193,17 +193,22 @@ class KnownNodes:
             guard.on_left_out(f"asking cluster {guard.cluster_id} without {left_out}, where another cluster answers")
         if probe:
             await self._ask_foreign_ids(found, deadline)
-        self._remember(found)
+        self._remember(found, is_cut_short=deadline.passed and deadline.seconds < TRY_S_MIN)
         return found
 
-    def _remember(self, found: StatusAnswers) -> None:
-        """Keep what a survey found. If no node answered, it may only have run out of time."""
+    def _remember(self, found: StatusAnswers, *, is_cut_short: bool) -> None:
+        """Keep what a survey found. If no node answered, it may only have run out of time.
+
+        The last survey of a call may have had no time for a handshake. A waiting node must then not look hung.
+        """
         self._has_answered = self._has_answered or bool(found.answers)
         stopped = {address for address, failure in found.failures.items() if failure.refused}
         earlier = {address: status for address, status in self._statuses.items() if address not in stopped}
         # New dictionaries, because another thread may be reading the old ones.
         self._statuses = {address: answer.status for address, answer in found.answers.items()} or earlier
         failures, known = self._failures | found.failures, self._known
+        if is_cut_short:
+            failures |= {address: failure for address, failure in self._failures.items() if failure.waiting}
         self._failures = {a: f for a, f in failures.items() if a in known and a not in found.answers}
         self._note_reached(found.answers)
 

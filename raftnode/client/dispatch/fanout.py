@@ -94,7 +94,7 @@ class Answers(Generic[T]):
     @property
     def denial(self) -> ConnectionDenied | None:
         """The first refusal between a node and this client; None if any node answered, because then some nodes work."""
-        if self.answers or self.failed:
+        if self.answers or self.failed or self.waiting:
             return None
         return next((f for f in self.failures.values() if isinstance(f, ConnectionDenied)), None)
 

@@ -1,12 +1,22 @@
 """What the commands say about nodes without data, and about a new cluster that waits for its voters."""
 
+from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
 
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.blocking import run
+from raftnode.client.dispatch.discovery import KnownNodes
+from raftnode.client.dispatch.fanout import Answers
+from raftnode.client.errors import ConnectionFailed
 from raftnode.wire.client import ErrorCode, Failed, GetStatus, StatusResult, Write
+from raftnode.wire.hello import Waiting
 from tests.raftctl.conftest import Cli
+from tests.support.certificates import authority
 from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode, Reply
 
 
@@ -87,3 +97,22 @@ def test_a_new_cluster_says_for_which_voters_it_waits(cli: Cli, command: str, co
     assert "accepts no writes until n2 and n3 have joined as voters" in said
     assert "delete them from the cluster file on every machine" in said
     assert "tolerates no failure" not in said
+
+
+def test_a_node_with_other_credentials_does_not_hide_the_waiting_ones(cli: Cli, tmp_path: Path) -> None:
+    tls = authority().issue(tmp_path / "n2", "raft://demo/node/n2")
+    with FakeNode(lambda _request: HANG_UP) as waiting, FakeNode(lambda _request: HANG_UP, credentials=tls) as other:
+        waiting.wait_for_data("n1", "n2 may have data", "start all nodes of the file")
+        got = cli("status -e", f"{waiting.address},{other.address}")
+    assert (got.code, "n1 is waiting" in got.err, other.address in got.err) == (4, True, True)
+
+
+def test_a_last_attempt_without_time_does_not_make_a_waiting_node_look_hung() -> None:
+    waits = ConnectionFailed("n1:1", "it waits")
+    waits.waiting = Waiting("n1", "demo", "run", "")
+    network = Mock(guard=ClusterGuard())
+    network.ask_all = AsyncMock(side_effect=[Answers([waits]), Answers([ConnectionFailed("n1:1", "it may hang")])])
+    nodes = KnownNodes(["n1:1"], network, explain_s=0)
+    run(nodes.survey(Deadline(5)))
+    run(nodes.survey(Deadline(0)))
+    assert run(nodes.no_leader(Deadline(0), "")).failures == {"n1:1": waits}
