@@ -8,6 +8,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Final
 
+from raftctl.cluster.waiting import WAITING
 from raftctl.diagnosis.damage import CHECK_DISK
 from raftctl.diagnosis.findings import (
     AT_AUTHORITY,
@@ -105,6 +106,11 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         text, command = directory.foreign
         runs = directory.process is not None and directory.process.process is not None
         yield Finding(Severity.WARNING if runs else Severity.CRITICAL, "directory.owner", name, text, command)
+    if directory.waiting is not None:
+        reason, wanted = directory.waiting
+        text = f"the node of {content.data_dir} is waiting without data: {reason}"
+        yield Finding(Severity.CRITICAL, WAITING, name, text, "lsblk -f", evidence=(wanted,) if wanted else ())
+        return
     if directory.missing is not None:
         state = "has no data" if os.path.isdir(content.data_dir) else "does not exist"
         by_hand = [*directory.missing]

@@ -15,6 +15,7 @@ from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError, read_values
 from raftnode.config.tls_path import tls_dir_of
+from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S
 from raftnode.provisioning.ownership import chown_command, denials_explained, describe_foreign, foreign_file
 from raftnode.storage.data_dir import read_identity
 from raftnode.storage.event_files import EventFiles
@@ -124,6 +125,8 @@ class NodeDirectory:
     """Whether `settings_problem` is about access.toml."""
     past_damage: tuple[str, ...] = ()
     """Damage that costs only the retained past."""
+    waiting: tuple[str, str] | None = None
+    """If a node waits on the empty directory: why, and what to do."""
 
 
 def read_node_directory(data_dir: str) -> NodeDirectory:
@@ -131,12 +134,13 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
 
     Raises CommandError or PermissionError if this user may not read it.
     """
-    foreign, missing = _find_foreign(data_dir), None
+    foreign, missing, waiting = _find_foreign(data_dir), None, None
     try:
         with storage_errors():
             content = read_survivor(data_dir, UncachedFilesystem())
             if content.state == UNUSABLE:
                 missing = explain_missing_data(Path(data_dir))
+                waiting = None if missing is None else _ask_waiting_node(data_dir)
     except UsageError as error:
         if foreign is None:
             raise
@@ -171,7 +175,18 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
         obstacle,
         is_access_refused=has_settings and bool(settings_problem),
         past_damage=() if content.state == UNUSABLE else _find_past_damage(data_dir),
+        waiting=waiting,
     )
+
+
+def _ask_waiting_node(data_dir: str) -> tuple[str, str] | None:
+    from raftnode.daemon.reload import request_reload
+
+    try:
+        return request_reload(Path(data_dir), PEER_QUERY_TIMEOUT_S).waiting
+    except CommandError:
+        # No node waits there, or this user may not ask it. The finding is then about the empty directory.
+        return None
 
 
 def _find_past_damage(data_dir: str) -> tuple[str, ...]:

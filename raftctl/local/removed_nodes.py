@@ -17,10 +17,8 @@ from raftnode.client.dispatch.leader_search import ask_up_to_leader, settled_lea
 from raftnode.config import data_files
 from raftnode.config.cluster_file import NODE_ID_MAX, ClusterFile, ClusterNode
 from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S
-from raftnode.provisioning.peer_records import readable_identity
+from raftnode.provisioning.peer_records import has_recorded_removal, readable_identity
 from raftnode.storage.data_dir import NodeIdentity
-from raftnode.storage.event_files import EventFiles
-from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.inspect import DataDirError, DataDirReader, SerializationError, StorageError
 
 
@@ -63,7 +61,7 @@ def non_members(file: ClusterFile, nodes: Sequence[ClusterNode], trust: TlsConfi
         members = _Members(leader.commit_index, {m.id: m.name for m in leader.members}, NODE_ID_MAX)
         return [node for node in judged if members.lacks(node, identities[node])]
     newest = _newest_members(own)
-    return [n for n in judged if (newest and newest.lacks(n, identities[n])) or _was_refused(n.data_path)]
+    return [n for n in judged if (newest and newest.lacks(n, identities[n])) or has_recorded_removal(n.data_path)]
 
 
 def _newest_members(data_dirs: Iterable[str]) -> _Members | None:
@@ -83,9 +81,3 @@ def _committed_members(data_dir: str) -> _Members | None:
         return None
     names = {member["id"]: member["name"] for group in members_record(found).values() for member in group}
     return _Members(committed, names, found.highest_id)
-
-
-def _was_refused(data_dir: str) -> bool:
-    """Return whether a node has recorded its removal."""
-    events = EventFiles(os.path.join(data_dir, data_files.EVENTS), RealFilesystem())
-    return any(event.type == "node.removed" for event in events.newest_first())

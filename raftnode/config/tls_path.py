@@ -23,3 +23,11 @@ def recorded_tls_dir(data_dir: str | os.PathLike[str]) -> Path | None:
 def tls_dir_of(data_dir: str | os.PathLike[str]) -> Path:
     """Return where to look for the TLS files of a data directory's node."""
     return recorded_tls_dir(data_dir) or Path(data_dir, data_files.TLS)
+
+
+def inherited_tls_dir(data_dir: Path) -> Path | None:
+    """Return the `--credentials` of a daemon's last start, unless its data directory has a certificate now.
+
+    Otherwise, a start without that option could turn TLS off.
+    """
+    return None if os.path.lexists(data_dir / data_files.TLS / "node.crt") else recorded_tls_dir(data_dir)

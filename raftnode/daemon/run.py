@@ -15,6 +15,7 @@ from raftnode.config import data_files
 from raftnode.config.memory_budget import memory_budget
 from raftnode.config.memory_limit import memory_limit
 from raftnode.config.settings import NodeSettings
+from raftnode.config.tls_path import inherited_tls_dir
 from raftnode.daemon.controls import Controls
 from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter, background_stderr
@@ -97,7 +98,6 @@ class Daemon:
 
     machine_id: MachineId | None = None
     runtime_type = Runtime
-    tls_directory: Path | None = None
     _controls: Controls
 
     def __init__(
@@ -108,6 +108,7 @@ class Daemon:
         self.machine = SessionMachine(KvMachine(changes_bytes_max=history_bytes))
         self._config, self._settings, self._log, self._pause_monitor = config, settings, log, pause_monitor
         self._data_dir = Path(data_dir.path)
+        self.tls_directory = inherited_tls_dir(self._data_dir)
         self._missing_ok = is_default(config, self._data_dir)
         self._supervisor = Supervisor(log)
         prepare_open_files()

@@ -1,5 +1,6 @@
 """Finds traces of a node whose data directory is gone, in the other data directories on this machine."""
 
+import os
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -17,6 +18,8 @@ from raftnode.storage.data_dir import (
     read_identity,
     read_instances,
 )
+from raftnode.storage.event_files import EventFiles
+from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.inspect import DataDirReader
 
 
@@ -36,6 +39,12 @@ def local_peer_records(cluster: ClusterFile, node: ClusterNode) -> dict[int, Pee
 def is_without_data(path: Path) -> bool:
     """Return whether a data directory is missing, or has at most settings and certificates."""
     return not any(exists(path / name) for name in (data_files.IDENTITY, data_files.WAL))
+
+
+def has_recorded_removal(data_dir: str) -> bool:
+    """Return whether the node of a directory has learned that it was removed from its cluster."""
+    events = EventFiles(os.path.join(data_dir, data_files.EVENTS), RealFilesystem())
+    return any(event.type == "node.removed" for event in events.newest_first())
 
 
 def cluster_beside(path: Path) -> tuple[ClusterFile, ClusterNode] | None:

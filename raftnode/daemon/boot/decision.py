@@ -27,6 +27,7 @@ from raftnode.wire.tolerance import MemberState
 FOUNDER_ID: Final = 1
 
 _ABSENT: Final = (MemberState.DOWN, MemberState.REJECTED)
+_IF_LOST: Final = "if the data of a majority is lost, see THE MAJORITY IS LOST in raft-operations(7)"
 _FORMAT_ONCE: Final = "only if the cluster has never run, run 'raftnode format' once on the machine of each voter"
 
 
@@ -109,7 +110,7 @@ def _form(file: ClusterFile, node: ClusterNode, me: Waiting, survey: Survey) -> 
         rule = "a file with an id" if file.given_id else "a file with one voter"
         silent = [_silence(other, survey) for other in others if other.address not in survey.waiting]
         reason = "; ".join([f"no node with data answers, and {rule} forms no cluster", *silent])
-        return Wait(reason, f"start the nodes that have data, or mount this node's volume; {_FORMAT_ONCE}")
+        return Wait(reason, f"start the nodes that have data, or mount this node's volume; {_FORMAT_ONCE}; {_IF_LOST}")
     answers = {other.name: survey.waiting.get(other.address) for other in others} | {node.name: me}
     doubts = [_doubt(each, answers[each.name], me, survey) for each in file.nodes]
     if any(doubts):
@@ -222,11 +223,9 @@ def _find_leader(statuses: Sequence[NodeStatus]) -> NodeStatus | Wait:
     if leaders:
         return Wait(f"{leaders[0]} has not confirmed the members yet", "if this lasts, run raftctl doctor")
     holders = name_list(sorted({status.node_name for status in statuses}))
-    return Wait(
-        f"the cluster exists, with data at {holders}, but no leader answers",
-        "start its other voters, or mount their volumes; if the data of a majority is lost, see THE MAJORITY IS LOST "
-        "in raft-operations(7)",
-    )
+    advice = "start its other voters, or mount their volumes, after stopping all waiting nodes that have --rejoin"
+    last_resort = _IF_LOST if any(status.last_log_index for status in statuses) else _FORMAT_ONCE
+    return Wait(f"the cluster exists, with data at {holders}, but no leader answers", f"{advice}; {last_resort}")
 
 
 def _addition(node: ClusterNode) -> MemberOperation:

@@ -8,13 +8,14 @@ from raftnode.cli_common.streams import occupy_standard_descriptors
 from raftnode.config import data_files
 from raftnode.config.cluster_file import read_outline
 from raftnode.config.settings import SettingsError
-from raftnode.daemon.boot.member import BootedDaemon
+from raftnode.daemon.boot.member import BootedDaemon, removed_error
 from raftnode.daemon.boot.waiting import BootLine, WaitingNode
 from raftnode.daemon.network.connection_limit import prepare_open_files
 from raftnode.daemon.run import node_log, run_node
 from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles
 from raftnode.provisioning.format import existing_identity, has_data
 from raftnode.provisioning.ownership import denials_explained
+from raftnode.provisioning.peer_records import has_recorded_removal
 
 
 def boot_node(
@@ -56,7 +57,7 @@ def _check_credentials(line: BootLine) -> None:
 
 
 def _check_identity(line: BootLine) -> None:
-    """Refuse the data of another node or cluster. Nothing else in the file stops a node that has data."""
+    """Refuse the data of another node or cluster, or of a removed member. Nothing else in the file stops a node."""
     identity = existing_identity(line.data_dir)
     if identity is None:
         # The directory has just vanished, which the start explains.
@@ -72,6 +73,8 @@ def _check_identity(line: BootLine) -> None:
         found = f"{line.cluster_file} has the name {outline.name}"
     elif outline is not None and outline.given_id not in ("", identity.cluster_id):
         found = f"{line.cluster_file} has the id {outline.given_id}"
+    elif has_recorded_removal(str(line.data_dir)):
+        raise removed_error(identity, line.data_dir)
     else:
         return
     raise ConflictError(

@@ -17,7 +17,7 @@ from raftnode.daemon.loop import Runtime
 from raftnode.daemon.pause_monitor import PauseMonitor
 from raftnode.daemon.run import Daemon
 from raftnode.replica.replica import Replica
-from raftnode.storage.data_dir import DataDir
+from raftnode.storage.data_dir import DataDir, NodeIdentity
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation, NodeStatus
 from raftnode.wire.tls import CredentialsError
@@ -36,12 +36,24 @@ def vote_request(replica: Replica, leader: NodeStatus) -> ChangeMembers | None:
     """Return the request that finishes a node's join; None: it must not ask now. `leader` is a fresh status.
 
     A learner in the leader's members may have been promoted and demoted since it last heard from the leader. It knows
-    that only after it has applied the leader's last change.
+    that only after it has applied the leader's last change. The condition in the request covers a demotion while the
+    request is under way, but a leader before 0.7.0 ignores it.
     """
     is_current = leader.role == "leader" and replica.node.last_applied >= leader.configuration_index
     if not is_current or replica.members.has_had_vote:
         return None
-    return ChangeMembers(0, [MemberOperation(MemberAction.PROMOTE, replica.node.node_id)], wait_ms=CATCH_UP_MS)
+    promotion = MemberOperation(MemberAction.PROMOTE, replica.node.node_id, unless_demoted=True)
+    return ChangeMembers(0, [promotion], wait_ms=CATCH_UP_MS)
+
+
+def removed_error(identity: NodeIdentity, path: Path) -> RefusedError:
+    """Return the error with which a removed member exits."""
+    return RefusedError(
+        f"{identity.node_name} was removed from the cluster, and {path} holds its old data",
+        f"node {identity.node_id} cannot rejoin; without that data, the node joins as a new member",
+        f"disable its service; or, to join again, delete its volume or move the data away: {move_away(path)}",
+        code="E_MEMBER_REMOVED",
+    )
 
 
 class BootedDaemon(Daemon):
@@ -62,7 +74,7 @@ class BootedDaemon(Daemon):
         credentials: Path | None,
     ) -> None:
         super().__init__(data_dir, config, settings, log, pause_monitor)
-        self.tls_directory = credentials
+        self.tls_directory = credentials or self.tls_directory
         self._directory, self._cluster_file = data_dir, cluster_file
         self._last_failure: type[Exception] | None = None
         try:
@@ -91,13 +103,7 @@ class BootedDaemon(Daemon):
 
     def stopped(self) -> None:
         if self._replica.is_removed:
-            identity, path = self._directory.identity, Path(self._directory.path)
-            raise RefusedError(
-                f"{identity.node_name} was removed from the cluster, and {path} holds its old data",
-                f"node {identity.node_id} cannot rejoin; without that data, the node joins as a new member",
-                f"disable its service; or, to join again, delete its volume or move the data away: {move_away(path)}",
-                code="E_MEMBER_REMOVED",
-            )
+            raise removed_error(self._directory.identity, Path(self._directory.path))
 
     async def _stop_if_removed(self) -> None:
         while not self._replica.is_removed:

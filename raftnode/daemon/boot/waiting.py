@@ -82,7 +82,7 @@ class _Setup(NamedTuple):
 
 
 class WaitingNode:
-    """A node without data. The port's thread calls `_reject()` and `_describe()`, which only read the attributes."""
+    """A node without data. The port's thread calls `_reject()` and `_explain()`, which only read the attributes."""
 
     _witness: Witness
 
@@ -143,7 +143,9 @@ class WaitingNode:
             raise files.unusable(str(error)) from None
         self._witness = Witness(self._line.name, os.urandom(8).hex(), BOOT_CLOCK())
         rejector = Rejector(settings, security, self._log, self._reject)
-        port.enter_context(waiting_port(setup.listen, settings, rejector, self._log, self._describe))
+        port.enter_context(
+            waiting_port(setup.listen, self._line.data_dir, settings, rejector, self._log, self._explain)
+        )
         return trust
 
     def _reject(self, hello: Hello) -> Rejected:
@@ -160,8 +162,9 @@ class WaitingNode:
         reason, advice = (printable(text)[:TEXT_CHARS_MAX] for text in (wait.reason, wait.advice))
         return replace(rejected, waiting=replace(answer, objection=objection, reason=reason, advice=advice))
 
-    def _describe(self) -> str:
-        return printable(self._wait.reason) or "the node has no data, and is asking the other nodes"
+    def _explain(self) -> Wait:
+        wait = self._wait
+        return Wait(printable(wait.reason) or "the node has no data, and is asking the others", printable(wait.advice))
 
     # The steps.
 

@@ -1,5 +1,6 @@
 """The boot line on real processes: what a waiting node answers, what stops a node, and the first write."""
 
+import json
 import math
 import re
 import shutil
@@ -13,6 +14,7 @@ import pytest
 import tomli_w
 from msgspec.structs import replace
 
+from raftctl.main import run as raftctl
 from raftnode.client import Client, NotDone
 from raftnode.client.connections.guard import load_tls_config
 from raftnode.client.deadline import Deadline
@@ -212,10 +214,26 @@ def test_credentials_without_files_are_refused(site, tmp_path):
     assert (site.end("n1"), "E_TLS_FILES" in site.log("n1")) == (2, True)
 
 
-def test_a_node_records_credentials_outside_its_directory_for_the_diagnosis(site, tmp_path):
+def test_a_start_without_the_credentials_of_the_last_one_keeps_tls(site, tmp_path):
+    """doctor advises such a start, and the node's address is a loopback address."""
     for name in site.addresses:
         site.start(name, "--credentials", authority().issue(tmp_path / f"tls-{name}", f"raft://prod/node/{name}"))
-    until(lambda: all(tls_dir_of(tmp_path / name) == tmp_path / f"tls-{name}" for name in site.addresses))
+    until(lambda: tls_dir_of(tmp_path / "n1") == tmp_path / "tls-n1")
+    site.stop("n1")
+    site.processes["n1"] = subprocess.Popen(python_module("raftnode", "run", "--data-dir", str(tmp_path / "n1")))
+    until(lambda: site.ask("n1").denial or site.status("n1"))
+    assert site.ask("n1").denial.code == "tls_required"
+
+
+def test_doctor_and_reload_find_a_waiting_node_by_its_directory(site, tmp_path, capsys):
+    (tmp_path / "n1").mkdir()
+    site.start("n1")
+    until(lambda: "node.waiting" in site.log("n1"))
+    reload = python_module("raftnode", "config", "reload", "--data-dir", str(tmp_path / "n1"))
+    until(lambda: subprocess.run(reload).returncode == 0)
+    assert raftctl(["doctor", "--data-dir", str(tmp_path / "n1"), "-o", "json"]) == 3
+    (finding,) = json.loads(capsys.readouterr().out)["findings"]
+    assert (finding["code"], site.addresses["n2"] in finding["text"]) == ("node.waiting", True)
 
 
 def test_a_member_runs_when_its_volume_is_mounted_late(site, tmp_path):
@@ -247,7 +265,7 @@ def test_a_removed_member_exits_and_keeps_its_data_also_with_rejoin(site, tmp_pa
     site.change(MemberAction.REMOVE, "n3")
     assert site.end("n3") == 6
     site.start("n3", "--rejoin")
-    assert (site.end("n3"), "E_MEMBER_REMOVED" in site.log("n3")) == (6, True)
+    assert (site.end("n3"), "E_MEMBER_REMOVED" in site.log("n3"), "node.starting" in site.log("n3")) == (6, True, False)
     assert (read_identity(tmp_path / "n3").instance_id, sorted(site.kinds())) == (identity.instance_id, ["n1", "n2"])
     shutil.rmtree(tmp_path / "n3")
     site.start("n3")

@@ -117,7 +117,7 @@ def test_up_starts_what_does_not_run_and_down_stops_it(cli: Cli, made: Path) -> 
 
 
 def test_up_names_a_node_that_has_recorded_its_removal(cli: Cli, made: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftctl.local.removed_nodes._was_refused", lambda data_dir: data_dir.endswith("n3"))
+    monkeypatch.setattr("raftctl.local.removed_nodes.has_recorded_removal", lambda path: path.endswith("n3"))
     planned = cli("cluster up --dry-run -o json -f", str(made)).json
     assert (planned["would_start"], planned["not_members"]) == (["n1", "n2"], ["n3"])
 
