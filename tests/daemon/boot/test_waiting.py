@@ -1,0 +1,82 @@
+"""What a node without data answers, whom it asks, and what it does when the world changes between two of its steps."""
+
+import io
+import math
+import time
+
+import pytest
+import tomli_w
+
+from raftnode.config import data_files
+from raftnode.config.cluster_file import ClusterFile
+from raftnode.daemon.boot import survey, waiting
+from raftnode.daemon.boot.decision import Add
+from raftnode.daemon.boot.waiting import BootLine, WaitingNode
+from raftnode.daemon.boot.witness import Witness
+from raftnode.daemon.log import LogWriter
+from raftnode.provisioning.format import has_data
+from raftnode.wire import client as wire
+from raftnode.wire.hello import PROTOCOL_VERSION, Hello
+from tests.support.fake_node import FakeCluster
+from tests.support.processes import READY_SECONDS, free_ports
+
+CLIENT = Hello(PROTOCOL_VERSION)
+
+
+def write_file(path, addresses):
+    nodes = [{"name": name, "address": address} for name, address in addresses.items()]
+    (path / "cluster.toml").write_text(tomli_w.dumps({"cluster": {"name": "demo"}, "node": nodes}))
+    return path / "cluster.toml"
+
+
+@pytest.fixture
+def cluster():
+    with FakeCluster() as made:
+        yield made
+
+
+@pytest.fixture
+def address():
+    return f"127.0.0.1:{free_ports(1)[0]}"
+
+
+@pytest.fixture
+def node(tmp_path, cluster, address, monkeypatch):
+    """The node n4, which has listened long enough. Its clock stands still."""
+    monkeypatch.setattr(waiting, "BOOT_CLOCK", lambda: 0.0)
+    monkeypatch.setattr(waiting, "CHANGE_TIMEOUT_S", READY_SECONDS)
+    file = write_file(tmp_path, {"n1": cluster.nodes[1].address, "n4": address})
+    line = BootLine(file, "n4", tmp_path / "data", tmp_path / "data" / data_files.SETTINGS)
+    made = WaitingNode(line, LogWriter("n4", wall_clock=time.time, stream=io.StringIO()))
+    made._witness = Witness("n4", "run", -math.inf)
+    return made
+
+
+def test_a_node_objects_to_a_new_cluster_as_soon_as_its_volume_is_mounted(node, tmp_path):
+    """Its main thread sees the data only after the survey, which a silent node prolongs."""
+    assert node._reject(CLIENT).waiting.objection == ""
+    (tmp_path / "data").mkdir()
+    (tmp_path / "data" / data_files.IDENTITY).touch()
+    assert node._reject(CLIENT).waiting.objection == "has data now"
+
+
+def test_a_node_objects_to_a_new_cluster_after_a_member_has_dialed_it(node):
+    assert node._reject(CLIENT).waiting.objection == ""
+    assert node._reject(Hello(PROTOCOL_VERSION, "living", node_id=5)).waiting is None
+    assert "running cluster with the id living" in node._reject(CLIENT).waiting.objection
+
+
+def test_a_node_does_not_take_the_id_that_another_process_got_since_the_survey(node, cluster, address, tmp_path):
+    addition = wire.MemberOperation(wire.MemberAction.ADD_LEARNER, name="n4", address=address)
+    step = Add(cluster.status(1), wire.ChangeMembers(0, [addition]))
+    node._take(step, None)
+    assert has_data(tmp_path / "data")
+    (tmp_path / "data").rename(tmp_path / "of the other process")
+    node._take(step, None)
+    assert not has_data(tmp_path / "data")
+
+
+def test_a_survey_finds_a_leader_that_the_file_lacks(cluster, address, tmp_path, monkeypatch):
+    monkeypatch.setattr(survey, "SURVEY_SECONDS", READY_SECONDS)
+    file = ClusterFile.load_for_boot(write_file(tmp_path, {"n2": cluster.nodes[2].address, "n4": address}))
+    assert survey.take_survey(file, None).statuses[cluster.nodes[1].address].role == "leader"
