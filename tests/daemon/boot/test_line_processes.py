@@ -214,6 +214,19 @@ def test_credentials_without_files_are_refused(site, tmp_path):
     assert (site.end("n1"), "E_TLS_FILES" in site.log("n1")) == (2, True)
 
 
+def test_a_waiting_node_keeps_tls_when_its_credentials_vanish(site, tmp_path):
+    """At a loopback address, it would otherwise form or join a cluster without TLS."""
+    own = authority().issue(tmp_path / "tls", "raft://prod/node/n1")
+    trust = load_tls_config(authority().issue(tmp_path / "admin", "raft://prod/client/admin?role=admin"))
+    site.start("n1", "--credentials", own)
+    until(lambda: site.objections("n1", trust))
+    own.rename(tmp_path / "unmounted")
+    until(lambda: site.objections("n1") or site.objections("n1", trust) == ["cannot use its files"])
+    assert site.objections("n1") == []
+    (tmp_path / "unmounted").rename(own)
+    until(lambda: site.objections("n1", trust) == [""])
+
+
 def test_a_start_without_the_credentials_of_the_last_one_keeps_tls(site, tmp_path):
     """doctor advises such a start, and the node's address is a loopback address."""
     for name in site.addresses:
