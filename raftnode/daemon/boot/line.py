@@ -12,7 +12,6 @@ from raftnode.daemon.boot.member import BootedDaemon, removed_error
 from raftnode.daemon.boot.waiting import BootLine, WaitingNode
 from raftnode.daemon.network.connection_limit import prepare_open_files
 from raftnode.daemon.run import node_log, run_node
-from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles
 from raftnode.provisioning.format import existing_identity, has_data
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.provisioning.peer_records import has_recorded_removal
@@ -33,7 +32,7 @@ def boot_node(
     config = config or data_dir / data_files.SETTINGS
     line = BootLine(cluster_file, name, data_dir, config, credentials and credentials.absolute(), rejoin)
     with denials_explained(str(data_dir)):
-        _check_credentials(line)
+        line.check_credentials()
         if not has_data(data_dir):
             prepare_open_files()
             with node_log(name, line.read_settings()) as log:
@@ -47,13 +46,6 @@ def _listed_data_dir(cluster_file: Path, name: str) -> Path:
         why = f"{cluster_file} has no [[node]] with this name and a data_dir"
         raise UsageError(f"there is no data directory for {name}", why, "give --data-dir, or correct --name")
     return found
-
-
-def _check_credentials(line: BootLine) -> None:
-    """Refuse --credentials without files, because a node at a loopback address would then run without TLS."""
-    files = TlsFiles(line.data_dir, "", line.name, line.config, line.credentials)
-    if line.credentials is not None and not files.exist:
-        raise files.unusable(f"there is no {files.directory / CERTIFICATE}")
 
 
 def _check_identity(line: BootLine) -> None:

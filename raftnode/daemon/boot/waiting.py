@@ -33,7 +33,7 @@ from raftnode.daemon.join import CHANGE_TIMEOUT_S, JoinRequest, format_member
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.run import is_default
 from raftnode.daemon.start_check import open_security
-from raftnode.daemon.tls.files import TlsFiles
+from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles
 from raftnode.daemon.tls.security import OFF
 from raftnode.provisioning.format import check_writable, formatting, has_data, leave_template
 from raftnode.storage.data_dir import format_data_dir
@@ -69,6 +69,12 @@ class BootLine:
         missing_ok = is_default(self.config, self.data_dir)
         values = read_values(self.config, missing_ok=missing_ok, opener=open_regular)
         return NodeSettings.from_values(self.config, values)
+
+    def check_credentials(self) -> None:
+        """Refuse --credentials without files, because a node at a loopback address would then run without TLS."""
+        files = TlsFiles(self.data_dir, "", self.name, self.config, self.credentials)
+        if self.credentials is not None and not files.exist:
+            raise files.unusable(f"there is no {files.directory / CERTIFICATE}")
 
 
 class _Setup(NamedTuple):
@@ -128,6 +134,7 @@ class WaitingNode:
         return TlsFiles(line.data_dir, self._file.name, line.name, line.config, line.credentials)
 
     def _read_setup(self) -> _Setup:
+        self._line.check_credentials()
         settings, node = self._line.read_settings(), self._file.node(self._line.name)
         listen = settings.listen or (None if node is None else node.address)
         return _Setup(settings, listen, self._file.name, self._tls_files().stamp)
