@@ -31,8 +31,20 @@ def _option(flag: str, metavar: str = "") -> Param:
 
 
 RAFTNODE_COMMANDS: Final[Mapping[str, tuple[Param, ...]]] = {
-    "format": (_option("--cluster-file", "FILE"), _option("--name", "NODE"), _option("--data-dir", "DIR")),
-    "run": (_option("--data-dir", "DIR"), _option("--config", "FILE")),
+    "format": (
+        _option("--cluster-file", "FILE"),
+        _option("--name", "NODE"),
+        _option("--data-dir", "DIR"),
+        _option("--credentials", "DIR"),
+    ),
+    "run": (
+        _option("--cluster-file", "FILE"),
+        _option("--name", "NODE"),
+        _option("--data-dir", "DIR"),
+        _option("--rejoin"),
+        _option("--credentials", "DIR"),
+        _option("--config", "FILE"),
+    ),
     "join": (
         _option("--cluster", "HOST:PORT[,...]"),
         _option("--name", "NAME"),

@@ -61,6 +61,12 @@ class ConnectionFailed(ClientError):
     `unreached`: the machine does not answer.
     """
 
+    # These defaults also serve the pickles of earlier releases.
+    is_rejected = False
+    """Whether a node rejected the Hello for a reason that has no subclass, such as being busy or waiting."""
+    waiting: Waiting | None = None
+    """What the node said if it has no data, and waits to join or form a cluster."""
+
     def __init__(
         self,
         address: str,
@@ -79,10 +85,6 @@ class ConnectionFailed(ClientError):
         self.foreign_id = ""
         """The id of that other cluster; "": not known."""
         self.unreached = unreached
-        self.is_rejected = False
-        """Whether a node rejected the Hello for a reason that has no subclass, such as being busy or waiting."""
-        self.waiting: Waiting | None = None
-        """What the node said if it has no data, and waits to join or form a cluster."""
         super().__init__(f"{address}: {reason}")
 
     @property
@@ -285,6 +287,9 @@ class WrongCluster(Refused):
     foreign nodes said. `statuses` has the answers of the nodes of all these clusters.
     """
 
+    # The pickles of earlier releases lack it.
+    statuses: Sequence[NodeStatus] = ()
+
     def __init__(
         self,
         expected: str,
@@ -293,7 +298,7 @@ class WrongCluster(Refused):
         statuses: Sequence[NodeStatus] = (),
     ) -> None:
         self.expected = expected
-        self.statuses = list(statuses)
+        self.statuses = tuple(statuses)
         self.found = {cluster: list(endpoints) for cluster, endpoints in found.items()}
         super().__init__(reason, ErrorCode.REFUSED)
 

@@ -248,14 +248,14 @@ def no_data_advice(path: Path, lost: LostData | None, *, ran: bool = False) -> t
     if ran:
         return "the node stopped, because its data is lost", f"{back}; if that is impossible, {AS_NEW_MEMBER}"
     name = "NAME" if lost is None else lost.node.name
-    options = f"--cluster-file cluster.toml --name {quote(name)} --data-dir {quote(str(path))}"
-    make = f"raftnode format {options}"
+    make = f"raftnode format --cluster-file cluster.toml --name {quote(name)} --data-dir {quote(str(path))}"
+    boot = f"raftnode run --cluster-file cluster.toml --name {quote(name)} --data-dir {quote(str(path))}"
     way: str = advise_shell("the cluster has never run, so format it", make)
     if lost is None or not lost.peer_records:
         # No other node says whether the cluster has run.
         way = f"{MOUNT}; if the node had data there, {AS_NEW_MEMBER}"
         way += advise_shell("; only for a cluster that has never run, format it", make)
-    way += advise_shell("; in a boot script, use the boot line instead", f"raftnode run {options}")
+    way += advise_shell("; in a boot script, use the boot line instead", boot)
     return "a node needs a directory that was formatted for it", way
 
 

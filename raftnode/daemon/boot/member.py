@@ -81,7 +81,7 @@ class BootedDaemon(Daemon):
             ClusterFile.load_for_boot(cluster_file)
         except SettingsError as error:
             advice = "the node has data, and runs; correct the file, because a node without data needs it"
-            log.line("warn", "cluster_file.unusable", reason=str(error), advice=advice)
+            log.line("warn", "cluster.file_unusable", reason=str(error), advice=advice)
 
     def listed_voters(self) -> Set[str] | None:
         identity = self._directory.identity

@@ -194,7 +194,7 @@ def test_only_the_names_and_the_id_in_the_file_stop_a_node_with_data(site, tmp_p
         site.file.write_text(text)
         site.start("n1", "--data-dir", tmp_path / "n1")
         until(lambda: site.status("n1"))
-        assert (site.stop("n1"), "cluster_file.unusable" in site.log("n1")) == (0, is_unusable)
+        assert (site.stop("n1"), "cluster.file_unusable" in site.log("n1")) == (0, is_unusable)
 
 
 @pytest.mark.parametrize("damage", ["identity.json", "boots.json", "wal", "link"])
