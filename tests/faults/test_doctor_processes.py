@@ -20,6 +20,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.values import rfc3339
 from raftnode.provisioning.format import format_node
+from raftnode.testing.nodes import NodeProcesses
 from raftnode.wire.client import NodeStatus
 from tests.faults.clusters import lead_with, proxied_cluster, running_cluster, running_target
 from tests.faults.disk import fill_up, small_disk
@@ -227,7 +228,7 @@ def another_cluster_has_the_address(ward: Ward) -> Iterator[Planted]:
     there = ward.cluster.addresses["n3"]
     path = ward.cluster.path / "another cluster"
     path.mkdir()
-    other = ProcessCluster(path, size=1, addresses=[there])
+    other = NodeProcesses(path, [there], cluster_name="other")
     try:
         other.start()
         other.wait_for("it answers", bool)
