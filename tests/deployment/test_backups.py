@@ -251,6 +251,58 @@ def test_the_record_of_the_deployment_replaces_its_copy(backups: Path) -> None:
         assert copy(backups) == {"a.snap": b"intact", "deployment.json": content}
 
 
+def write_record(backups: Path, serial: int) -> bytes:
+    record = json.dumps({"state": {"stamp": {"serial": serial}}}).encode()
+    (backups / "deployment.json").write_bytes(record)
+    return record
+
+
+@pytest.fixture
+def write_once(backups: Path) -> None:
+    """A remote that takes new files, and replaces none."""
+    play("rclone", PROGRAMS["rclone"].replace('cp "$1/$file"', '[ ! -e "$2/$file" ] && cp "$1/$file"'))
+
+
+@pytest.mark.usefixtures("write_once")
+def test_an_unchanged_record_is_not_copied_again(backups: Path) -> None:
+    record = write_record(backups, 1)
+    for _ in range(3):
+        assert copy(backups) == {"deployment.json": record}
+
+
+@pytest.mark.usefixtures("write_once")
+def test_a_record_that_cannot_replace_its_copy_gets_a_name_with_its_serial(backups: Path) -> None:
+    first = write_record(backups, 1)
+    copy(backups)
+    second = write_record(backups, 2)
+    name = f"deployment-2-{hashlib.sha256(second).hexdigest()[:8]}.json"
+    for _ in range(2):
+        assert copy(backups) == {"deployment.json": first, name: second}
+    for damage in ("", "[1]"):
+        (backups / "copied.json").write_text(damage)
+        assert copy(backups) == {"deployment.json": first, name: second}
+
+
+@pytest.mark.usefixtures("rclone")
+def test_an_unchanged_record_is_copied_again_after_it_has_expired(backups: Path) -> None:
+    record = write_record(backups, 1)
+    copy(backups)
+    Path("remote/n1/deployment.json").unlink()
+    assert copy(backups) == {"deployment.json": record}
+
+
+def test_a_record_that_is_refused_under_both_names_fails_the_copy_until_it_succeeds(backups: Path) -> None:
+    play("rclone", PROGRAMS["rclone"])
+    write_record(backups, 1)
+    copy(backups)
+    record = write_record(backups, 2)
+    play("rclone", "! grep -q deployment")
+    with pytest.raises(backup.Failure):
+        copy(backups)
+    play("rclone", PROGRAMS["rclone"])
+    assert copy(backups) == {"deployment.json": record}
+
+
 def fail_with(error: Exception) -> Callable[..., None]:
     def fail(*_: object) -> None:
         raise error

@@ -85,7 +85,7 @@ def test_the_job_follows_its_settings_and_the_doctor_reports_on_it(
     for free in (100_000, 300_000):
         monkeypatch.setattr(shutil, "disk_usage", lambda _, free=free: (1_000_000, 0, free))
         assert "disk" in job.main(settings, site.data(1), directory)
-        assert (warnings(site), len(list(directory.iterdir()))) == (["backup.failed"], 4)
+        assert (warnings(site), len(list(directory.iterdir()))) == (["backup.failed"], 5)
 
     Path("prod/backup.toml").write_text('schedule = "off"\n')
     site.deploy()

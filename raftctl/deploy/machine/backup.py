@@ -13,6 +13,7 @@ import resource
 import shutil
 import subprocess
 import sys
+import tempfile
 import time
 import traceback
 from collections.abc import Callable
@@ -22,7 +23,9 @@ from typing import Any
 
 RAFTCTL = (sys.executable, "-P", "-m", "raftctl")
 DEPLOYMENT = "deployment.json"
-"""A file beside the backups. It changes, perhaps without a change of its size, so each job copies it."""
+"""The record of the deployment, beside the backups. It changes, perhaps without a change of its size."""
+RECEIPT = "copied.json"
+"""Says which record was last copied, to which folder, and under which name."""
 RESERVE_BYTES_MAX = 10 << 30
 """A tenth of the disk stays free, or this much. With less, `doctor` calls the disk nearly full."""
 COMMAND_SECONDS_MAX = 3600
@@ -142,10 +145,61 @@ def check_intact(backup: Path) -> None:
             raise Failure("it has changed since it was saved")
 
 
+def upload(source: Path, names: list[str], remote: str, comparison: str) -> None:
+    """Copy files of a directory. `comparison` is the option with which rclone skips a file. Raises Failure."""
+    options = ("--config", Path(__file__).with_name("rclone.conf"), "--quiet", "--files-from-raw", "-", comparison)
+    run("rclone", "copy", *options, "--", source, remote, stdin="\n".join(names))
+
+
+def upload_record(record: bytes, name: str, remote: str, comparison: str) -> None:
+    """Copy these very bytes, although a deployment may replace their file. Raises Failure or OSError."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, name).write_bytes(record)
+        upload(Path(folder), [name], remote, comparison)
+
+
+def numbered_name(record: bytes) -> str:
+    """Return a name that no other record has. Two copies of a directory may reach the same serial. Raises Failure."""
+    try:
+        serial = int(json.loads(record)["state"]["stamp"]["serial"])
+    except (ValueError, KeyError, TypeError) as error:
+        raise Failure(f"{DEPLOYMENT} is damaged, and was not copied") from error
+    return f"deployment-{serial}-{hashlib.sha256(record).hexdigest()[:8]}.json"
+
+
+def read_receipt(backups: Path) -> dict[str, str]:
+    """Return the content of `RECEIPT`; nothing if it is missing or damaged, which only causes another copy."""
+    try:
+        return dict(json.loads((backups / RECEIPT).read_bytes()))
+    except (FileNotFoundError, ValueError, TypeError):
+        return {}
+
+
+def copy_record(backups: Path, remote: str) -> None:
+    """Copy `DEPLOYMENT` if it has changed, or if its copy has expired. Raises Failure or OSError."""
+    record = (backups / DEPLOYMENT).read_bytes()
+    wanted = {"remote": remote, "sha256": hashlib.sha256(record).hexdigest()}
+    receipt = read_receipt(backups)
+    name, comparison = DEPLOYMENT, "--ignore-times"
+    if wanted.items() <= receipt.items():
+        name, comparison = receipt.get("name", DEPLOYMENT), "--checksum"
+    try:
+        upload_record(record, name, remote, comparison)
+    except Failure as error:
+        if name != DEPLOYMENT:
+            raise
+        # Some remotes replace no file, such as a bucket with a retention policy.
+        name = numbered_name(record)
+        print(f"cannot replace {DEPLOYMENT} at the remote, so it is copied as {name}: {error}", file=sys.stderr)
+        upload_record(record, name, remote, "--checksum")
+    wanted["name"] = name
+    if wanted != receipt:
+        write_json(backups / RECEIPT, wanted)
+
+
 def copy(job: dict[str, Any], backups: Path) -> None:
-    """Copy `DEPLOYMENT`, and the intact backups that the remote lacks or has only in part. Raises Failure."""
+    """Copy the record, and the intact backups that the remote lacks or has only in part. Raises Failure or OSError."""
     remote = job["remote"] + ("" if job["remote"].endswith((":", "/")) else "/") + job["node"]
-    rclone = ("rclone", "copy", "--config", Path(__file__).with_name("rclone.conf"), "--quiet", "--files-from-raw", "-")
     # rclone replaces a file that differs, so a damaged backup would destroy its good copy.
     intact, left_out = [], []
     for backup in sorted(backups.glob("*.snap")):
@@ -155,9 +209,9 @@ def copy(job: dict[str, Any], backups: Path) -> None:
         except (Failure, OSError) as error:
             left_out.append(f"{backup.name} ({error})")
     # Many remotes round a file's time. If a remote has no hashes, --checksum compares only the sizes.
-    run(*rclone, "--checksum", "--", backups, remote, stdin="\n".join(intact))
+    upload(backups, intact, remote, "--checksum")
     if (backups / DEPLOYMENT).exists():
-        run(*rclone, "--ignore-times", "--", backups, remote, stdin=DEPLOYMENT)
+        copy_record(backups, remote)
     if left_out:
         raise Failure(f"only these damaged or unreadable files were left out: {', '.join(left_out)}")
 
