@@ -1,19 +1,60 @@
 """Makes machines match the directory of a cluster file. Begin with session.py.
 
-    survey.py       locks and asks the machines, asks the nodes, and returns the `Facts` of facts.py
-    plan.py         turns the facts into the steps of steps.py, without I/O: founding.py plans a new cluster, and
-                    upkeep.py and rollout.py the changes of a running one
-    outsiders.py    refuses the steps that would touch a cluster outside the file; clocks.py refuses wrong clocks
-    runner.py       takes the steps, here or through machines.py and machine/steps.sh
-    session.py      calls these, and asks for confirmation without the locks of locks.py
+A run surveys, plans, asks for confirmation and acts, until no other plan follows:
 
-The machines hold the truth about a deployment, and a directory is a working copy. publisher.py gives them each change
-before the next step, lineage.py refuses a stale directory, and adoption.py refreshes it. inheritance.py takes the
-revocations from the records of other copies.
+    session.py          one run; it asks for confirmation without the locks of locks.py
+    survey.py           locks and asks the machines, asks the nodes, and returns the `Facts` of facts.py
+    plan.py             turns the facts into the steps of steps.py
+    runner.py           takes the steps, here or on the machines
 
-schedule.py and machine/backup.py make the scheduled backups, and catalog.py and retrieval.py find them.
+The planner does no I/O:
 
-tls_install.py copies files for `tls --install`, also to machines that were set up by hand. All steps use ssh.py.
+    standing.py         gives each machine its standing, which decides whether a run may touch it
+    outsiders.py        refuses the steps that would touch a spared machine
+    clocks.py           refuses wrong clocks
+    founding.py         plans a new cluster, empty or restored
+    revisions.py        chooses where the revisions of a restored cluster begin
+    upkeep.py           plans the joins, removals and certificates of a cluster that exists
+    rollout.py          plans its starts, reloads, restarts and upgrades
+    quota.py            predicts the quota after a plan
+    versions.py         reads the versions of packages
+
+The operator's directory:
+
+    site.py             the directory, and the ways to reach its machines and nodes
+    state.py            deployed/state.json, and the record on each machine
+    settings.py         node.toml and gateway.toml
+    certificates.py     the certificates in pki/
+    packages.py         finds, builds and keeps the packages
+    records.py          updates the ids in the cluster file, the contexts, and the targets for Prometheus
+
+The machines hold the truth about a deployment, and a directory is a working copy:
+
+    publisher.py        gives the machines each change before the next step
+    lineage.py          refuses a stale directory
+    adoption.py         refreshes or rebuilds a directory from the machines
+    reconstruction.py   derives the files for that from machines that have no record
+    inheritance.py      takes the revocations and lost CAs from the records of other copies
+
+The work on a machine:
+
+    ssh.py              runs a script there as root
+    machines.py         runs the steps of machine/steps.sh, and holds the machines' locks
+    probation.py        watches a node with a new package, and puts the former one back if it fails
+
+Backups:
+
+    schedule.py         the settings of the scheduled job, machine/backup.py
+    catalog.py          names and orders the backups that the machines keep
+    retrieval.py        lists and fetches them
+    backups.py          the data of a restored cluster: a backup, or the best surviving directory
+
+`tls --install`, which also serves machines that were set up by hand:
+
+    tls_install.py      copies the files, and waits until the nodes and gateways use them
+    tls_places.py       finds where each node and gateway keeps them
+    tls_files.py        the shell commands that put them there
+    tls_session.py      subjects these commands to the lock and the serial of a deployment
 
 No list of finished steps is kept. After an interruption, a new survey shows what is left. state.py has only the facts
 that a survey cannot show, such as that the cluster was formed.

@@ -12,6 +12,7 @@ from raftctl.deploy.clocks import check_signing_clock
 from raftctl.deploy.facts import Facts, IssuedFiles, MachineReport, place_of
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.ssh import MachineError
+from raftctl.deploy.standing import binding_records, related_reports
 from raftctl.deploy.state import State
 from raftctl.deploy.steps import ADMIN
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, is_due, lifetime_days
@@ -37,7 +38,7 @@ def with_certificates(pki: "Pki", facts: Facts) -> Facts:
     facts = replace(facts, cannot_sign=_signing_obstacle(pki, facts))
     if not pki.exists:
         return facts
-    own, reports = _authorities(pki), facts.own_reports
+    own, reports = _authorities(pki), related_reports(facts)
     services = {
         place.name + suffix: (place, service.certificate)
         for place in (*facts.members, *facts.places)
@@ -61,7 +62,8 @@ def _signing_obstacle(pki: "Pki", facts: Facts) -> CommandError | None:
         if pki.exists:
             pki.check_can_sign()
     except UsageError as error:
-        error.next_step = key_advice(pki, facts.file.path, next(iter(facts.deployments or facts.own_reports), ""))
+        hosts = binding_records(facts) or related_reports(facts)
+        error.next_step = key_advice(pki, facts.file.path, next(iter(hosts), ""))
         return error
     except CommandError as error:
         return error
@@ -225,6 +227,7 @@ def issue(pki: "Pki", file: ClusterFile, names: Collection[str]) -> None:
     with pki.changing():
         if not pki.exists:
             pki.create(file.name)
+        signer = pki.signer
         for name in names:
             node = name.removesuffix(GATEWAY_SUFFIX)
             if name in hosts:
@@ -237,4 +240,4 @@ def issue(pki: "Pki", file: ClusterFile, names: Collection[str]) -> None:
                 pki.check_name(name)
             else:
                 identity, days = pki.current[name].identity, lifetime_days(pki.current[name])
-            pki.issue(identity, days, pki.signer, *dict.fromkeys(own))
+            pki.issue(identity, days, signer, *dict.fromkeys(own))

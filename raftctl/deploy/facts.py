@@ -32,7 +32,7 @@ class Wishes:
     retire: bool = False
     adopt: bool = False
     stop: tuple[str, ...] = ()
-    """The hosts of a cluster outside the file that may be stopped: see outsiders.py."""
+    """The hosts of a cluster outside the file that may be stopped: see standing.py."""
     short_revisions: bool = False
 
     @property
@@ -100,7 +100,7 @@ class BackupFile(msgspec.Struct, frozen=True):
     index: int = 0
 
 
-class MachineReport(msgspec.Struct, frozen=True):
+class MachineReport(msgspec.Struct, frozen=True, dict=True):
     """The output of machine/report.py. A missing file has the text ""."""
 
     platform: Platform
@@ -139,7 +139,7 @@ class MachineReport(msgspec.Struct, frozen=True):
     clock_ahead_s: float = 0.0
     """How far that was ahead of this computer's when the report arrived."""
 
-    @property
+    @cached_property
     def deployment(self) -> Deployment | None:
         """The newer record. None: both are missing or damaged, so the next run replaces them."""
         own, spare = decode_deployment(self.record), decode_deployment(self.spare_record)
@@ -228,53 +228,6 @@ class Facts:
     inheritance: Inheritance = field(default_factory=Inheritance)
     now: float = 0.0
     """The machines' time at the survey, in seconds since 1970."""
-
-    @cached_property
-    def own_reports(self) -> dict[str, MachineReport]:
-        """The machines of this deployment, by host. A former one may serve another cluster by now."""
-        hosts, state = {place.host for place in self.places}, self.state
-
-        def is_own(host: str, report: MachineReport) -> bool:
-            recorded = found.state if (found := report.deployment) else State()
-            if report.is_wiped and all(place.host != host for place in state.members):
-                # It was wiped for another use, such as after a restore drill, so its record is history.
-                return False
-            if found and recorded.stamp.lineage == state.stamp.lineage:
-                return True
-            if report.identity:
-                return host in hosts or report.cluster_id in (self.cluster_id, state.cluster_id, *state.old_ids)
-            # Another directory that has failed to form a cluster has left nothing to protect.
-            return host in hosts and bool(recorded.cluster_id)
-
-        return {h: r for h, r in self.reports.items() if r.cluster_name == self.file.name and is_own(h, r)}
-
-    @cached_property
-    def deployments(self) -> dict[str, Deployment]:
-        """The records in `own_reports`, by host. The hosts in `left_behind` are left out."""
-        reports = {host: report for host, report in self.own_reports.items() if host not in self.left_behind}
-        return {host: found for host, report in reports.items() if (found := report.deployment)}
-
-    @cached_property
-    def left_behind(self) -> set[str]:
-        """The hosts of a cluster that this directory has replaced elsewhere, without reaching them.
-
-        That was a disaster or a drill, and only the operator knows which.
-        """
-        state = self.state
-        members, unstopped = ({place.host for place in places} for places in (state.members, state.unstopped))
-        found = set()
-        for host, report in self.own_reports.items():
-            recorded = record.state if (record := report.deployment) else State(members=state.unstopped)
-            cluster_id = report.cluster_id if report.has_run else recorded.cluster_id
-            is_replaced = cluster_id in state.old_ids or (
-                host in unstopped and cluster_id not in ("", state.cluster_id)
-            )
-            is_told = cluster_id in recorded.old_ids
-            is_reused = not report.node.is_on and any(place.host == host for place in self.places)
-            is_elsewhere = members.isdisjoint({host, *(place.host for place in recorded.members)})
-            if is_replaced and is_elsewhere and not is_told and not is_reused:
-                found.add(host)
-        return found
 
     @property
     def is_catching_up(self) -> bool:

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, Wishes, place_of
-from raftctl.deploy.outsiders import spared_hosts
 from raftctl.deploy.revisions import is_premature
 from raftctl.deploy.schedule import SCHEDULE_FILE
+from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Founding, Placement, State
 from raftctl.deploy.steps import Do, Plan, Planner
 from raftctl.deploy.versions import programs_of
@@ -29,8 +29,8 @@ def voters_digest(file: ClusterFile) -> str:
 class FoundingPlanner(Planner):
     """Plans up to the first leader. The other nodes and the gateways are left to the next plan."""
 
-    def __init__(self, facts: Facts, wishes: Wishes) -> None:
-        super().__init__(facts, wishes)
+    def __init__(self, facts: Facts, wishes: Wishes, standings: Standings) -> None:
+        super().__init__(facts, wishes, standings)
         self.founders = [place for place in map(place_of, facts.file.voters) if place in self.reachable]
         if 2 * len(self.founders) <= len(facts.file.voters):
             raise self._refusal(
@@ -126,7 +126,7 @@ class FoundingPlanner(Planner):
         nodes = {place.host: place for place in (*plan.state.unstopped, *members)}
         silent = [place for place in nodes.values() if place.host not in facts.reports]
         # A spared member that is on stays in the plan, so that the plan is refused.
-        spared = [nodes.pop(host) for host in sorted(spared_hosts(facts, self.wishes) & nodes.keys())]
+        spared = [nodes.pop(host) for host in sorted(nodes) if self.standings[host].is_spared]
         nodes |= {place.host: place for place in spared if place in members and self.report(place).node.is_on}
         plan.state = replace(plan.state, cluster_id=old_id, members=tuple(members), unstopped=(*silent, *spared))
         if silent:
@@ -141,7 +141,7 @@ class FoundingPlanner(Planner):
                 f"cluster; for a drill, first delete {SCHEDULE_FILE}"
             )
         nodes |= {place.host: place for place in self.reachable}
-        return [place for place in nodes.values() if place in self.reachable or place.host in facts.own_reports]
+        return [place for place in nodes.values() if place in self.reachable or self.standings[place.host].is_related]
 
     def _create(self, places: list[Placement], action: Do) -> None:
         # The other nodes can wait for their certificates.

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from raftctl.deploy.certificates import shares_authority
 from raftctl.deploy.facts import Facts, Inheritance
 from raftctl.deploy.lineage import includes, revocations_in
+from raftctl.deploy.standing import binding_records, related_reports
 from raftctl.deploy.state import Deployment, decode_deployment
 from raftnode.config.access_file import render_revoked
 from raftnode.wire.gateway import GATEWAY_SUFFIX
@@ -39,8 +40,9 @@ def find_inheritance(pki: "Pki", facts: Facts, beside_backup: Deployment | None 
 
 
 def _foreign_records(facts: Facts) -> Iterator[Deployment | None]:
+    binding = binding_records(facts)
     for host, report in facts.reports.items():
-        if host not in facts.deployments:
+        if host not in binding:
             yield report.deployment
         # Version 0.5.0 may have restored from a stale directory, because it does not see this record.
         spare = decode_deployment(report.spare_record)
@@ -52,7 +54,7 @@ def _serials_in_use(pki: "Pki", facts: Facts) -> Iterator[str]:
     """Give the certificates that the members' machines have; for a silent machine of a live cluster, those in pki/."""
     from raftctl.pki.certificates import read_certificates
 
-    is_live = any(report.cluster_id == facts.cluster_id for report in facts.own_reports.values())
+    is_live = any(report.cluster_id == facts.cluster_id for report in related_reports(facts).values())
     current = pki.current
     for place in facts.members:
         if report := facts.reports.get(place.host):

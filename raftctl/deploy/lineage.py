@@ -15,7 +15,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from raftctl.deploy.facts import Facts
+from raftctl.deploy.facts import Facts, Wishes
+from raftctl.deploy.standing import binding_records, find_standings
 from raftctl.deploy.state import Stamp, state_path
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConflictError
@@ -52,7 +53,8 @@ def check_current(facts: Facts, access: AccessList) -> None:
     """Raise ConflictError if the directory is another cluster's, is stale, or would drop a revocation."""
     _check_name(facts)
     own, path = facts.state.stamp, facts.file.path
-    stamps = {host: found.state.stamp for host, found in facts.deployments.items()}
+    records = binding_records(facts)
+    stamps = {host: found.state.stamp for host, found in records.items()}
     if unknown := [host for host, stamp in stamps.items() if not includes(own, stamp)]:
         host = max(unknown, key=lambda host: stamps[host].serial)
         if not own.lineage or includes(stamps[host], own):
@@ -63,10 +65,14 @@ def check_current(facts: Facts, access: AccessList) -> None:
             what, first = "has another lineage than its machines", "correct the addresses"
         why = f"{host} has {stamps[host]}; the directory has {own if own.lineage else 'no serial'}"
         raise _stale(path, what, why, first, host)
-    for host, report in facts.own_reports.items():
-        record = facts.deployments.get(host)
-        text = record.access if record and report.is_wiped else report.access
-        if host not in facts.left_behind and (dropped := revocations_in(text) - access.revocations):
+    standings = find_standings(facts, Wishes())
+    for host, report in facts.reports.items():
+        if not standings[host].is_related or standings[host].is_replaced:
+            continue
+        text = report.access
+        if report.is_wiped and host in records:
+            text = records[host].access
+        if dropped := revocations_in(text) - access.revocations:
             why = f"{host} refuses {', '.join(sorted(value for _, value in dropped))}, but pki/{ACCESS_FILE} does not"
             raise _stale(path, "lacks a revocation", why, "pull the changes", host)
 

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from raftctl.deploy.facts import Facts, Platform
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.ssh import MachineError
+from raftctl.deploy.standing import related_reports
 from raftctl.deploy.state import Placement
 from raftctl.deploy.versions import fits, programs_of, release_of
 from raftnode.cli_common.errors import Unreachable, UsageError
@@ -66,7 +67,7 @@ class Packages:
             return self._fitting_source(platform)
         if kept := self.kept_copy(platform, version):
             return kept
-        for host, report in facts.own_reports.items():
+        for host, report in related_reports(facts).items():
             is_same = programs_of(report.package) == version and fits(report.package, platform)
             is_usable = report.platform in (platform, platform._replace(format="wheels"))
             if report.can_export and is_same and is_usable:

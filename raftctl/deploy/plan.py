@@ -8,7 +8,8 @@ from raftctl.deploy.catalog import restore_advice, staged_name
 from raftctl.deploy.clocks import check_clocks
 from raftctl.deploy.facts import Facts, MachineReport, Wishes, place_of
 from raftctl.deploy.founding import FoundingPlanner
-from raftctl.deploy.outsiders import check_steps, spared_hosts
+from raftctl.deploy.outsiders import check_steps
+from raftctl.deploy.standing import Standing, Standings, find_standings
 from raftctl.deploy.state import RESCUE, State
 from raftctl.deploy.steps import DeployStep, Do, Plan, Planner, explained
 from raftctl.deploy.upkeep import UpkeepPlanner
@@ -61,12 +62,13 @@ def _wrong_cluster(file: ClusterFile, why: str, advice: str = "") -> ConflictErr
 
 def make_plan(facts: Facts, wishes: Wishes) -> Plan:
     """Return the steps that are safe now. Raises CommandError if the wishes cannot or must not be met."""
-    plan = _choose_plan(facts, wishes)
-    check_steps(facts, wishes, plan)
+    standings = find_standings(facts, wishes)
+    plan = _choose_plan(facts, wishes, standings)
+    check_steps(facts, wishes, standings, plan)
     return plan
 
 
-def _choose_plan(facts: Facts, wishes: Wishes) -> Plan:
+def _choose_plan(facts: Facts, wishes: Wishes, standings: Standings) -> Plan:
     file, state = facts.file, facts.state
     if not facts.reports:
         raise Unreachable(
@@ -86,19 +88,19 @@ def _choose_plan(facts: Facts, wishes: Wishes) -> Plan:
         )
         return Plan(state.with_lost_authorities(lost_authorities), [DeployStep(Do.INHERIT, (), names)], continues=True)
     if wishes.adopt:
-        return plan_adoption(facts, wishes)
+        return plan_adoption(facts, wishes, standings)
     if wishes.retire:
-        return _plan_retirement(facts, wishes)
+        return _plan_retirement(facts, wishes, standings)
     restores = wishes.replaces_cluster and not _is_restored(facts, wishes)
     if wishes.upgrade:
         check_level(facts.package, facts.backup_level if restores and facts.backup_level else facts.level)
     if restores:
         check_clocks(facts.listed_reports)
-        return FoundingPlanner(facts, wishes).restore()
+        return FoundingPlanner(facts, wishes, standings).restore()
     if unfinished := _unfinished_restore(facts):
         raise unfinished
     if not facts.cluster_id:
-        return FoundingPlanner(facts, wishes).form()
+        return FoundingPlanner(facts, wishes, standings).form()
     _check_data_exists(facts)
     if state.is_retired and not wishes.restart:
         advice = advise("to start it again", "deploy", file.path, "--restart")
@@ -106,7 +108,7 @@ def _choose_plan(facts: Facts, wishes: Wishes) -> Plan:
     if file.given_id not in ("", facts.cluster_id):
         why = f"their cluster has the id {facts.cluster_id}, not {file.given_id}"
         raise _wrong_cluster(file, why, f'write id = "{facts.cluster_id}" under [cluster]')
-    plan = UpkeepPlanner(facts, wishes).build()
+    plan = UpkeepPlanner(facts, wishes, standings).build()
     if wishes.replaces_cluster:
         plan.notes.append("the cluster was already restored from this backup; to go back to it once more, add --again")
     return plan
@@ -125,12 +127,12 @@ def _unfinished_restore(facts: Facts) -> RefusedError | None:
     )
 
 
-def plan_adoption(facts: Facts, wishes: Wishes) -> Plan:
+def plan_adoption(facts: Facts, wishes: Wishes, standings: Standings) -> Plan:
     """Plan what an adopted directory still lacks. The machines change only if they must trust a new CA."""
-    planner = Planner(facts, wishes)
+    planner = Planner(facts, wishes, standings)
     plan = planner.plan = Plan(facts.state)
     held = {name for name, issued in facts.certificates.items() if issued.files}
-    members = [p for p in facts.members if p.host in facts.own_reports and p.name in held]
+    members = [p for p in facts.members if standings[p.host].is_related and p.name in held]
     if facts.state.lost_authorities and any(place.host in facts.distrusting for place in members):
         gateways = [place for place in members if place.name + GATEWAY_SUFFIX in held]
         planner.send_certificates(gateways, GATEWAY_SUFFIX)
@@ -144,11 +146,11 @@ def plan_adoption(facts: Facts, wishes: Wishes) -> Plan:
     return plan
 
 
-def _plan_retirement(facts: Facts, wishes: Wishes) -> Plan:
+def _plan_retirement(facts: Facts, wishes: Wishes, standings: Standings) -> Plan:
     """Plan to stop all nodes and gateways. The record comes first, so that no plain deployment starts them again."""
     if not facts.cluster_id:
         raise NotFound(f"there is no cluster {facts.file.name}", "it has not been formed", "check the cluster file")
-    planner, members = Planner(facts, wishes), tuple(sorted(facts.members or facts.places))
+    planner, members = Planner(facts, wishes, standings), tuple(sorted(facts.members or facts.places))
     plan = planner.plan
     plan.state = replace(plan.state, cluster_id=facts.cluster_id, members=members)
     places = {place.host: place for place in (*plan.state.unstopped, *facts.places, *members)}
@@ -156,9 +158,9 @@ def _plan_retirement(facts: Facts, wishes: Wishes) -> Plan:
     if not facts.state.is_retired:
         plan.add(Do.RETIRE)
         plan.question = f"stop cluster {facts.file.name} on {', '.join(place.host for place in members)} for good"
-    # A cluster that this directory has replaced elsewhere may be production.
-    others = facts.left_behind & spared_hosts(facts, wishes)
-    planner.stop(place for host, place in places.items() if host in facts.own_reports.keys() - others)
+    # A machine that is LEFT_BEHIND may be production. One that is OUTSIDE stays in the plan, so that it is refused.
+    stopped = (Standing.OWN, Standing.RELEASED, Standing.OUTSIDE)
+    planner.stop(place for host, place in places.items() if standings[host] in stopped)
     plan.notes.append("the data stays on the machines")
     return plan
 

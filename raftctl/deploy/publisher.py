@@ -11,15 +11,15 @@ from msgspec.structs import replace
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.lineage import successor
 from raftctl.deploy.machines import operator
-from raftctl.deploy.outsiders import spared_hosts
 from raftctl.deploy.site import Site
+from raftctl.deploy.standing import binding_records, find_standings
 from raftctl.deploy.state import Deployment, Placement, Stamp
 from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.config.values import rfc3339
 
 
 class Publisher:
-    """Sends the record to the cluster's reachable machines and to the `new` machines. It skips `spared_hosts()`.
+    """Sends the record to the cluster's reachable machines and to the `new` machines. It skips spared machines.
 
     With `only_pki`, edits of the cluster file and the settings are left out, because they are not being deployed.
     """
@@ -29,18 +29,19 @@ class Publisher:
     ) -> None:
         self._site = site
         added = {place.host: place for place in new}
-        places = {host: facts.asked[host] for host in facts.own_reports} | added
-        spared = spared_hosts(facts, wishes)
-        self._places = {host: place for host, place in places.items() if host not in spared}
-        self._wiped = {host for host, report in facts.own_reports.items() if report.is_wiped and host not in added}
+        standings, records = find_standings(facts, wishes), binding_records(facts)
+        related = [host for host in facts.reports if standings[host].is_related]
+        places = {host: facts.asked[host] for host in related} | added
+        self._places = {host: place for host, place in places.items() if not standings[host].is_spared}
+        self._wiped = {host for host in related if facts.reports[host].is_wiped and host not in added}
         """These get only the copy beside the backups, because their data volume may only be unmounted."""
         self._held = {
             host: found.state.stamp.id
-            for host, found in facts.deployments.items()
+            for host, found in records.items()
             if host in self._wiped or facts.reports[host].record == facts.reports[host].spare_record
         }
         """By host: the stamp that all its copies have."""
-        newest = max(facts.deployments.values(), key=lambda found: found.state.stamp.serial, default=None)
+        newest = max(records.values(), key=lambda found: found.state.stamp.serial, default=None)
         self._issued = newest.issued if newest else {}
         self._files = (newest.files if newest else {}) if only_pki else None
 

@@ -5,6 +5,7 @@ from typing import Final
 from raftctl.cluster.view import Member
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.schedule import OFF
+from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Placement
 from raftctl.deploy.steps import UNCHECKED, Do, Planner
 from raftctl.deploy.versions import EARLY_LEVELS, release_of
@@ -19,8 +20,8 @@ LIVE: Final = frozenset(setting.key for setting in SETTINGS if setting.live)
 class RolloutPlanner(Planner):
     """The part of `UpkeepPlanner` that concerns the services of the members."""
 
-    def __init__(self, facts: Facts, wishes: Wishes) -> None:
-        super().__init__(facts, wishes)
+    def __init__(self, facts: Facts, wishes: Wishes, standings: Standings) -> None:
+        super().__init__(facts, wishes, standings)
         self.members = {member.name: member for member in facts.view.members} if facts.view else {}
         """The members after the steps so far."""
         self.kept: list[Placement] = []

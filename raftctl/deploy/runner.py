@@ -15,13 +15,13 @@ from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.founding import committed, voters_digest
 from raftctl.deploy.inheritance import add_revocations
 from raftctl.deploy.machines import LockedOut
-from raftctl.deploy.outsiders import spared_hosts
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.records import update_records, write_ids
 from raftctl.deploy.retrieval import find_rescue
 from raftctl.deploy.revisions import choose_id
 from raftctl.deploy.site import Site
 from raftctl.deploy.ssh import Files
+from raftctl.deploy.standing import find_standings
 from raftctl.deploy.state import Founding, Placement
 from raftctl.deploy.steps import DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
@@ -116,8 +116,6 @@ class Runner:
                 site.ask("wait", "--leader")
             case DeployStep(Do.AWAIT_UP):
                 self._await_up(step)
-            case DeployStep(Do.SCHEDULE_BACKUPS):
-                self._schedule_backups(step)
             case DeployStep(Do.PROMOTE, [place]):
                 site.ask("member add", place.name, "--address", place.address)
             case DeployStep(Do.REPLACE, [place], [old]):
@@ -133,12 +131,17 @@ class Runner:
                 self._on_machines(step)
 
     def _on_machines(self, step: DeployStep) -> None:
-        def work(place: Placement) -> None:
+        def work(place: Placement) -> str:
+            if step.action is Do.SCHEDULE_BACKUPS:
+                return self._install_job(place)
             self._on_machine(step, place)
             if step.action is Do.INSTALL:
                 self.say(f"{place.name}: installed")
+            return ""
 
         done, failures = self.site.machines.each(step.places, work)
+        if step.action is Do.SCHEDULE_BACKUPS and not self.facts.schedule.has_default_times:
+            self._say_next_backups(step, done)
         if step.action is Do.INSTALL:
             for platform in {self.facts.reports[host].platform for host in done}:
                 self.site.packages.keep(platform, self.packages[Wanted(platform, *step.arguments)])
@@ -181,17 +184,14 @@ class Runner:
             case action:
                 site.run(place, PLAIN[action])
 
-    def _schedule_backups(self, step: DeployStep) -> None:
-        """Install the job, and show how systemd reads its schedule. A machine in another zone has other times."""
-        times, failures = self.site.machines.each(step.places, self._install_job)
+    def _say_next_backups(self, step: DeployStep, times: Mapping[str, str]) -> None:
+        """Show how systemd reads the schedule. `times` is by host, because a machine may be in another zone."""
         shown = ""
-        for place in () if self.facts.schedule.has_default_times else step.places:
+        for place in step.places:
             if times.get(place.host, "") not in ("", shown):
                 where = f" on {place.name}" if shown else ""
                 self.say(f"{NEXT_BACKUPS}{where}: {times[place.host]}")
                 shown = shown or times[place.host]
-        if failures:
-            raise StepFailed(step, failures)
 
     def _install_job(self, place: Placement) -> str:
         """Return the next times of the backups' job."""
@@ -285,7 +285,7 @@ class Runner:
                 site.ask("member forget-gateway", place.name)
         update_records(facts, dry_run=False)
         site.read_file()
-        site.save(settled(facts, self.facts.reports.keys() - spared_hosts(self.facts, self.wishes)))
+        site.save(settled(facts, find_standings(self.facts, self.wishes).handled_hosts))
         if self.wishes.upgrade and self.packages:
             installed = [report.package for report in (*self.facts.reports.values(), *facts.reports.values())]
             site.packages.keep_only([self.facts.state.package, site.state.package, *installed])

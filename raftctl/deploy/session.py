@@ -20,6 +20,7 @@ from raftctl.deploy.quota import quota_notes
 from raftctl.deploy.revisions import Evidence, choose_id
 from raftctl.deploy.runner import NEXT_BACKUPS, Runner, StepFailed
 from raftctl.deploy.site import Site
+from raftctl.deploy.standing import related_reports
 from raftctl.deploy.state import RESCUE, Placement
 from raftctl.deploy.steps import ADMIN, DeployStep, Do, Plan
 from raftctl.deploy.survey import survey, with_reports
@@ -140,7 +141,7 @@ class DeploySession:
             reason = f"if the nodes fail since their upgrade to {plan.state.package}, go back to version {former}"
         if not former or supported_level(former) < facts.level:
             return []
-        platform = next(iter(facts.own_reports.values() or facts.reports.values())).platform
+        platform = next(iter(related_reports(facts).values() or facts.reports.values())).platform
         package = self._site.packages.kept_copy(platform, former) or "PACKAGE"
         options = ("--upgrade", "--package", package)
         self.way_back = advise(reason, "deploy", self._site.path, *self._site.login, *options)

@@ -103,7 +103,7 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     """The removals in progress."""
     removed: tuple[Placement, ...] = ()
     unstopped: tuple[Placement, ...] = ()
-    """The nodes of a replaced cluster whose machines were off. Every run looks for them."""
+    """The nodes of a replaced cluster that were off or spared. Every run asks them, and standing.py judges them."""
     name: str = ""
     """The cluster's name."""
     package: str = ""

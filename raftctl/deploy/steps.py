@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from raftctl.deploy.facts import Facts, MachineReport, Wishes
+from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Placement, State
 from raftctl.deploy.versions import fits, programs_of, running_version
 from raftctl.pki.rules import check_no_lockout
@@ -121,8 +122,8 @@ class Plan:
 class Planner:
     """Builds one plan."""
 
-    def __init__(self, facts: Facts, wishes: Wishes) -> None:
-        self.facts, self.wishes = facts, wishes
+    def __init__(self, facts: Facts, wishes: Wishes, standings: Standings) -> None:
+        self.facts, self.wishes, self.standings = facts, wishes, standings
         self.reachable = [place for place in facts.places if place.host in facts.reports]
         found = any(self.report(place).gateway.is_enabled for place in self.reachable) or None
         gateways = next((on for on in (wishes.gateways, facts.state.has_gateways) if on is not None), found)

@@ -19,6 +19,7 @@ from raftctl.deploy.records import is_own_context, update_records
 from raftctl.deploy.schedule import read_schedule
 from raftctl.deploy.settings import changed_keys
 from raftctl.deploy.site import Site
+from raftctl.deploy.standing import related_reports
 from raftctl.deploy.state import Deployment, Placement
 from raftctl.local.contexts import config_path, load_contexts
 from raftnode.cli_common.advice import advise
@@ -41,7 +42,7 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str], beside_backup:
     listed = {place.host: facts.reports[place.host] for place in facts.places if place.host in facts.reports}
     cluster_id = existing_cluster(site.file, state, facts.reports, list(_traces(site, listed.values())))
     # A restore on other machines may have another CA.
-    check_authority(site.pki, site.file, listed if wishes.replaces_cluster else facts.own_reports)
+    check_authority(site.pki, site.file, listed if wishes.replaces_cluster else related_reports(facts))
     facts = replace(facts, cluster_id=cluster_id, view=find_view(site, cluster_id))
     facts = with_certificates(site.pki, with_reports(site, facts, facts.members))
     if site.pki.current and not admin_credentials(site.pki):

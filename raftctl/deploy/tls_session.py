@@ -15,6 +15,7 @@ from raftctl.deploy.machines import Machines
 from raftctl.deploy.outsiders import check_members
 from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.site import Site
+from raftctl.deploy.standing import find_standings, related_reports
 from raftctl.deploy.survey import with_reports
 
 
@@ -32,8 +33,8 @@ def tls_session(
         facts = with_reports(site, facts, (*site.state.members, *facts.places), probes=False)
         for host, reason in facts.failures.items():
             warn(f"warning: cannot lock {facts.asked[host]}: {reason}")
-        check_authority(site.pki, site.file, facts.own_reports)
-        check_members(facts, Wishes())
+        check_authority(site.pki, site.file, related_reports(facts))
+        check_members(facts, find_standings(facts, Wishes()))
         if signs:
             check_signing_clock(facts.listed_reports)
         inheritance = find_inheritance(site.pki, facts)

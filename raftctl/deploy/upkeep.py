@@ -7,8 +7,9 @@ from msgspec.structs import replace
 
 from raftctl.cluster.view import Member
 from raftctl.deploy.facts import Facts, Wishes
-from raftctl.deploy.outsiders import spared_hosts, stop_options
+from raftctl.deploy.outsiders import stop_options
 from raftctl.deploy.rollout import RolloutPlanner
+from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Placement, Removal, State
 from raftctl.deploy.steps import Do, Plan, explained
 from raftctl.deploy.versions import programs_of, running_version
@@ -25,8 +26,8 @@ MEMBER_STEPS: Final = {Action.PROMOTE: Do.PROMOTE, Action.TRANSFER: Do.TRANSFER,
 class UpkeepPlanner(RolloutPlanner):
     """Plans what is safe with the machines that answer, and names the rest."""
 
-    def __init__(self, facts: Facts, wishes: Wishes) -> None:
-        super().__init__(facts, wishes)
+    def __init__(self, facts: Facts, wishes: Wishes, standings: Standings) -> None:
+        super().__init__(facts, wishes, standings)
         self.kinds = {node.name: node.kind for node in facts.file.nodes}
         self.removals: dict[str, Removal] = {}
         self.joining: list[Placement] = []
@@ -73,10 +74,14 @@ class UpkeepPlanner(RolloutPlanner):
         """Stop the nodes that were off when their cluster was replaced, unless they may be production's."""
         facts, state, plan = self.facts, self.plan.state, self.plan
         found = {p.host: p for p in (*state.removed, *state.unstopped, *self.reachable) if p.host in facts.reports}
-        old = [p for p in found.values() if self.report(p).cluster_id in state.old_ids or p.host in facts.left_behind]
-        hosts = spared_hosts(facts, self.wishes)
-        spared = [place for place in state.unstopped if place.host in hosts]
-        self.stop(place for place in old if place.host not in hosts)
+        old = []
+        for host, place in found.items():
+            standing = self.standings[host]
+            is_replaced = standing.is_replaced or self.report(place).cluster_id in state.old_ids
+            if is_replaced and not standing.is_spared:
+                old.append(place)
+        self.stop(old)
+        spared = [place for place in state.unstopped if self.standings[place.host].is_spared]
         back = plan.places(Do.STOP)
         silent = [place for place in state.unstopped if place.host not in facts.reports and state.old_ids]
         plan.state = replace(state, unstopped=tuple(dict.fromkeys((*silent, *back, *spared))))

@@ -10,6 +10,7 @@ from raftctl.deploy.adoption import Adoption
 from raftctl.deploy.facts import MachineReport
 from raftctl.deploy.lineage import HISTORY, check_current, includes, successor
 from raftctl.deploy.machines import Machines
+from raftctl.deploy.standing import binding_records
 from raftctl.deploy.state import Deployment, Placement, Stamp, State, decode_deployment, load_state
 from raftnode.cli_common.errors import ConflictError
 from raftnode.config.access_file import AccessList, render_revoked
@@ -65,7 +66,7 @@ def test_another_file_beside_a_backup_is_no_record(content: bytes) -> None:
 def test_a_new_directory_may_follow_one_that_never_formed_its_cluster() -> None:
     world, record = World(), Deployment(State(name="prod", stamp=stamp("a")), {}, "", "", {})
     world.change("m3", record=msgspec.json.encode(record).decode())
-    assert world.facts().deployments == {}
+    assert binding_records(world.facts()) == {}
 
 
 def test_a_machine_may_be_off_for_longer_than_the_history() -> None:

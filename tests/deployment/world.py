@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from raftctl.cluster.view import Member, View
 from raftctl.deploy.facts import DataOwner, Facts, IssuedFiles, MachineReport, Platform, Wishes, place_of
 from raftctl.deploy.founding import committed, voters_digest
-from raftctl.deploy.outsiders import spared_hosts
 from raftctl.deploy.plan import existing_cluster, make_plan
 from raftctl.deploy.schedule import Schedule
+from raftctl.deploy.standing import find_standings
 from raftctl.deploy.state import Deployment, Founding, Placement, State
 from raftctl.deploy.steps import DeployStep, Do, Plan
 from raftctl.deploy.upkeep import settled
@@ -145,7 +145,7 @@ class World:
             case Do.AWAIT_LEADER | Do.SAVE_LIVE:
                 assert self.facts().has_leader
             case Do.RECORD:
-                self.state = settled(self.facts(), self.facts().reports.keys() - spared_hosts(self.facts(), wishes))
+                self.state = settled(self.facts(), find_standings(self.facts(), wishes).handled_hosts)
 
     def _for_node(self, step: DeployStep, place: Placement) -> None:
         match step.action:
