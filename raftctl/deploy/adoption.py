@@ -48,7 +48,7 @@ class Adoption:
         self.notes: list[str] = []
         self._path = path
         self._machines = machines
-        self._pki = open_pki_beside(str(path))
+        self._pki = open_pki_beside(str(path), lambda: self.deployment.state.lost_authorities)
         self._reports: dict[Placement, MachineReport] = {}
         """The answers of the machines that a record names, if they belong to this cluster."""
         self._asked_hosts: set[str] = set()
@@ -70,10 +70,10 @@ class Adoption:
         self.deployment = self._with_all_losses(self._newest(record))
         self._texts = self._wanted_texts()
 
-        authorities, lost = self._authorities().encode(), self.deployment.state.lost_authorities
-        signer = self._pki.signer_of(self._pki.key_file, authorities) if authorities else None
-        self._lacks_key = bool(authorities) and (signer is None or signer.certificate.issuer in lost)
-        self.is_key_lost = self._lacks_key and signer is None and (yes or not self._pki.exists)
+        authorities = self._authorities().encode()
+        self._lacks_key = bool(authorities) and not self._pki.has_key_for(authorities)
+        has_no_key = self._lacks_key and self._pki.signer_of(self._pki.key_file, authorities) is None
+        self.is_key_lost = has_no_key and (yes or not self._pki.exists)
         """Whether a new CA is made. A key that is known to be lost shows that a colleague has made one already."""
         if self.is_key_lost:
             check_signing_clock(self._reports)

@@ -8,11 +8,12 @@ from raftctl.deploy.facts import MachineReport
 from raftctl.deploy.state import Placement
 from raftctl.output.text import human_duration
 from raftctl.pki.rules import DAY_S
+from raftctl.recovery.dated_id import AHEAD_S_MAX
 from raftnode.cli_common.errors import RefusedError
+from raftnode.wire.identity import BACKDATED_S
 
-TOLERANCE_S: Final = 300
-SIGNER_AHEAD_S_MAX: Final = 3600 - TOLERANCE_S
-"""A certificate is backdated by an hour, so the nodes would refuse one from a clock that is further ahead."""
+SIGNER_AHEAD_S_MAX: Final = BACKDATED_S - AHEAD_S_MAX
+"""The nodes would refuse a certificate from a clock that is further ahead, although it is backdated."""
 
 _HERE: Final = "this computer"
 
@@ -29,7 +30,7 @@ def _offsets(reports: Mapping[Placement, MachineReport]) -> dict[str, float]:
 def check_clocks(reports: Mapping[Placement, MachineReport]) -> None:
     """Raise RefusedError unless all clocks agree. A restored log begins at their time."""
     offsets = _offsets(reports)
-    if max(offsets.values()) - min(offsets.values()) > TOLERANCE_S:
+    if max(offsets.values()) - min(offsets.values()) > AHEAD_S_MAX:
         raise _disagreement(offsets, "a restore takes its first revision and lock token from the time")
 
 
@@ -46,7 +47,7 @@ def _disagreement(offsets: dict[str, float], why: str) -> RefusedError:
         what = f"the clock of {_HERE} is {_distance(-offset)} that of {name}"
     else:
         middle = median(offsets.values())
-        odd = {name: offset - middle for name, offset in offsets.items() if abs(offset - middle) > TOLERANCE_S / 2}
+        odd = {name: offset - middle for name, offset in offsets.items() if abs(offset - middle) > AHEAD_S_MAX / 2}
         what = "; ".join(f"the clock of {name} is {_distance(offset)} the others" for name, offset in odd.items())
     return RefusedError(
         what, why, "compare date -u here and on the machines, and correct the wrong clock", code="E_CLOCK"

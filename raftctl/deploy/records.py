@@ -80,7 +80,7 @@ def _follows_restore(context: EndpointSource, facts: Facts) -> bool:
     """Return whether a context belongs to a replaced cluster, and not to production beside a drill."""
     if context.cluster_id not in facts.state.old_ids or not _may_be_for(context, facts.file):
         return False
-    hosts = {address.rpartition(":")[0].strip("[]") for address in context.endpoints}
+    hosts = {parse_address(address)[0] for address in context.endpoints}
     return is_own_context(context, facts.file) or any(place.host in hosts for place in facts.members)
 
 

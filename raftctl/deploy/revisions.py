@@ -8,9 +8,8 @@ a machine confirms the last of them. --short-revisions replaces missing evidence
 from typing import Final, NamedTuple
 
 from raftctl.deploy.catalog import is_backup_of
-from raftctl.deploy.clocks import TOLERANCE_S
 from raftctl.deploy.facts import Facts, Wishes
-from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id, index_of, scale_of
+from raftctl.recovery.dated_id import AHEAD_S_MAX, LONG, SHORT, Scale, dated_id, index_of, scale_of
 from raftctl.recovery.rescue import SKIP_TOKENS
 from raftnode.cli_common.errors import RefusedError
 from raftnode.config.values import rfc3339
@@ -53,7 +52,7 @@ def choose_id(facts: Facts, wishes: Wishes, evidence: Evidence, now: float) -> t
 
 def is_premature(cluster_id: str, now: float) -> bool:
     """Return whether the machines would refuse this id, which version 0.5.0 has taken from a fast clock."""
-    return scale_of(cluster_id) is SHORT and _start_of(cluster_id) > SHORT.index_at(now + TOLERANCE_S)
+    return scale_of(cluster_id) is SHORT and _start_of(cluster_id) > SHORT.index_at(now + AHEAD_S_MAX)
 
 
 def choose_scale(facts: Facts, wishes: Wishes, evidence: Evidence, now: float) -> tuple[Scale, list[str]]:

@@ -62,8 +62,7 @@ class Site:
         """The settings and the cluster file, for the machines' record."""
         self.read_file()
         self.state = load_state(self.path)
-        self.pki = open_pki_beside(str(self.path))
-        self.pki.lost_authorities = self.state.lost_authorities
+        self.pki = open_pki_beside(str(self.path), lambda: self.state.lost_authorities)
         for cached in ("settings", "gateway_arguments"):
             self.__dict__.pop(cached, None)
 
@@ -97,7 +96,6 @@ class Site:
             update_gitignore(self.path)
             save_state(self.path, state)
             self.state = state
-            self.pki.lost_authorities = state.lost_authorities
 
     def files_for(self, place: Placement) -> Files:
         """Return the files that every step on this machine needs."""

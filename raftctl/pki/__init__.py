@@ -2,6 +2,7 @@
 
 import os
 import sys
+from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
 
 from raftnode.cli_common.errors import UsageError
@@ -11,13 +12,21 @@ if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
 
 
-def open_pki_beside(cluster_file: str) -> "Pki":
+def pki_beside(cluster_file: str) -> str:
+    """Return the path of a cluster file's pki directory."""
+    return os.path.join(os.path.dirname(cluster_file), "pki")
+
+
+def open_pki_beside(cluster_file: str, lost_authorities: Callable[[], Collection[str]] = tuple) -> "Pki":
     """Return the pki directory of a cluster file. See `open_pki()`."""
-    return open_pki(os.path.join(os.path.dirname(cluster_file), "pki"))
+    return open_pki(pki_beside(cluster_file), lost_authorities)
 
 
-def open_pki(directory: str) -> "Pki":
-    """Return the pki directory, which need not exist yet. Raises UsageError without the package `cryptography`."""
+def open_pki(directory: str, lost_authorities: Callable[[], Collection[str]] = tuple) -> "Pki":
+    """Return the pki directory, which need not exist yet. Raises UsageError without the package `cryptography`.
+
+    `lost_authorities` returns the names of the CAs that must not sign.
+    """
     try:
         from raftctl.pki.directory import Pki
     except ModuleNotFoundError as error:
@@ -28,4 +37,4 @@ def open_pki(directory: str) -> "Pki":
             "the Python package cryptography is not installed",
             f"install it: {quote(sys.executable)} -m pip install 'raftctl[tls]'",
         ) from error
-    return Pki(directory)
+    return Pki(directory, lost_authorities)

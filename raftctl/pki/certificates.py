@@ -10,13 +10,11 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from raftnode.wire import pem
-from raftnode.wire.identity import NODE, Identity, format_serial
+from raftnode.wire.identity import BACKDATED_S, NODE, Identity, format_serial
 from raftnode.wire.tls import Certificate
 
 CA_DAYS: Final = 3650
-
-BACKDATED: Final = datetime.timedelta(hours=1)
-"""How far a new certificate is backdated, for machines whose clocks are behind."""
+BACKDATED: Final = datetime.timedelta(seconds=BACKDATED_S)
 
 
 class Pair(NamedTuple):

@@ -15,7 +15,7 @@ load it with `open_pki()`.
 import os
 import time
 import tomllib
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from functools import cached_property
 from pathlib import Path
@@ -46,7 +46,7 @@ _ACCESS_HEAD: Final = (
 class Pki:
     """The pki directory of one cluster. Its methods raise CommandError."""
 
-    def __init__(self, directory: str) -> None:
+    def __init__(self, directory: str, lost_authorities: Callable[[], Collection[str]] = tuple) -> None:
         self.directory = Path(directory)
         self.authorities_file = self.directory / CA_FILE
         self.key_file = self.directory / KEY_FILE
@@ -54,8 +54,8 @@ class Pki:
         self.access_file = self.directory / ACCESS_FILE
         self.option = ("--pki", self.directory)
         """The option that names this directory in a command."""
-        self.lost_authorities: Collection[str] = ()
-        """The names of the CAs that must not sign, because a copy of their key is lost. A deployment records them."""
+        self._lost_authorities = lost_authorities
+        """Returns the names of the CAs whose keys are lost. A deployment records them, and may add one at any time."""
         self._damaged: dict[Path, TlsError | UsageError] = {}
         """The files of certificates that could not be read, and why."""
 
@@ -80,7 +80,7 @@ class Pki:
             signer = certificates.Signer(bundle, key)
         except (ValueError, TypeError) as error:
             raise _unusable(self.key_file, str(error)) from error
-        if signer.certificate.issuer in self.lost_authorities:
+        if self._is_lost(signer):
             raise UsageError(
                 f"cannot use {self.key_file}",
                 f"a copy of this key is lost, so {signer.certificate.issuer} must not sign any more",
@@ -351,8 +351,16 @@ class Pki:
     @property
     def can_sign(self) -> bool:
         """Whether the directory has the key of a trusted CA that is not lost."""
-        signer = self.signer_of(self.key_file, self.read(self.authorities_file))
-        return signer is not None and signer.certificate.issuer not in self.lost_authorities
+        return self.has_key_for(self.read(self.authorities_file))
+
+    def has_key_for(self, authorities: bytes) -> bool:
+        """Return whether ca.key belongs to one of these CAs, and is not lost."""
+        signer = self.signer_of(self.key_file, authorities)
+        return signer is not None and not self._is_lost(signer)
+
+    def _is_lost(self, signer: Signer) -> bool:
+        """Return whether a CA must not sign any more, because a copy of its key is lost."""
+        return signer.certificate.issuer in self._lost_authorities()
 
     def check_can_sign(self) -> None:
         """Raise CommandError if no certificate could be issued."""

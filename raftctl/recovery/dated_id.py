@@ -13,6 +13,9 @@ import re
 import time
 from typing import Final, NamedTuple
 
+AHEAD_S_MAX: Final = 300
+"""How far the time in an id may be ahead of a machine's clock, because it may come from another machine."""
+
 _FORMAT: Final = "%Y%m%dT%H%M%SZ"
 
 

@@ -17,6 +17,9 @@ import msgspec
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.client import Right as Right
 
+BACKDATED_S: Final = 3600
+"""How far a new certificate is backdated, for machines whose clocks are behind."""
+
 ROLES: Final = {
     "monitor": Right.CONNECT | Right.STATUS,
     "reader": Right.CONNECT | Right.READ,

@@ -3,7 +3,7 @@
 import os
 import time
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -12,7 +12,7 @@ from raftctl.local.cluster_files import caller_here, is_surely_here, load_cluste
 from raftctl.offline.data_dir import storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
-from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id, index_of, scale_of
+from raftctl.recovery.dated_id import AHEAD_S_MAX, LONG, SHORT, Scale, dated_id, index_of, scale_of
 from raftctl.recovery.rescue import SKIP_TOKENS
 from raftctl.snapshots.files import head_record, is_stream, level_of, machine_of, name_of, opened, sha256_of
 from raftctl.snapshots.restoring import restore_node
@@ -25,9 +25,6 @@ from raftnode.provisioning.peer_query import ask_nodes, check_new_directory
 from raftnode.storage.data_dir import DataDirError
 from raftnode.storage.inspect import StorageError
 from raftnode.storage.restore import check_unused
-
-AHEAD_S_MAX: Final = 300
-"""How far the time in an id may be ahead of this clock, because it may come from another machine."""
 
 
 @command("snapshot restore")

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
-from raftctl.deploy.state import CLUSTER_FILE, load_state
+from raftctl.deploy.state import CLUSTER_FILE, State, load_state
 from raftctl.deploy.tls_install import install
 from raftctl.deploy.tls_places import find_places, own_cluster_file
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
-from raftctl.pki import open_pki, open_pki_beside
+from raftctl.pki import open_pki, pki_beside
 from raftctl.pki.rules import certificate_host
 from raftctl.recovery.rescue import HOST
 from raftnode.cli_common.advice import raftctl
@@ -36,10 +36,12 @@ PREFIX: Final = Opt("--prefix", "Allow only keys that begin with PREFIX. May be 
 
 def find_pki(cluster_file: str, directory: str | None) -> "Pki":
     """Return the authority in `directory`, or else the one beside the cluster file."""
-    pki = open_pki(directory) if directory else open_pki_beside(cluster_file)
-    if (own := pki.directory.resolve()).name == "pki":
-        pki.lost_authorities = load_state(own.with_name(CLUSTER_FILE)).lost_authorities
-    return pki
+    directory = directory or pki_beside(cluster_file)
+    own = Path(directory).resolve()
+    state = State()
+    if own.name == "pki":
+        state = load_state(own.with_name(CLUSTER_FILE))
+    return open_pki(directory, lambda: state.lost_authorities)
 
 
 def client_identity(cluster: str, name: str, roles: Sequence[str], prefixes: Sequence[str]) -> Identity:
@@ -114,9 +116,11 @@ def issue(
             or not pki.is_valid(found)
             or (identity.name in gateways and not set(hosts[identity.name]) <= set(pki.hosts_of(identity.name)))
         ]
-        for identity, days in new:
+        if new and dry_run:
+            pki.check_can_sign()
+        elif new:
             signer = pki.signer
-            if not dry_run:
+            for identity, days in new:
                 current[identity.name] = pki.issue(identity, days, signer, *hosts.get(identity.name, ()))
     names = [identity.name for identity, _ in new]
     for name in names:
