@@ -9,9 +9,8 @@ from msgspec.structs import replace
 
 from raftctl.deploy.facts import DataOwner, Facts, Wishes
 from raftctl.deploy.lineage import check_current, successor
-from raftctl.deploy.plan import make_plan
 from raftctl.deploy.standing import Standing, binding_records, find_standings, related_reports
-from raftctl.deploy.state import Deployment, Placement, Removal, Stamp, State
+from raftctl.deploy.state import Deployment, Founding, Placement, Removal, Stamp, State
 from raftctl.deploy.steps import Do
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.access_file import AccessList, render_revoked
@@ -62,14 +61,8 @@ def copy_for_m4(world: World) -> World:
     return world
 
 
-def restore_plan_is_refused(facts: Facts) -> bool:
-    try:
-        make_plan(facts, Wishes(restore_sha256="backup"))
-    except CommandError as error:
-        if "this would stop" not in error.what:
-            raise
-        return True
-    return False
+def standing_in_a_restore(facts: Facts, host: str) -> Standing:
+    return find_standings(facts, Wishes(restore_sha256="backup"))[host]
 
 
 # Does the machine belong to this deployment?
@@ -217,7 +210,8 @@ def test_a_machine_that_is_left_behind_does_not_make_the_directory_stale(world: 
 
 
 def test_the_members_are_outside_if_the_file_has_none_of_them(world: World) -> None:
-    assert standing(copy_for_m4(world), "m1") is Standing.OUTSIDE
+    copy_for_m4(world).change("m2", record="")
+    assert {standing(world, host) for host in PRODUCTION} == {Standing.OUTSIDE}
     assert refusal(world) == "E_STILL_RUNS"
 
 
@@ -243,18 +237,27 @@ def test_a_cluster_without_a_quorum_may_be_replaced_or_retired_but_not_changed(
     assert (standing(world, "m1", **options), standing(world, "m1")) == (Standing.OWN, Standing.OUTSIDE)
 
 
+def test_a_cluster_with_a_leader_works(world: World) -> None:
+    assert standing_in_a_restore(copy_for_m4(world).facts(), "m1") is Standing.OUTSIDE
+
+
+def test_a_node_without_a_leader_outweighs_the_silent_machines(world: World) -> None:
+    copy_for_m4(world).off = {"m2", "m3"}
+    assert standing_in_a_restore(world.facts(), "m1") is Standing.OWN
+
+
 def test_a_cluster_whose_leader_is_out_of_reach_may_work(world: World) -> None:
     facts = copy_for_m4(world).facts()
     view = facts.view._replace(leader=None)
-    assert restore_plan_is_refused(dataclasses.replace(facts, view=view))
+    assert standing_in_a_restore(dataclasses.replace(facts, view=view), "m1") is Standing.OUTSIDE
 
 
 def test_if_no_node_answers_the_machines_show_whether_a_cluster_may_work(world: World) -> None:
     stop_nodes(copy_for_m4(world), "m2")
     world.without_ssh = {"m3"}
-    assert restore_plan_is_refused(dataclasses.replace(world.facts(), view=None))
+    assert standing_in_a_restore(dataclasses.replace(world.facts(), view=None), "m1") is Standing.OUTSIDE
     stop_nodes(world, "m1")
-    assert not restore_plan_is_refused(dataclasses.replace(world.facts(), view=None))
+    assert standing_in_a_restore(dataclasses.replace(world.facts(), view=None), "m1") is Standing.OWN
 
 
 def test_a_node_that_was_stopped_for_an_unfinished_restore_is_own(world: World) -> None:
@@ -264,6 +267,17 @@ def test_a_node_that_was_stopped_for_an_unfinished_restore_is_own(world: World) 
     world.change("m2", "node", is_enabled=True)
     found = [standing(world, host) for host in PRODUCTION]
     assert found == [Standing.OWN, Standing.OUTSIDE, Standing.OUTSIDE]
+
+
+def test_the_unfinished_restore_of_a_machine_that_is_left_behind_does_not_count(world: World) -> None:
+    """Its record may be production's. The leader still lists m3, and --stop names only the other old node, m5."""
+    old = State("old", name="prod", founding=Founding("next", "backup", ""), stamp=OURS)
+    for number in (3, 5):
+        world.change(f"m{number}", identity=DataOwner("old", "prod", number, f"n{number}"), record=record(old))
+    stop_nodes(copy_for_m4(world), "m3")
+    unstopped = (Placement("n5", "m5:7001"),)
+    world.state = replace(world.state, members=world.state.members[:2], old_ids=("old",), unstopped=unstopped)
+    assert standing(world, "m3", stop=("m5",)) is Standing.LEFT_BEHIND
 
 
 # Has the operator named it?
