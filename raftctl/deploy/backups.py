@@ -47,9 +47,22 @@ class Backup(NamedTuple):
 
     @property
     def record(self) -> Deployment | None:
-        """The record that the backups' job has left beside the file."""
-        path = self.path.with_name(data_files.DEPLOYMENT)
-        return decode_deployment(read_file(path, missing_ok=True) or b"")
+        """The newest record that the backups' job has left beside the file."""
+        return newest_record(self.path.parent)
+
+
+def newest_record(folder: Path) -> Deployment | None:
+    """Return the newest intact record in a folder. At a remote that replaces no file, later names have a serial."""
+    records = []
+    for path in (folder / data_files.DEPLOYMENT, *sorted(folder.glob("deployment-[0-9]*.json"))):
+        if record := decode_deployment(read_file(path, missing_ok=True) or b""):
+            records.append(record)
+    if not records:
+        return None
+    # Clocks may be wrong, so the time only chooses between lineages, whose serials cannot be compared.
+    lineage = max(records, key=lambda record: record.state.stamp.at).state.stamp.lineage
+    related = [record for record in records if record.state.stamp.lineage == lineage]
+    return max(related, key=lambda record: (record.state.stamp.serial, record.state.stamp.at))
 
 
 def read_backup(path: Path) -> Backup:

@@ -230,6 +230,11 @@ class Facts:
     """The machines' time at the survey, in seconds since 1970."""
 
     @property
+    def job(self) -> Schedule:
+        """The settings of the machines' backup job: `schedule`, with the cluster's folder at the remote."""
+        return self.schedule.in_folder(self.state.backup_folder)
+
+    @property
     def is_catching_up(self) -> bool:
         """Whether the next plan only brings pki/ up to date."""
         return bool(self.newer or self.inheritance.revocations or self.inheritance.lost_authorities)

@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, Wishes, place_of
 from raftctl.deploy.revisions import is_premature
-from raftctl.deploy.schedule import SCHEDULE_FILE
 from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Founding, Placement, State
 from raftctl.deploy.steps import Do, Plan, Planner
@@ -76,6 +75,7 @@ class FoundingPlanner(Planner):
         missing = [place for place in self.founders if self.report(place).cluster_id != kept_id]
         needs_rescue = recovers and not begun
         old = self._old_nodes()
+        self._plan_backup_folder(kept_id)
 
         if recovers and begun:
             plan.add(Do.FIND_RESCUE)
@@ -135,13 +135,23 @@ class FoundingPlanner(Planner):
                 "machines stay off: a majority of the old voters would work as a second cluster. Each later run looks "
                 "for them"
             )
-        if silent and facts.schedule.remote and not any(place in self.reachable for place in members):
-            plan.notes.append(
-                f"warning: the new cluster will copy its backups to {facts.schedule.remote}, beside those of the old "
-                f"cluster; for a drill, first delete {SCHEDULE_FILE}"
-            )
         nodes |= {place.host: place for place in self.reachable}
         return [place for place in nodes.values() if place in self.reachable or self.standings[place.host].is_related]
+
+    def _plan_backup_folder(self, new_id: str | None) -> None:
+        """Say if the new cluster gets its own folder at the remote. Otherwise it keeps that of the old cluster."""
+        facts, plan = self.facts, self.plan
+        if not facts.state.cluster_id:
+            # A new directory has no state, but the old cluster's machines may have kept their records.
+            for report in facts.listed_reports.values():
+                record = report.deployment
+                if record and record.state.cluster_id == facts.cluster_id:
+                    plan.state = replace(plan.state, backup_folder=record.state.backup_folder)
+        if facts.schedule.remote and _is_elsewhere(plan.state, facts.file):
+            target = facts.schedule.in_folder(f"{new_id or 'NEW_CLUSTER_ID'}/NODE").remote
+            plan.notes.append(
+                f"the new cluster has none of the old one's machines, so it copies its backups to {target}"
+            )
 
     def _create(self, places: list[Placement], action: Do) -> None:
         # The other nodes can wait for their certificates.
@@ -160,12 +170,29 @@ class FoundingPlanner(Planner):
         return self.plan
 
 
+def _is_elsewhere(state: State, file: ClusterFile) -> bool:
+    """Return whether the file has no machine of the cluster that a restore replaces.
+
+    That is a disaster or a drill. In a drill, the old cluster goes on, and must keep its folder at the remote.
+    """
+    unfinished = state.founding.cluster_id if state.founding else ""
+    if state.cluster_id in ("", unfinished, *state.old_ids):
+        # No formed cluster is known, so the members can only be those of an interrupted attempt.
+        return True
+    old_hosts = {place.host for place in state.members}
+    return old_hosts.isdisjoint(place_of(node).host for node in file.nodes)
+
+
 def committed(state: State, file: ClusterFile, founders: Collection[str]) -> State:
     """Return the state after COMMIT. `founders` are the voters that have a data directory."""
     assert state.founding is not None, "a cluster is being formed"
     gone = [place for place in state.members if file.node(place.name) is None]
+    backup_folder = state.backup_folder
+    if state.founding.source and _is_elsewhere(state, file):
+        backup_folder = state.founding.cluster_id
     return replace(
         state,
+        backup_folder=backup_folder,
         cluster_id=state.founding.cluster_id,
         source=state.founding.source,
         old_ids=tuple(old for old in (*state.old_ids, state.cluster_id) if old not in ("", state.founding.cluster_id)),

@@ -1,5 +1,6 @@
 """Decides which cluster the machines belong to, and whether to keep it or to form a new one. It does no I/O."""
 
+import dataclasses
 from collections.abc import Collection, Mapping
 
 from msgspec.structs import replace
@@ -80,13 +81,10 @@ def _choose_plan(facts: Facts, wishes: Wishes, standings: Standings) -> Plan:
         # The nodes may not answer until the directory has these.
         return Plan(replace(state, name=file.name), [DeployStep(Do.FETCH, (), tuple(facts.newer))], continues=True)
     _check_names(facts, wishes)
-    revocations, lost_authorities, _ = facts.inheritance
-    if revocations or lost_authorities:
-        names = (
-            *(f"the revocation of {value}" for _, value in revocations),
-            *(f"the loss of {ca}" for ca in lost_authorities),
-        )
-        return Plan(state.with_lost_authorities(lost_authorities), [DeployStep(Do.INHERIT, (), names)], continues=True)
+    if facts.inheritance.revocations or facts.inheritance.lost_authorities:
+        if wishes.restore_sha256:
+            return _preview_restore(facts, wishes, standings)
+        return plan_inheritance(facts)
     if wishes.adopt:
         return plan_adoption(facts, wishes, standings)
     if wishes.retire:
@@ -111,6 +109,30 @@ def _choose_plan(facts: Facts, wishes: Wishes, standings: Standings) -> Plan:
     plan = UpkeepPlanner(facts, wishes, standings).build()
     if wishes.replaces_cluster:
         plan.notes.append("the cluster was already restored from this backup; to go back to it once more, add --again")
+    return plan
+
+
+def plan_inheritance(facts: Facts) -> Plan:
+    """Plan to take over what the records of other copies have. The rest is planned afterward, as it depends on that."""
+    revocations, lost_authorities, _ = facts.inheritance
+    names = (
+        *(f"the revocation of {value}" for _, value in revocations),
+        *(f"the loss of {ca}" for ca in lost_authorities),
+    )
+    state = facts.state.with_lost_authorities(lost_authorities)
+    return Plan(state, [DeployStep(Do.INHERIT, (), names)], continues=True)
+
+
+def _preview_restore(facts: Facts, wishes: Wishes, standings: Standings) -> Plan:
+    """Return a restore that begins with INHERIT, so that one confirmation covers both.
+
+    This plan is only shown. The session carries out `plan_inheritance()`, and then plans the restore again.
+    """
+    remaining = facts.inheritance._replace(revocations=(), lost_authorities=())
+    plan = _choose_plan(dataclasses.replace(facts, inheritance=remaining), wishes, standings)
+    (inherit,) = plan_inheritance(facts).steps
+    plan.steps.insert(0, inherit)
+    plan.question = plan.question or inherit.text
     return plan
 
 

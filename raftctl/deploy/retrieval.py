@@ -5,16 +5,18 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftctl.cli.context import CommandContext
 from raftctl.deploy.backups import Backup, read_backup
 from raftctl.deploy.catalog import STAGED, KeptBackup, is_backup_name, kept_backups, restore_advice, staged_holders
 from raftctl.deploy.facts import Facts, place_of
+from raftctl.deploy.lineage import includes
 from raftctl.deploy.machines import Machines
+from raftctl.deploy.schedule import read_schedule
 from raftctl.deploy.site import Site
 from raftctl.deploy.ssh import MachineError
-from raftctl.deploy.state import Placement, load_state
+from raftctl.deploy.state import Placement, State, load_state
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.report import Column, list_report
@@ -22,6 +24,7 @@ from raftctl.output.text import format_bytes
 from raftctl.snapshots.files import sha256_of
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, Unreachable
+from raftnode.config.settings import SettingsError
 
 COLUMNS: Final = (
     Column("NAME"),
@@ -33,9 +36,24 @@ COLUMNS: Final = (
 )
 
 
+class _Listing(NamedTuple):
+    """What the machines answer."""
+
+    backups: list[KeptBackup]
+    failures: list[str]
+    """Why any machine gave no backups."""
+    state: State
+    """The directory's state, or a later one from the machines."""
+
+
 def list_backups(ctx: CommandContext, path: Path, machines: Machines) -> None:
     """Print the backups of the machines that answer. Raises CommandError."""
-    found, failures = _list(path, machines)
+    try:
+        found, failures, state = _list(path, machines)
+    except Unreachable as error:
+        # The copies may be all that is left.
+        error.details = (*error.details, *_remote_notes(path, load_state(path)))
+        raise
     records = [
         {
             "name": backup.name,
@@ -47,14 +65,27 @@ def list_backups(ctx: CommandContext, path: Path, machines: Machines) -> None:
         }
         for backup in found
     ]
-    data = {"backups": records, "unreachable": failures}
+    data = {"backups": records, "unreachable": failures, "remote_folder": state.backup_folder or None}
     ctx.output.emit(list_report("deploy.backups", data, "backups", "deploy.backup", COLUMNS, name="name"))
     for failure in failures:
         ctx.note(f"warning: cannot list the backups of {failure}")
+    for text in _remote_notes(path, state):
+        ctx.note(text)
     if found:
         ctx.note(advise("to restore the newest", "deploy", path, "--restore", found[0].name))
     else:
         ctx.note("no machine that answers has a backup: see SCHEDULED BACKUPS in raft-operations(7)")
+
+
+def _remote_notes(path: Path, state: State) -> list[str]:
+    """Say where the copies are. A flaw in the settings must not hide the backups."""
+    try:
+        schedule = read_schedule(path.parent)
+    except SettingsError as error:
+        return [f"warning: the remote is unknown: {error}"]
+    if not schedule.remote:
+        return []
+    return [f"the backups are copied to {schedule.in_folder(state.backup_folder).in_folder('NODE').remote}"]
 
 
 @contextmanager
@@ -70,7 +101,7 @@ def backup_named(word: str, path: Path, machines: Machines) -> Iterator[Backup]:
 
 
 def _fetch_kept(word: str, path: Path, machines: Machines, copy: Path) -> Backup:
-    found, failures = _list(path, machines)
+    found, failures, _ = _list(path, machines)
     others = advise("choose another one", "deploy", path, "--list-backups")
     kept = next((backup for backup in found if word in (backup.name, backup.stored.file)), None)
     if kept is None:
@@ -126,12 +157,21 @@ def download(machines: Machines, place: Placement, target: Path, *words: str) ->
             write(chunk)
 
 
-def _list(path: Path, machines: Machines) -> tuple[list[KeptBackup], list[str]]:
-    """Return the backups on the machines of the file and of the members, and why any machine gave none."""
+def _list(path: Path, machines: Machines) -> _Listing:
+    """Ask the machines of the file and of the members. Raises CommandError."""
     file, state = load_cluster_file(str(path), data_dirs=False, warn=lambda *_: None), load_state(path)
     places = {place.host: place for place in (*state.members, *map(place_of, file.nodes))}
     reports, failed = machines.reports(list(places.values()))
     failures = [f"{places[host]}: {reason}" for host, reason in failed.items()]
     if not reports:
         raise Unreachable("no machine can be used", "; ".join(failures), "check this: ssh HOST sudo -n true")
-    return kept_backups(file.name, state.cluster_id, places.values(), reports), failures
+    found = kept_backups(file.name, state.cluster_id, places.values(), reports)
+    for report in reports.values():
+        record = report.deployment
+        if (
+            record
+            and record.state.name == file.name
+            and (not state.stamp.id or includes(record.state.stamp, state.stamp))
+        ):
+            state = record.state
+    return _Listing(found, failures, state)

@@ -78,7 +78,7 @@ class RolloutPlanner(Planner):
 
     def schedule_backups(self, places: list[Placement]) -> None:
         """Give the voters' machines the backup job, and stop it on the others."""
-        wanted, plan = self.facts.schedule, self.plan
+        wanted, plan = self.facts.job, self.plan
         voters = [place for place in places if self.members[place.name].kind == "voter" and wanted.schedule != OFF]
         plan.on((p for p in places if p not in voters and self.report(p).backup_job is not None), Do.STOP_BACKUPS)
 

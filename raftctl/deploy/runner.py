@@ -195,7 +195,7 @@ class Runner:
 
     def _install_job(self, place: Placement) -> str:
         """Return the next times of the backups' job."""
-        wanted = self.facts.schedule
+        wanted = self.facts.job
         files = {f"job/{name}": content for name, content in wanted.files_for(place).items()}
         output = self.site.run(place, "schedule_backups", wanted.schedule, wanted.remote, files=files)
         times = []

@@ -37,6 +37,13 @@ class Schedule(NamedTuple):
     def has_default_times(self) -> bool:
         return self.schedule == Schedule().schedule
 
+    def in_folder(self, folder: str) -> "Schedule":
+        """Return the schedule that copies into a folder of the remote."""
+        if not self.remote or not folder:
+            return self
+        separator = "" if self.remote.endswith((":", "/")) else "/"
+        return self._replace(remote=self.remote + separator + folder)
+
     def files_for(self, place: Placement) -> dict[str, bytes]:
         """Return the files of a machine's job."""
         job = {"node": place.name, "address": place.address, **{key: getattr(self, key) for key in _ALLOWED}}

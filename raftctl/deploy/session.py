@@ -14,7 +14,7 @@ from raftctl.deploy.certificates import admin_credentials, check_names, rotation
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.locks import Locks
 from raftctl.deploy.packages import Wanted
-from raftctl.deploy.plan import make_plan
+from raftctl.deploy.plan import make_plan, plan_inheritance
 from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.quota import quota_notes
 from raftctl.deploy.revisions import Evidence, choose_id
@@ -68,7 +68,7 @@ class DeploySession:
         if plan.has(Do.COMMIT):
             # The machines would refuse a file with flaws, but only after the old cluster has been stopped.
             load_cluster_file(str(site.path), data_dirs=False)
-        if self._backup and plan.question:
+        if self._backup and self._shows_backup(plan):
             notes += comparison(site, facts, self._backup)
         if self._wishes.replaces_cluster and plan.has(Do.NEW_ID):
             notes += self._revision_warnings(facts)
@@ -83,6 +83,12 @@ class DeploySession:
         plan.notes = [text for text in all_notes if text not in self.notes]
         self.notes += plan.notes
         return facts, plan
+
+    def _shows_backup(self, plan: Plan) -> bool:
+        """Return whether a plan compares the backup with the cluster: at the question, and in a dry run before it."""
+        if plan.has(Do.FETCH):
+            return bool(self._ctx.option("dry_run"))
+        return bool(plan.question) and not any(step.action is Do.INHERIT for step in self.done)
 
     def _survey(self) -> Facts:
         """Return the facts, without the work that this run has done or must not try again."""
@@ -215,6 +221,9 @@ class DeploySession:
         """Take all steps that are safe, and return the last plan."""
         while sum(step.action is Do.AWAIT_LEADER for step in self.done) < ELECTIONS_MAX:
             facts, plan = self._confirmed_plan()
+            if plan.has(Do.INHERIT):
+                # The certificates of the later steps depend on it, so those are planned again.
+                plan = plan_inheritance(facts)
             try:
                 self._carry_out(facts, plan)
             except StepFailed as error:

@@ -113,6 +113,8 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     is_retired: bool = False
     lost_authorities: tuple[str, ...] = ()
     """The names of the CAs whose keys are lost."""
+    backup_folder: str = ""
+    """The folder at the remote that has the nodes' folders; "": they are at its top."""
     stamp: Stamp = Stamp()
 
     def with_package(self, version: str) -> "State":

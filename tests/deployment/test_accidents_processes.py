@@ -45,11 +45,11 @@ def test_a_drill_leaves_production_alone(team: Team) -> None:
 
 
 def test_a_drill_that_removes_a_namesake_leaves_production_alone(team: Team) -> None:
-    """The drill is warned that it shares the backups' remote."""
+    """The drill is told that it gets its own folder at the backups' remote."""
     team.shell(f"echo 'remote = \"{Path('offsite').absolute()}\"' >prod/backup.toml")
     begin_drill(team, "n7")
     team.cut_off(1)
-    assert "offsite, beside those of the old cluster" in team.deploy("drill", RESTORE).output
+    assert "offsite/NEW_CLUSTER_ID/NODE" in team.deploy("drill", RESTORE).output
     team.heal()
     team.deploy("drill", "--forget n1")
     team.deploy("drill", "--remove n1 --yes")
