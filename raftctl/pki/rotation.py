@@ -1,20 +1,22 @@
 """The steps that replace the authority, in their order. Each may be repeated. They raise CommandError."""
 
 import os
+from pathlib import Path
 
 from raftctl.pki import certificates
-from raftctl.pki.certificates import Signer
 from raftctl.pki.directory import Pki
 from raftnode.cli_common.advice import advise, join, raftctl
 from raftnode.cli_common.errors import RefusedError, UsageError
+from raftnode.wire import pem
 from raftnode.wire.tls import CA_FILE
 
 
 def trust(pki: Pki, *, dry_run: bool) -> bool:
     """Make the authority that will sign next, and trust both. Return whether this changed anything."""
     bundle = pki.read(pki.authorities_file)
-    changed = _next_signer(pki) is None
-    if changed and len(pki.authorities) > 1:
+    changed = len(pki.authorities) == 1
+    has_next_key = _is_newest_key(pki, pki.next_key_file)
+    if not changed and not has_next_key:
         raise RefusedError(
             "the last CA rotation is not finished",
             f"{pki.authorities_file} still has the old CA",
@@ -23,6 +25,9 @@ def trust(pki: Pki, *, dry_run: bool) -> bool:
     if dry_run:
         return changed
     if changed:
+        if has_next_key:
+            # A colleague has finished the last rotation, so this is the key of the present CA.
+            os.replace(pki.next_key_file, pki.key_file)
         pair = certificates.make_authority(pki.cluster)
         pki.write(pki.next_key_file, pair.key)
         pki.write(pki.authorities_file, bundle.rstrip() + b"\n" + pair.certificate)
@@ -32,8 +37,10 @@ def trust(pki: Pki, *, dry_run: bool) -> bool:
 
 def sign(pki: Pki, *, dry_run: bool) -> bool:
     """Sign with the next authority from now on. Return whether this changed anything."""
-    if _next_signer(pki) is None:
-        if len(pki.authorities) > 1:
+    is_rotating = len(pki.authorities) > 1
+    if not _is_newest_key(pki, pki.next_key_file):
+        if is_rotating:
+            _check_new_ca_signs(pki)
             return False
         raise UsageError(
             "there is no new CA to sign with",
@@ -48,12 +55,13 @@ def sign(pki: Pki, *, dry_run: bool) -> bool:
 def forget(pki: Pki, *, dry_run: bool) -> bool:
     """Trust only the authority that signs now. Return whether this changed anything."""
     signer = pki.signer
-    if _next_signer(pki) is not None:
+    if _is_newest_key(pki, pki.next_key_file):
         raise RefusedError(
             "the new CA does not sign yet",
             "this step would keep the old CA and discard the new one",
             advise("switch to it", "tls init --rotate sign", *pki.option),
         )
+    _check_new_ca_signs(pki)
     own = signer.certificate.issuer
     late = [name for name, found in pki.current.items() if found.issuer != own and pki.is_valid(found)]
     if damage := pki.damage():
@@ -82,6 +90,24 @@ def forget(pki: Pki, *, dry_run: bool) -> bool:
     return changed
 
 
-def _next_signer(pki: Pki) -> Signer | None:
-    """Return the authority that will sign next. Ignore a key without a certificate: a killed command left it."""
-    return pki.signer_of(pki.next_key_file, pki.read(pki.authorities_file))
+def _is_newest_key(pki: Pki, key_file: Path) -> bool:
+    """Return whether a file has the key of the newest authority, which is the last one in ca.crt.
+
+    A killed command may have left a key without a certificate, and a pull the key of an earlier authority.
+    """
+    newest = pem.certificates(pki.read(pki.authorities_file).decode("ascii", "replace"))[-1]
+    return pki.signer_of(key_file, newest.encode()) is not None
+
+
+def _check_new_ca_signs(pki: Pki) -> None:
+    """Raise UsageError unless ca.key is the newest authority's. Git brings a colleague's ca.crt, but no key."""
+    if not _is_newest_key(pki, pki.key_file):
+        raise UsageError(
+            f"the key of the new CA is not in {pki.directory}",
+            f"neither {pki.next_key_file.name} nor {pki.key_file.name} belongs to {pki.authority_names[-1]}, the last "
+            f"certificate in {pki.authorities_file.name}",
+            f"copy {pki.next_key_file.name} from the directory that began the rotation, or its {pki.key_file.name} if "
+            f"it signs already, to {pki.next_key_file}; if no copy is left, see ROTATE THE CA in raft-operations(7); "
+            + advise("then", "tls init --rotate sign", *pki.option),
+            code="E_TLS_FILES",
+        )
