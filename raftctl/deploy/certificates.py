@@ -92,7 +92,7 @@ def _is_newer(pki: "Pki", name: str, text: str) -> bool:
         return False
     if (own := pki.current.get(name)) is None:
         return not (pki.directory / name).exists()
-    return found.not_before > own.not_before or pki.is_revoked(own)
+    return found.not_before > own.not_before or pki.is_revoked(own) or pki.has_forgotten_ca(own)
 
 
 def fetch(pki: "Pki", machines: Machines, facts: Facts) -> list[str]:
@@ -131,14 +131,18 @@ def issued_files(pki: "Pki", lost_authorities: Collection[str] = ()) -> dict[str
     """Return the current certificates of nodes, gateways and the administrator, by name."""
 
     def needs_renewal(found: Certificate) -> bool:
-        if found.identity.name == ADMIN:
-            # A colleague may have rotated the CA.
-            if found.issuer not in pki.authority_names and found in issued:
-                return True
-        elif found.issuer in lost_authorities:
+        if pki.has_forgotten_ca(found):
+            return True
+        if found.identity.name != ADMIN and found.issuer in lost_authorities:
             # The clients may not trust the new CA yet.
             return found.not_after < time.time()
         return is_due(found, authorities, time.time())
+
+    def digests(name: str) -> dict[str, str]:
+        if pki.has_forgotten_ca(current[name]):
+            # No node would start with these files, so they count as missing.
+            return {}
+        return {file: hashlib.sha256(data).hexdigest() for file, data in files_of(pki, name).items()}
 
     def valid_serials(name: str) -> tuple[str, ...]:
         own = (found for found in (*issued, *current.values()) if found.identity.name == name)
@@ -153,12 +157,7 @@ def issued_files(pki: "Pki", lost_authorities: Collection[str] = ()) -> dict[str
         if found.identity.kind == NODE or name.endswith(GATEWAY_SUFFIX)
     }
     return elsewhere | {
-        name: IssuedFiles(
-            found.serial,
-            {file: hashlib.sha256(data).hexdigest() for file, data in files_of(pki, name).items()},
-            valid_serials(name),
-            needs_renewal(found),
-        )
+        name: IssuedFiles(found.serial, digests(name), valid_serials(name), needs_renewal(found))
         for name, found in current.items()
         if found.identity.kind == NODE or name == ADMIN or name in gateways
     }

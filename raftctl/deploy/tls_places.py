@@ -377,6 +377,7 @@ def status_credentials(pki: "Pki", *, revoked: bool = False) -> str:
         name
         for name, found in pki.current.items()
         if found.identity.kind == CLIENT and Right.STATUS in found.identity.rights and (revoked or pki.is_valid(found))
+        if not pki.has_forgotten_ca(found)
     ]
     return str(pki.directory / min(clients, key=lambda name: (name != "admin", name))) if clients else ""
 

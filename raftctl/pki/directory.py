@@ -205,8 +205,13 @@ class Pki:
         }
 
     def absent_clients(self, issuers: Collection[str]) -> list[Identity]:
-        """Return the clients without a directory here whose valid certificates are all from these issuers."""
-        valid = [found for found in self.issued if found.identity.kind == CLIENT and self.is_valid(found)]
+        """Return the clients without a directory here whose valid certificates are all from these issuers.
+
+        A certificate of a forgotten CA does not count.
+        """
+        trusted = self.authority_names
+        clients = [found for found in self.issued if found.identity.kind == CLIENT]
+        valid = [found for found in clients if found.issuer in trusted and self.is_valid(found)]
         served = {*self.current, *(found.identity.name for found in valid if found.issuer not in issuers)}
         return list({c.identity.name: c.identity for c in valid if c.identity.name not in served}.values())
 
@@ -230,6 +235,13 @@ class Pki:
     def is_valid(self, certificate: Certificate) -> bool:
         """Return whether a certificate has neither expired nor been revoked."""
         return certificate.not_after > time.time() and not self.is_revoked(certificate)
+
+    def has_forgotten_ca(self, certificate: Certificate) -> bool:
+        """Return whether a certificate predates a colleague's rotation, as those that a pull leaves behind.
+
+        A certificate from another program does not count, because it may come from an intermediate CA.
+        """
+        return paths.exists(self.record_of(certificate.serial)) and certificate.issuer not in self.authority_names
 
     def is_revoked(self, certificate: Certificate) -> bool:
         """Return whether access.toml revokes a certificate, or its owner."""
