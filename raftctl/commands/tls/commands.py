@@ -297,12 +297,27 @@ def renew(
             advise("if such a node will join, renew its certificate by name", "tls renew", *gone, *option),
             *(advise(f"if {name} is gone for good, revoke it", "tls revoke", name, *option) for name in gone),
         )
+    if every:
+        _name_absent_clients(ctx, authority)
     wanted = [(c.identity, days or lifetime_days(c)) for c in chosen]
     if wanted or damage is None:
         renewed = {identity.name: () for identity, _ in wanted if identity.name in gateways}
         issue(ctx, authority, wanted, cluster_file, gateways=renewed, renews=True, installs=install_, dry_run=dry_run)
     if damage is not None:
         raise damage
+
+
+def _name_absent_clients(ctx: CommandContext, authority: "Pki") -> None:
+    """Name the clients whose directories are elsewhere, such as those that a colleague has issued."""
+    absent = authority.absent_clients(authority.authority_names)
+    clients = [client for client in absent if authority.damage(client.name) is None]
+    if clients:
+        names = ", ".join(client.name for client in clients)
+        ctx.note(
+            f"left out, because {authority.directory} does not have their files: {names}",
+            "renew them where they were issued, or issue new certificates here:",
+            *("  " + authority.client_command(client) for client in clients),
+        )
 
 
 def _without_member(
