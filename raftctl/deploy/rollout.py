@@ -1,10 +1,11 @@
 """Plans starts, reloads, restarts and upgrades. Each machine must work again before the next one is touched."""
 
+import hashlib
 from typing import Final
 
 from raftctl.cluster.view import Member
 from raftctl.deploy.facts import Facts, Wishes
-from raftctl.deploy.schedule import OFF
+from raftctl.deploy.schedule import OFF, RCLONE_FILE
 from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Placement
 from raftctl.deploy.steps import UNCHECKED, Do, Planner
@@ -89,6 +90,16 @@ class RolloutPlanner(Planner):
             return is_reset or not wanted.is_installed(place, report.backup_job or {})
 
         plan.on(filter(lacks_job, voters), Do.SCHEDULE_BACKUPS, str(wanted))
+        if names := [place.name for place in voters if self._has_other_rclone_conf(place)]:
+            plan.notes.append(
+                f"{self.facts.file.path.with_name(RCLONE_FILE)} replaces a different file on {', '.join(names)}; git "
+                "ignores it, so if a colleague has changed it, deploy with their copy"
+            )
+
+    def _has_other_rclone_conf(self, place: Placement) -> bool:
+        wanted = self.facts.schedule.rclone_conf
+        installed = (self.report(place).backup_job or {}).get(RCLONE_FILE)
+        return wanted is not None and installed not in (None, hashlib.sha256(wanted).hexdigest())
 
     def _update_node(self, place: Placement) -> None:
         member, keys = self.members[place.name], self.facts.settings.get(place.name, ())
