@@ -29,7 +29,7 @@ from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.output import note
 from raftctl.recovery.survivors import count_voters, voters_of
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import NoLeaderError, RefusedError
+from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError
 from raftnode.cli_common.text import quote
 
 IN_TURN: Final = (Do.RELOAD_SETTINGS, Do.RESTART, Do.RESTART_GATEWAY)
@@ -49,7 +49,7 @@ class DeploySession:
         self.notes: list[str] = []
         self.is_changed = False
         self.way_back = ""
-        """The advice to undo the last upgrade, if a plan has given it."""
+        """The advice to undo the last upgrade, after a failure that it may have caused."""
         self.failure: StepFailed | None = None
         self._ctx, self._site, self._wishes, self._backup, self._yes = ctx, site, wishes, backup, yes
         self._locks = locks
@@ -75,7 +75,6 @@ class DeploySession:
         check_names(site.pki, (name for step in plan.steps if step.action is Do.ISSUE for name in step.arguments))
         if facts.cannot_sign and ADMIN not in facts.certificates and (credentials := admin_credentials(site.pki)):
             notes.append(f"the CA's key is not here, so other commands need --credentials {quote(credentials)}")
-        notes += self._way_back(facts, plan)
         notes += quota_notes(facts, plan, site.settings)
 
         all_notes = [*site.flaws, *self._package_notes(facts, plan), *notes, *plan.notes]
@@ -134,24 +133,20 @@ class DeploySession:
         _, warnings = choose_id(facts, self._wishes, evidence, facts.now)
         return warnings
 
-    def _way_back(self, facts: Facts, plan: Plan) -> list[str]:
-        """Name the package before the last upgrade, if this plan upgrades, or starts a node that may have crashed."""
+    def _way_back(self, facts: Facts, plan: Plan, failed: DeployStep) -> str:
+        """Name the package before the last upgrade, if that upgrade fails, or a stopped node does not come back."""
         if self._wishes.upgrade:
             former = plan.state.package if plan.state.package != facts.package and plan.has(Do.INSTALL) else ""
-            reason = f"if the nodes fail later, go back to version {former}"
+            reason = f"if the nodes fail with the new package, go back to version {former}"
         else:
-            crashed = [
-                p for p in plan.places(Do.START) if p in facts.members and not facts.reports[p.host].node.is_running
-            ]
-            former = plan.state.former_package if crashed and not plan.has(Do.COMMIT) else ""
+            former = plan.state.former_package if _is_failed_restart(facts, plan, failed) else ""
             reason = f"if the nodes fail since their upgrade to {plan.state.package}, go back to version {former}"
         if not former or supported_level(former) < facts.level:
-            return []
+            return ""
         platform = next(iter(related_reports(facts).values() or facts.reports.values())).platform
         package = self._site.packages.kept_copy(platform, former) or "PACKAGE"
         options = ("--upgrade", "--package", package)
-        self.way_back = advise(reason, "deploy", self._site.path, *self._site.login, *options)
-        return [self.way_back]
+        return advise(reason, "deploy", self._site.path, *self._site.login, *options)
 
     def _origins(self, facts: Facts, plan: Plan) -> dict[Wanted, Path | Placement | None]:
         """Return where the packages of a plan come from. Only a package to go back to may be missing."""
@@ -289,7 +284,11 @@ class DeploySession:
         for step in plan.steps:
             self._ctx.note(f"[{len(self.done) + 1}/{total}] {step}")
             publish(step)
-            runner.take(step)
+            try:
+                runner.take(step)
+            except CommandError:
+                self.way_back = self._way_back(facts, plan, step) or self.way_back
+                raise
             self.done.append(step)
             if step.action is Do.COMMIT:
                 self._wishes = self._wishes.without_replacement()
@@ -300,6 +299,16 @@ class DeploySession:
             self._ctx.note(f"  {text}")
             if text.startswith(("warning: ", NEXT_BACKUPS)) and text not in self.notes:
                 self.notes.append(text)
+
+
+def _is_failed_restart(facts: Facts, plan: Plan, failed: DeployStep) -> bool:
+    """Return whether a step has failed to bring back a stopped member that keeps its data."""
+    if failed.action not in (Do.START, Do.AWAIT_LEADER, Do.AWAIT_UP) or plan.has(Do.COMMIT):
+        return False
+    started = set(plan.places(Do.START)).intersection(facts.members) - set(plan.places(Do.JOIN))
+    if failed.places:
+        started.intersection_update(failed.places)
+    return any(not facts.reports[place.host].node.is_running for place in started)
 
 
 def confirm_plan(ctx: CommandContext, plan: Plan, locks: Locks) -> None:
