@@ -47,6 +47,15 @@ def test_a_lost_majority_is_recovered_from_the_best_survivor(site: Loopback, wai
     assert site.raftctl("snapshot inspect old.snap")["keys"] == 2
 
 
+def test_a_restore_waits_for_a_lock_that_was_taken_after_the_backup(site: Loopback, waits: list[float]) -> None:
+    site.form(1)
+    site.raftctl("snapshot save backup.snap")
+    with site.client() as client:
+        client.put("lock", "held", ttl=577)
+    site.deploy("--restore backup.snap --yes")
+    assert waits == [577]
+
+
 def test_a_restore_is_undone_with_the_command_that_it_prints(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
     """That includes a write between the backup of the live cluster and its stop. The restore is to a point in time."""
     site.form(1)

@@ -125,6 +125,7 @@ def test_a_lost_directory_is_adopted_while_its_clients_keep_working(site: Loopba
     site.follow(client)
     site.follow(forget)
     site.raftctl("kv put b/ new --credentials new/pki/billing")
+    site.raftctl("kv put outside/ new --credentials new/pki/billing", 9)
     assert (site.deploy(directory="new")["notes"], site.process(1)) == ([], process)
 
 
