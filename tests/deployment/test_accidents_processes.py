@@ -255,8 +255,7 @@ def test_a_lost_key_does_not_finish_the_rotation(team: Team, refresh: str) -> No
     if refresh == "adopt":
         assert "tls renew" not in team.deploy("colleague", "--adopt 127.0.0.1 --yes").output
     else:
-        team.clone("prod", "pulled")
-        team.shell("cp -r pulled/. colleague")
+        team.pull("prod", "colleague")
     for words in ("renew --all --install", "init --rotate forget --install", "client new --role admin"):
         assert team.tls("colleague", words).code == 2
     assert len(team.scene.machines[1].authorities) == 2

@@ -1,15 +1,19 @@
 """The rules that every command must keep. Each raises AssertionError."""
 
+import itertools
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from raftctl.cluster.view import View
 from raftnode.client import Client
 from tests.deployment.loopback import Loopback
 from tests.deployment.operators.scene import Directory, Scene, exposed_secrets, number_of
 
 REFUSALS = (2, 3, 4, 5, 6, 8, 9)
+CLIENTS = ("billing", "search", "intern")
+RCLONE_FILE = "etc/raftnode-backup/rclone.conf"
 
 
 @dataclass
@@ -24,6 +28,10 @@ class Run:
     reached: set[int] = field(default_factory=set)
     is_disturbed: bool = False
     """Whether it was interrupted, or could not reach a machine that runs."""
+    clock: int = 0
+    """How many seconds the operator's clock is ahead."""
+    waited_s: float = 0
+    """How long it would have waited for the locks of a replaced cluster."""
     code: int = 0
     output: str = ""
     after: Scene = field(init=False)
@@ -67,6 +75,10 @@ class Memory:
         """By cluster id: the highest revision of its known predecessors."""
         self.issued: set[str] = set()
         """The certificates of all directories."""
+        self._keys = itertools.count()
+
+    def next_key(self) -> str:
+        return f"write-{next(self._keys)}"
 
     @property
     def checks(self) -> list[Callable[[Run], None]]:
@@ -81,6 +93,11 @@ class Memory:
             _check_secrets,
             _check_availability,
             _check_words,
+            _check_rotation,
+            _check_issuers,
+            _check_remote_settings,
+            _check_renewal,
+            _check_way_back,
         ]
 
     def _check_revocations(self, run: Run) -> None:
@@ -125,6 +142,14 @@ class Memory:
             kept = {key: r for key, r in self.writes.get(old_id, {}).items() if r <= self.rescued[old_id]}
             self.writes[new_id] = kept
 
+    def _client(self, view: View) -> Client:
+        address = view.leader.address
+        return Client(address, credentials=str(self.site.data(number_of(address)) / "tls"), timeout=120)
+
+    def keys_of(self, view: View) -> set[str]:
+        with self._client(view) as client:
+            return {entry.key.decode() for entry in client.list("")}
+
     def update(self, scene: Scene) -> None:
         """Check the keys of each working cluster, and write another one."""
         for number, machine in scene.machines.items():
@@ -132,12 +157,10 @@ class Memory:
             self.lost_authorities[number] |= machine.lost_authorities
         for cluster_id, view in scene.working.items():
             writes = self.writes.setdefault(cluster_id, {})
-            address = view.leader.address
-            credentials = str(self.site.data(number_of(address)) / "tls")
-            with Client(address, credentials=credentials, timeout=120) as client:
+            with self._client(view) as client:
                 missing = writes.keys() - {entry.key.decode() for entry in client.list("")}
                 assert not missing, f"cluster {cluster_id} has lost the acknowledged writes {missing}"
-                key = f"write-{sum(map(len, self.writes.values()))}"
+                key = self.next_key()
                 revision = client.put(key, "").revision
             floor = max([self.floors.get(cluster_id, 0), *writes.values()])
             writes[key] = revision
@@ -190,3 +213,34 @@ def _check_words(run: Run) -> None:
     assert " | ssh " not in run.output, "the printed commands bypass the serial"
     if run.code == 0 and "founding" in run.directory_after.state and not run.has("--dry-run"):
         assert " matches " not in run.output, "the cluster is said to match in the middle of a restore"
+
+
+def _check_rotation(run: Run) -> None:
+    if run.line.startswith("tls") and run.directory.authorities:
+        assert run.directory.authorities[-1] in run.directory_after.authorities, "a rotation has dropped the new CA"
+
+
+def _check_issuers(run: Run) -> None:
+    for number, after in run.after.machines.items():
+        if after.issuer not in ("", *after.authorities):
+            before = run.before.machines[number]
+            is_old = before.issuer not in ("", *before.authorities)
+            assert is_old, f"machine {number} got a certificate of a CA that it does not trust"
+
+
+def _check_remote_settings(run: Run) -> None:
+    for number, after in run.after.machines.items():
+        old, new = run.before.machines[number].setup.get(RCLONE_FILE), after.setup.get(RCLONE_FILE)
+        if old and new and old != new:
+            assert "rclone.conf" in run.output, f"the rclone.conf of machine {number} was replaced silently"
+
+
+def _check_renewal(run: Run) -> None:
+    if run.line.startswith("tls renew --all") and run.code == 0 and not run.clock:
+        skipped = [name for name in CLIENTS if name not in run.directory.revoked and name not in run.output]
+        assert not skipped, f"the clients {skipped} were skipped silently"
+
+
+def _check_way_back(run: Run) -> None:
+    if run.code == 0 and not run.has("--upgrade"):
+        assert "go back to version" not in run.output, "the former package is advised although nothing has failed"

@@ -69,12 +69,15 @@ class Machine:
     revoked: set[str]
     authorities: set[str]
     lost_authorities: set[str]
+    issuer: str
+    """The CA of the node's certificate; "" if it has none."""
 
     @classmethod
     def read(cls, site: Loopback, number: int) -> "Machine":
         data = site.data(number)
         identity = json.loads(text_of(data / "identity.json") or "{}")
         record = json.loads(text_of(data / "tls/deployment.json") or "{}")
+        certificate = text_of(data / "tls/node.crt").encode()
         return cls(
             site.process(number),
             identity["content"]["cluster_id"] if identity else "",
@@ -82,6 +85,7 @@ class Machine:
             revoked_clients(text_of(data / "tls/access.toml")),
             authorities_in(data / "tls/ca.crt"),
             set(record.get("state", {}).get("lost_authorities", ())),
+            read_certificates(certificate)[0].issuer if certificate else "",
         )
 
 
@@ -94,17 +98,21 @@ class Directory:
     revoked: set[str]
     issuers: dict[str, str]
     """The CA of each issued certificate, by its file's name."""
+    authorities: list[str]
+    """The trusted CAs, the newest last."""
 
     @classmethod
     def read(cls, path: Path) -> "Directory":
         nodes = tomllib.loads(text_of(path / "cluster.toml")).get("node", ())
         issued = contents(path / "pki/issued", "*.crt")
+        authorities = text_of(path / "pki/ca.crt").encode()
         return cls(
             {node["name"]: number_of(node["address"]) for node in nodes},
             json.loads(text_of(path / "deployed/state.json") or "{}"),
             contents(path, "*.toml", "pki/ca.*"),
             revoked_clients(text_of(path / "pki/access.toml")),
             {name: read_certificates(pem)[0].issuer for name, pem in issued.items()},
+            subjects_of(authorities) if authorities else [],
         )
 
 

@@ -5,9 +5,9 @@ import re
 from pathlib import Path
 
 from raftctl.deploy.steps import Do
-from tests.deployment.operators.checks import Run
+from tests.deployment.operators.checks import CLIENTS, Run
 from tests.deployment.operators.on_call import advice_in, reach_healthy_cluster
-from tests.deployment.operators.team import BACKUP, CLIENTS, Interruption, Team
+from tests.deployment.operators.team import BACKUP, BACKUPS, REMOTE, Interruption, Team
 
 PRODUCTION = (1, 2, 3, 4, 5)
 LABORATORY = 6
@@ -31,13 +31,15 @@ class Stories:
 
     def tell(self, count: int) -> None:
         team = self.team
-        team.form(self.random.choice((1, 1, 3)))
+        team.form(1 if self.seed % 4 == 3 else 3)
+        team.has_application = True
         if self.chance(0.2):
             team.shell("rm prod/.gitignore  # as version 0.4.0 left it")
             team.deploy("prod")
         self.share()
         stories = [
-            *(self.drill, self.lose_all_data, self.lose_majority, self.lose_laptop, self.change_members, self.restore),
+            *(self.drill, self.lose_all_data, self.lose_majority, self.lose_laptop, self.lose_site, self.take_turns),
+            *(self.change_members, self.restore, self.change_remote),
             *(self.night_on_call, self.change_certificates, self.upgrade, self.retire, self.leave_question_open),
             *(self.change_settings, self.drill, self.lose_all_data, self.lose_majority, self.change_members),
         ]
@@ -74,8 +76,12 @@ class Stories:
         return "colleague" if self.latest == "prod" else "prod"
 
     def share(self) -> None:
-        """Refresh the other directory, with or without the CA's key."""
-        (self.team.clone if self.chance(0.35) else self.team.copy)(self.latest, self.other)
+        """Refresh the other directory. A pull leaves its keys and certificates stale, and a clone has none."""
+        team = self.team
+        if Path(self.other).exists() and self.chance(0.7):
+            team.pull(self.latest, self.other)
+        else:
+            (team.clone if self.chance(0.35) else team.copy)(self.latest, self.other)
 
     def nodes(self, directory: str = "") -> dict[str, int]:
         return self.team.directory(directory or self.latest).nodes
@@ -151,10 +157,11 @@ class Stories:
         edits = (
             f"printf '[log]\\nlevel = \"{self.random.choice(('warn', 'info'))}\"\\n' >{directory}/node.toml",
             f"printf '[storage]\\nsegment_bytes = \"{self.random.randrange(1, 9)}MiB\"\\n' >{directory}/node.toml",
-            f"echo 'remote = \"{Path('offsite').absolute()}\"' >{directory}/backup.toml"
-            f" && (umask 077 && echo secret >{directory}/rclone.conf)",
         )
-        self.team.shell(self.random.choice(edits))
+        if self.chance(0.33):
+            self.team.set_remote(directory, "secret")
+        else:
+            self.team.shell(self.random.choice(edits))
         options = self.random.choice(("", "--gateway", "--gateway", "--no-gateway", "--restart --yes"))
         self.act(directory, options, **self.faults(ROLLOUT))
 
@@ -210,6 +217,68 @@ class Stories:
         for line in lines:
             self.act(self.author(), f"{line} --install --timeout 5s", **self.faults(interrupted=0.1))
         self.act(self.anyone(), "", **self.faults(clock=0.5))
+
+    def take_turns(self) -> None:
+        """Colleagues rotate the CA, and pull between the steps. Then the data may be lost."""
+        team, directory = self.team, self.latest
+        team.heal()
+        (team.clone if self.chance(0.3) else team.copy)(directory, self.other)
+        team.hand_over_keys(directory, self.other)
+        for words in ("init --rotate trust", "init --rotate sign", "renew --all", "init --rotate forget"):
+            run = team.tls(directory, f"{words} --install --timeout 2m")
+            if run.code == 2 and directory != self.latest:
+                team.hand_over_keys(self.latest, directory)
+                run = team.tls(directory, f"{words} --install --timeout 2m")
+            if run.code in (0, 7):
+                self.latest = directory
+            directory = self.other if self.chance(0.4) else self.latest
+            if directory != self.latest:
+                team.pull(self.latest, directory)
+        team.pull(self.latest, self.other)
+        team.hand_over_keys(self.latest, self.other)
+        if self.chance(0.6):
+            self.wipe_and_restore(self.other, {})
+
+    def change_remote(self) -> None:
+        """The remote gets a new password, which a pull does not bring."""
+        team = self.team
+        team.set_remote(self.latest, "old")
+        self.act(self.latest, "")
+        team.copy(self.latest, self.other)
+        team.set_remote(self.latest, "new")
+        self.act(self.latest, "")
+        team.pull(self.latest, self.other)
+        self.act(self.other, "")
+
+    def lose_site(self) -> None:
+        """All disks are lost, and a colleague restores the newest file in a node's folder of the remote."""
+        team = self.team
+        team.heal()
+        team.set_remote(self.latest, "secret")
+        if self.act(self.latest, "").code:
+            return
+        self.share()
+        name, number = self.any_node()
+        cluster_id = team.scene.machines[number].cluster_id
+        saved = set(team.memory.writes[cluster_id])
+        team.back_up(number)
+        newest = max((team.site.root(number) / BACKUPS).glob("*.snap"))
+        (copy,) = Path(REMOTE).glob(f"**/{name}/{newest.name}")
+        if self.chance(0.3):
+            team.copy(self.latest, "drill")
+            team.wipe(LABORATORY)
+            team.write_nodes("drill", {name: LABORATORY})
+            team.cut_off(*self.nodes().values())
+            team.deploy("drill", f"--restore {BACKUP} --yes")
+            team.back_up(LABORATORY)
+            team.heal()
+        for each in self.nodes().values():
+            team.lose_disk(each)
+        team.shell(f"rm -rf fetched && (umask 077 && cp -r {copy.parent} fetched)")
+        run = self.act(self.anyone(), f"--restore {max(Path('fetched').glob('*.snap'))} --yes")
+        if view := run.after.working.get(run.directory_after.state["cluster_id"]):
+            lost = saved - team.memory.keys_of(view)
+            assert not lost, f"the remote's newest backup lacks {lost}, which production had backed up"
 
     def lose_laptop(self) -> None:
         """A directory is lost with the CA's key, which the other one may still have."""

@@ -24,12 +24,15 @@ from raftctl.deploy.ssh import Ssh
 from raftctl.deploy.steps import Do
 from raftctl.pki import certificates
 from tests.deployment.loopback import FIRST, Loopback
-from tests.deployment.operators.checks import Memory, Run
-from tests.deployment.operators.scene import Directory, Scene, number_of, read_scene, text_of
+from tests.deployment.operators.application import Application
+from tests.deployment.operators.checks import CLIENTS, Memory, Run
+from tests.deployment.operators.scene import SECRETS, Directory, Scene, number_of, read_scene, text_of
 
 BACKUP = "backup.snap"
 """The backup that always survives."""
-CLIENTS = ("billing", "search", "intern")
+REMOTE = "offsite"
+BACKUPS = "var/lib/raftnode-backups"
+GIT = "git -c user.name=operator -c user.email=operator@example.org -c maintenance.auto=false"
 
 
 class Interruption(NamedTuple):
@@ -55,9 +58,14 @@ class Team:
         self.unreachable: set[int] = set()
         """The machines that work, but answer neither ssh nor clients on the operators' computers."""
         self.package = FIRST
+        self.has_application = False
+        """Whether a client writes and holds a lock during the commands."""
         self.last: Run | None = None
         self._scene: Scene | None = None
-        _skip_waits(patch)
+        self._waits: list[float] = []
+        patch.setenv("GIT_CONFIG_GLOBAL", os.devnull)
+        patch.setenv("GIT_CONFIG_NOSYSTEM", "1")
+        _skip_waits(patch, self._waits)
         _make_remote(site, patch)
 
     @property
@@ -102,7 +110,10 @@ class Team:
             line += f" --package {self.package}"
         contexts = Path(f"{self.computers.setdefault(directory, directory)}.contexts").absolute()
         run = Run(line, self.scene, self.directory(directory), _other_contexts(contexts, directory))
-        run.is_disturbed = bool(interruption or self.unreachable)
+        run.is_disturbed, run.clock = bool(interruption or self.unreachable), clock
+        # The colleague's command during a question has the same lock.
+        application = None if before_answer else self._start_application(run)
+        self._waits.clear()
         faults = [interruption, clock and f"the clock is off by {clock:+} s", before_answer and "in a terminal"]
         self.acts.append(f"raftctl {line}" + "".join(f"  # {fault}" for fault in faults if fault))
         position, output = len(self.acts) - 1, io.StringIO()
@@ -111,7 +122,7 @@ class Team:
             patch.setenv("RAFTCTL_CONFIG", str(contexts))
             patch.setattr(sys, "stdin", SimpleNamespace(isatty=lambda: bool(before_answer), readline=answer))
             _shift_clock(patch, clock)
-            self._disturb(patch, run, interruption)
+            self._disturb(patch, run, interruption, application)
 
         def answer() -> str:
             patch.undo()
@@ -126,15 +137,27 @@ class Team:
             with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
                 run.code = main.run(shlex.split(line))
         self.acts[position] += f"  # exit {run.code}"
-        run.output, self.last = output.getvalue(), run
+        run.output, run.waited_s, self.last = output.getvalue(), sum(self._waits), run
         run.after = self._scene = read_scene(self.site, run.before)
         run.directory_after, run.contexts_after = self.directory(directory), _other_contexts(contexts, "")
         for check in self.memory.checks:
             with self.checking():
                 check(run)
+        if application:
+            with self.checking():
+                application.release()
         return run
 
-    def _disturb(self, patch: pytest.MonkeyPatch, run: Run, interruption: Interruption | None) -> None:
+    def _start_application(self, run: Run) -> Application | None:
+        """The client shares the operator's process, so it runs only while the clock and the network are right."""
+        is_working = run.directory.state.get("cluster_id") in run.before.working
+        if self.has_application and is_working and not run.clock and not self.unreachable:
+            return Application(self.site, self.memory, run, self.acts)
+        return None
+
+    def _disturb(
+        self, patch: pytest.MonkeyPatch, run: Run, interruption: Interruption | None, application: Application | None
+    ) -> None:
         """Cut the unreachable machines off, count the others as reached, and interrupt the run."""
         started, take, connect = Ssh.started, runner.Runner.take, socket.socket.connect_ex
         left = [interruption.connections] if interruption and not interruption.step else []
@@ -156,6 +179,8 @@ class Team:
                 left.append(interruption.connections)
             if left == [0]:
                 raise KeyboardInterrupt
+            if application:
+                application.write()
             take(own, step)
 
         def connect_or_not(own: socket.socket, address):
@@ -202,6 +227,12 @@ class Team:
             self.acts.append(f"# 127.0.0.{number} runs: systemctl start raftnode-backup")
             self.site.systemctl(number, "start raftnode-backup")
 
+    def lose_disk(self, number: int) -> None:
+        """Empty a machine's data directory, and delete its backups and the record beside them."""
+        self.wipe(number)
+        self._on_machine(number, "loses its backups")
+        subprocess.run(["rm", "-rf", self.site.root(number) / BACKUPS], check=True)
+
     def cut_off(self, *numbers: int) -> None:
         self.acts.append(f"# unreachable: {', '.join(f'127.0.0.{number}' for number in numbers)}")
         self.unreachable.update(numbers)
@@ -227,15 +258,39 @@ class Team:
         self.shell(f"rm -rf {target} && cp -a {source} {target}")
         self.computers[target] = self.computers[source] if same_computer else target
 
-    def clone(self, source: str, target: str) -> None:
-        """Copy the files that git would take."""
-        git = f"git -C {source} --git-dir ../clone.git --work-tree ."
-        self.acts.append(f"git -C {source} add -A && git -C {source} commit -m . && git clone {source} {target}")
-        line = f"rm -rf {target} clone.git && {git} init -q && {git} add -A && {git} checkout-index -a"
-        subprocess.run(f"{line} --prefix ../{target}/", shell=True, check=True)
+    def _git(self, directory: str, words: str) -> str:
+        return subprocess.check_output(shlex.split(f"{GIT} -C {directory} {words}"), text=True)
+
+    def commit(self, directory: str) -> None:
+        if not Path(directory, ".git").exists():
+            self._git(directory, "init -q -b main")
+        self._git(directory, "add -A")
+        self._git(directory, "commit -q --allow-empty -m deployment")
+        self.acts.append(f"git -C {directory} add -A && git -C {directory} commit -m deployment")
         with self.checking():
-            assert not list(Path(target).rglob("*.key")), "git takes a key"
+            assert not [name for name in self._git(directory, "ls-files").split() if name.endswith(SECRETS)], (
+                "git takes a secret"
+            )
+
+    def clone(self, source: str, target: str) -> None:
+        self.commit(source)
+        self.shell(f"rm -rf {target} && git clone -q {source} {target}")
         self.computers[target] = target
+
+    def pull(self, source: str, target: str) -> None:
+        """Take a colleague's commit, whose side wins any conflict. The ignored files stay as they are."""
+        self.commit(source)
+        self.commit(target)
+        self.shell(f"git -C {target} fetch -q ../{source} main && git -C {target} reset -q --hard FETCH_HEAD")
+
+    def hand_over_keys(self, source: str, target: str) -> None:
+        """Give a colleague the CA's keys, which git ignores."""
+        for key in sorted(Path(source, "pki").glob("*.key")):
+            self.shell(f"cp -p {key} {target}/pki")
+
+    def set_remote(self, directory: str, secret: str) -> None:
+        self.shell(f"echo 'remote = \"{Path(REMOTE).absolute()}\"' >{directory}/backup.toml")
+        self.shell(f"(umask 077 && echo {secret} >{directory}/rclone.conf)")
 
     def write_nodes(self, directory: str, nodes: dict[str, int]) -> None:
         """Give the cluster file these nodes, each on its machine. The table [cluster] and known ids stay."""
@@ -277,9 +332,9 @@ def _shift_clock(patch: pytest.MonkeyPatch, seconds: int) -> None:
     patch.setattr(certificates, "datetime", SimpleNamespace(**{**vars(datetime), "datetime": Shifted}))
 
 
-def _skip_waits(patch: pytest.MonkeyPatch) -> None:
+def _skip_waits(patch: pytest.MonkeyPatch, waits: list[float]) -> None:
     patch.setattr(probation, "STEADY_MS", 0)
-    patch.setattr(runner, "time", SimpleNamespace(time=lambda: time.time(), sleep=lambda _: None))
+    patch.setattr(runner, "time", SimpleNamespace(time=lambda: time.time(), sleep=waits.append))
     patch.setattr(tls_install, "POLL_S", 0.05)
 
 
