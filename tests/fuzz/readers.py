@@ -194,6 +194,7 @@ NO_READERS = {
     "raftctl.deploy.site:run_quietly": "reads what raftctl has printed",
     "raftctl.deploy.state:update_gitignore": "copies any bytes",
     "raftctl.pki.directory:Pki.public_texts.text": "makes text of any bytes",
+    "raftctl.pki.rotation:_is_newest_key": "makes text of any bytes",
     "raftctl.deploy.ssh:SshCall.exchange": "passes on any bytes",
     "raftctl.local.gateways:url_of": "reads what cluster up has written",
     "raftctl.cluster.gateways:read_metrics": "gives the metrics of a gateway to Prometheus's parser",
