@@ -291,6 +291,16 @@ def test_an_unchanged_record_is_copied_again_after_it_has_expired(backups: Path)
     assert copy(backups) == {"deployment.json": record}
 
 
+@pytest.mark.usefixtures("rclone")
+def test_the_receipt_of_another_remote_does_not_count(backups: Path) -> None:
+    """The records have the same size, so a remote without hashes cannot tell them apart."""
+    write_record(backups, 1)
+    copy(backups)
+    record = write_record(backups, 2)
+    backup.copy({**JOB, "remote": str(Path("other").absolute())}, backups)
+    assert copy(backups) == {"deployment.json": record}
+
+
 def test_a_record_that_is_refused_under_both_names_fails_the_copy_until_it_succeeds(backups: Path) -> None:
     play("rclone", PROGRAMS["rclone"])
     write_record(backups, 1)

@@ -6,6 +6,8 @@ import msgspec
 import pytest
 
 from raftctl.deploy.backups import newest_record
+from raftctl.deploy.facts import Wishes
+from raftctl.deploy.plan import make_plan
 from raftctl.deploy.schedule import Schedule
 from raftctl.deploy.state import Deployment, Stamp, State
 from tests.deployment.world import Killed, World, node
@@ -42,6 +44,15 @@ def test_each_restore_on_other_machines_gets_a_folder_and_others_inherit_it() ->
         assert world.state.backup_folder == folder
         world.deploy(restore_sha256="backup", again=True)
         assert world.state.backup_folder == folder != world.state.cluster_id
+
+
+def test_a_new_directory_inherits_the_folder_from_the_records_of_the_machines() -> None:
+    world = formed()
+    move(world, 4, 5, 6)
+    world.deploy(restore_sha256="backup")
+    folder, world.state = world.state.backup_folder, State()
+    plan = make_plan(world.facts(), Wishes(restore_sha256="another"))
+    assert plan.state.backup_folder == folder != ""
 
 
 @pytest.mark.parametrize("has_state", [True, False])

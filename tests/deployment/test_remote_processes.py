@@ -86,3 +86,18 @@ def test_the_newest_record_beside_a_backup_is_taken_over_only_after_the_confirma
     done = site.deploy(f"--restore {copy} --yes", directory="older")
     assert sum(note.startswith("backup: cluster ") for note in done["notes"]) == 1
     assert "123456789" in (site.data(2) / "tls/access.toml").read_text()
+
+
+def test_a_restore_sends_no_certificate_that_the_record_beside_its_backup_revokes(site: Loopback) -> None:
+    """The confirmed plan was made before the record was taken over, so it would send that certificate."""
+    copy = form_with_remote(site)
+    site.raftctl("tls node n2 -f prod/cluster.toml")
+    shutil.copytree("prod", "older")
+    revoked = Path("older/pki/n2/node.crt").read_bytes()
+    site.raftctl("tls revoke n2 -f prod/cluster.toml")
+    site.deploy()
+    shutil.copy(site.data(1) / "tls/deployment.json", copy.parent)
+    site.power_off(1)
+    site.write_file(2, directory="older")
+    site.deploy(f"--restore {copy} --yes", directory="older")
+    assert (site.data(2) / "tls/node.crt").read_bytes() != revoked
