@@ -360,6 +360,17 @@ def test_another_authority_takes_over_step_by_step(cli: Cli, pki: Path) -> None:
         meet(pki / "anna", pki.parent / "start" / "n1")
 
 
+def test_a_rotation_keeps_the_key_of_one_that_a_colleague_has_finished(cli: Cli, pki: Path) -> None:
+    """After the pull, next.key is the only key of the present CA here."""
+    cli("tls init --rotate trust --pki", str(pki))
+    colleague, key = shutil.copytree(pki, pki.parent / "colleague"), (pki / "next.key").read_bytes()
+    for step in ("sign", "forget"):
+        assert cli(f"tls init --rotate {step} --pki", str(colleague)).code == 0
+    shutil.copy(colleague / "ca.crt", pki)
+    assert cli("tls init --rotate trust --pki", str(pki)).code == 0
+    assert (pki / "ca.key").read_bytes() == key
+
+
 def test_an_authority_that_has_ended_can_still_be_replaced(
     cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
