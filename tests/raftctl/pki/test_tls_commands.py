@@ -22,7 +22,7 @@ from raftctl.cluster.health import build_view
 from raftctl.commands.tls import status
 from raftctl.local.cluster_files import local_credentials
 from raftctl.output.report import Report
-from raftctl.pki import certificates
+from raftctl.pki import certificates, open_pki
 from raftctl.pki import directory as pki_module
 from raftctl.pki.directory import Pki
 from raftnode.cli_common.denials import connection_denied
@@ -369,6 +369,21 @@ def test_a_rotation_keeps_the_key_of_one_that_a_colleague_has_finished(cli: Cli,
     shutil.copy(colleague / "ca.crt", pki)
     assert cli("tls init --rotate trust --pki", str(pki)).code == 0
     assert (pki / "ca.key").read_bytes() == key
+
+
+@pytest.mark.parametrize(("name", "words"), [("anna", "client anna --role reader"), ("n1", "node n1")])
+def test_a_certificate_of_a_forgotten_ca_is_issued_again(cli: Cli, pki: Path, name: str, words: str) -> None:
+    """A pull brings the colleague's ca.crt, and leaves the ignored directory of the holder as it was."""
+    cli(f"tls {words} --pki", str(pki))
+    colleague = shutil.copytree(pki, pki.parent / "colleague")
+    for step in ("init --rotate trust", "init --rotate sign", f"renew {name}", "init --rotate forget"):
+        assert cli(f"tls {step} --pki", str(colleague)).code == 0
+    for file in ("ca.crt", "ca.key"):
+        shutil.copy(colleague / file, pki)
+    assert cli(f"tls {words} --pki", str(pki)).code == 0
+    found = open_pki(str(pki))
+    assert found.current[name].issuer in found.authority_names
+    assert (pki / name / "ca.crt").read_bytes() == (pki / "ca.crt").read_bytes()
 
 
 def test_an_authority_that_has_ended_can_still_be_replaced(
