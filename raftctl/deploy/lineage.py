@@ -67,7 +67,7 @@ def check_current(facts: Facts, access: AccessList) -> None:
         raise _stale(path, what, why, first, host)
     standings = find_standings(facts, Wishes())
     for host, report in facts.reports.items():
-        if not standings[host].is_related or standings[host].is_replaced:
+        if not standings[host].is_binding:
             continue
         text = report.access
         if report.is_wiped and host in records:

@@ -48,6 +48,11 @@ class Standing(enum.Enum):
         return self in (Standing.LEFT_BEHIND, Standing.RELEASED)
 
     @property
+    def is_binding(self) -> bool:
+        """Whether the directory must descend from the machine's record, and must have its revocations."""
+        return self.is_related and not self.is_replaced
+
+    @property
     def is_spared(self) -> bool:
         """Whether the run must leave the machine alone: it gets no step and no record."""
         return self in (Standing.OUTSIDE, Standing.LEFT_BEHIND)
@@ -101,8 +106,7 @@ def binding_records(facts: Facts) -> dict[str, Deployment]:
     standings = find_standings(facts, Wishes())
     records = {}
     for host, report in facts.reports.items():
-        standing = standings[host]
-        if report.deployment and standing.is_related and not standing.is_replaced:
+        if report.deployment and standings[host].is_binding:
             records[host] = report.deployment
     return records
 
