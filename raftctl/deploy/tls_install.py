@@ -89,9 +89,8 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
     """
     file = own_cluster_file(ctx, pki, cluster_file)
     # Other credentials may be copies that do not trust the new CA, or that have expired.
-    nodes = (name for name, found in pki.current.items() if found.identity.kind == NODE and pki.is_valid(found))
-    trusted = (str(pki.directory / name) for name in nodes if not pki.has_forgotten_ca(pki.current[name]))
-    if credentials := status_credentials(pki) or next(trusted, ""):
+    nodes = (name for name, found in pki.current.items() if found.identity.kind == NODE and pki.is_usable(found))
+    if credentials := status_credentials(pki) or next((str(pki.directory / name) for name in nodes), ""):
         ctx.use_credentials(credentials)
     places = find_places(ctx, pki, file)
     if places.are_plain:

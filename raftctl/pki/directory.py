@@ -236,8 +236,12 @@ class Pki:
         """Return whether a certificate has neither expired nor been revoked."""
         return certificate.not_after > time.time() and not self.is_revoked(certificate)
 
+    def is_usable(self, certificate: Certificate) -> bool:
+        """Return whether a certificate is valid, and its CA is not forgotten."""
+        return self.is_valid(certificate) and not self.has_forgotten_ca(certificate)
+
     def has_forgotten_ca(self, certificate: Certificate) -> bool:
-        """Return whether a certificate predates a colleague's rotation, as those that a pull leaves behind.
+        """Return whether ca.crt no longer has a certificate's CA. A pull leaves such certificates after a rotation.
 
         A certificate from another program does not count, because it may come from an intermediate CA.
         """

@@ -113,8 +113,7 @@ def issue(
             if renews
             or (found := former[identity.name]) is None
             or found.identity != identity
-            or not pki.is_valid(found)
-            or pki.has_forgotten_ca(found)
+            or not pki.is_usable(found)
             or (identity.name in gateways and not set(hosts[identity.name]) <= set(pki.hosts_of(identity.name)))
         ]
         if new and dry_run:
