@@ -79,7 +79,12 @@ class Pki:
         try:
             signer = certificates.Signer(bundle, key)
         except (ValueError, TypeError) as error:
-            raise _unusable(self.key_file, str(error)) from error
+            unusable = _unusable(self.key_file, str(error))
+            if self.signer_of(self.next_key_file, bundle) is not None:
+                # A colleague has finished the rotation that began here.
+                use = f"{self.next_key_file.name} has the key of a trusted CA; use it"
+                unusable.next_step = advise(use, "tls init --rotate sign", *self.option)
+            raise unusable from error
         if self._is_lost(signer):
             raise UsageError(
                 f"cannot use {self.key_file}",

@@ -360,15 +360,27 @@ def test_another_authority_takes_over_step_by_step(cli: Cli, pki: Path) -> None:
         meet(pki / "anna", pki.parent / "start" / "n1")
 
 
-def test_a_rotation_keeps_the_key_of_one_that_a_colleague_has_finished(cli: Cli, pki: Path) -> None:
+def _let_a_colleague_finish_a_rotation(cli: Cli, pki: Path) -> None:
     """After the pull, next.key is the only key of the present CA here."""
     cli("tls init --rotate trust --pki", str(pki))
-    colleague, key = shutil.copytree(pki, pki.parent / "colleague"), (pki / "next.key").read_bytes()
+    colleague = shutil.copytree(pki, pki.parent / "colleague")
     for step in ("sign", "forget"):
         assert cli(f"tls init --rotate {step} --pki", str(colleague)).code == 0
     shutil.copy(colleague / "ca.crt", pki)
+
+
+def test_a_rotation_keeps_the_key_of_one_that_a_colleague_has_finished(cli: Cli, pki: Path) -> None:
+    _let_a_colleague_finish_a_rotation(cli, pki)
+    key = (pki / "next.key").read_bytes()
     assert cli("tls init --rotate trust --pki", str(pki)).code == 0
     assert (pki / "ca.key").read_bytes() == key
+
+
+def test_after_a_colleague_has_finished_the_rotation_the_advice_leads_to_the_new_key(cli: Cli, pki: Path) -> None:
+    _let_a_colleague_finish_a_rotation(cli, pki)
+    assert cli("tls node n1 --pki", str(pki)).advice == [f"tls init --rotate sign --pki {pki}"]
+    assert cli("tls init --rotate sign --pki", str(pki)).code == 0
+    assert cli("tls node n1 --pki", str(pki)).code == 0
 
 
 @pytest.mark.parametrize(("name", "words"), [("anna", "client anna --role reader"), ("n1", "node n1")])
