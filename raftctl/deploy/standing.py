@@ -164,8 +164,9 @@ def _is_left_behind(facts: Facts, host: str) -> bool:
     if host in members:
         # It was off during a restore that includes it, and must now join the new cluster.
         return False
-    if not members.isdisjoint(_hosts(recorded.members)):
-        # The new cluster has taken over a machine of the old one, which a drill never does.
+    if not members.isdisjoint(_hosts(recorded.members)) and not members.isdisjoint(_hosts(facts.places)):
+        # The new cluster has taken over a machine of the old one, which a drill never does. But a drill may begin with
+        # a copy of such a directory, and its file then has no member.
         return False
     if cluster_id in state.old_ids:
         # It was out of reach during a restore on other machines. A drill looks exactly like that.

@@ -166,6 +166,17 @@ def test_an_old_node_is_stopped_unasked_if_the_new_cluster_has_a_machine_of_the_
     assert world.did(Do.STOP) == ["n3"]
 
 
+def test_a_drill_does_not_stop_the_old_nodes_that_production_has_yet_to_stop(world: World) -> None:
+    """Production was recovered on m3, and the two others are back with a quorum of the old cluster."""
+    world.nodes, world.off = [node(3)], {"m1", "m2"}
+    world.deploy(restore_sha256="backup")
+    copy_for_m4(world).off = {"m3"}
+    old = {host: world.machines[host] for host in ("m1", "m2")}
+    assert standing(world, "m1") is Standing.LEFT_BEHIND
+    world.deploy(restore_sha256="another backup")
+    assert world.machines.items() >= old.items()
+
+
 def test_without_a_record_the_unstopped_nodes_stand_for_the_old_cluster(world: World) -> None:
     """m2 belongs to both clusters."""
     world.change("m3", record="")
