@@ -1,4 +1,4 @@
-"""Divides the memory that a node may use.
+"""Divides the memory that a node or a gateway may use.
 
     | programs | log cache | history, twice | data | data, arriving | data in the gateway | requests and slack |
 
@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 from raftnode.config.settings import NodeSettings
 from raftnode.config.values import WHOLE_MAX
+from raftnode.wire.kv import VALUE_BYTES_MAX
 
 _MIB: Final = 1 << 20
 
@@ -40,6 +41,28 @@ def memory_budget(settings: NodeSettings, memory_bytes: int) -> MemoryBudget:
     rest = memory_bytes - PROGRAMS_BYTES - settings.log_cache_bytes - 2 * history
     quota = settings.quota_bytes or _whole_mib(max(rest // 4, memory_bytes // 16))
     return MemoryBudget(memory_bytes, quota, history, _whole_mib(memory_bytes // 32))
+
+
+class GatewayBudget(NamedTuple):
+    """The bytes that a gateway's clients may make it hold. Encoding takes up to four times as much."""
+
+    request_bytes: int
+    """All requests that are arriving or being answered."""
+    medium_response_bytes: int
+    large_response_bytes: int
+    """All responses of each size that are being sent."""
+    one_response_bytes: int
+    """The keys and values of one response, which is sent alone if it exceeds the room of all."""
+
+
+def gateway_budget(memory_bytes: int) -> GatewayBudget:
+    """Return the budget of a gateway that may use this much memory."""
+    share = min(_whole_mib(memory_bytes // 32), 64 * _MIB)
+    # The largest request must fit, in base64.
+    requests = max(share, VALUE_BYTES_MAX * 3 // 2)
+    # The default quota must fit, and so must an event with two of the largest values.
+    one_response = min(max(_whole_mib(memory_bytes // 4), 3 * VALUE_BYTES_MAX), 128 * _MIB)
+    return GatewayBudget(requests, share, 3 * share, one_response)
 
 
 def _whole_mib(size: int) -> int:

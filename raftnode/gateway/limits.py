@@ -2,6 +2,11 @@
 
 from typing import Final
 
+from raftnode.config.memory_budget import gateway_budget
+from raftnode.config.memory_limit import memory_limit
+
+_BUDGET: Final = gateway_budget(memory_limit())
+
 CONNECTIONS_MAX: Final = 4096
 STREAMS_MAX: Final = 12_288
 """Calls in progress on one HTTP/2 connection."""
@@ -12,7 +17,7 @@ HANDLED_AT_ONCE: Final = 256
 UNIDENTIFIED_CALLS_MAX: Final = 256
 """Calls in progress on a connection without a certificate or a token."""
 HEADER_BYTES_MAX: Final = 16 << 10
-HELD_BYTES_MAX: Final = 64 << 20
+HELD_BYTES_MAX: Final = _BUDGET.request_bytes
 """The bytes of all requests that are arriving or being answered."""
 ARRIVING_BYTES_MAX: Final = 4 << 20
 """The same for one HTTP/2 connection, whose further large requests wait."""
@@ -22,12 +27,12 @@ SMALL_BYTES: Final = 4 << 10
 """A connection always has room for this much, so leases are renewed. An unidentified one has room for no more."""
 STALLED_S: Final = 30.0
 """How long a larger request may stand still while memory is short."""
-RESPONSE_BYTES_MAX: Final = 128 << 20
+RESPONSE_BYTES_MAX: Final = _BUDGET.one_response_bytes
 """The keys and values of one response."""
 MEDIUM_RESPONSE_BYTES: Final = 4 << 20
 """Enough for any key or event within etcd's default limit."""
-UNSENT_MEDIUM_BYTES_MAX: Final = 64 << 20
-UNSENT_LARGE_BYTES_MAX: Final = 192 << 20
+UNSENT_MEDIUM_BYTES_MAX: Final = _BUDGET.medium_response_bytes
+UNSENT_LARGE_BYTES_MAX: Final = _BUDGET.large_response_bytes
 """The bytes of all responses that are being sent, up to that size and above it. Further responses wait."""
 UNREAD_S: Final = 5.0
 """How long a client may take nothing of such a response while others wait."""

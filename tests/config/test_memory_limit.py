@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.config.memory_budget import memory_budget
+from raftnode.config.memory_budget import gateway_budget, memory_budget
 from raftnode.config.memory_limit import memory_limit
 from raftnode.config.settings import NodeSettings, SettingsError, parse_values
 from tests.support.paths import ROOT
@@ -73,6 +73,14 @@ def test_an_rlimit_counts_without_the_reserved_address_space(tmp_path: Path, rli
 def test_the_defaults_follow_the_memory(memory: int, quota: int, history: int) -> None:
     budget = memory_budget(NodeSettings(), memory * MIB)
     assert (budget.quota_bytes, budget.history_bytes) == (quota * MIB, history * MIB)
+
+
+@pytest.mark.parametrize(
+    ("memory", "expected"),
+    [(64, (12, 2, 6, 24)), (256, (12, 8, 24, 64)), (1024, (32, 32, 96, 128)), (65536, (64, 64, 192, 128))],
+)
+def test_a_gateways_buffers_follow_the_memory(memory: int, expected: tuple[int, ...]) -> None:
+    assert gateway_budget(memory * MIB) == tuple(size * MIB for size in expected)
 
 
 def test_settings_replace_the_defaults() -> None:

@@ -229,7 +229,7 @@ def test_a_client_that_sends_all_of_a_large_body_gets_the_refusal(gateway: Gatew
 
 
 def test_unfinished_requests_share_a_bounded_memory(gateway: Gateway) -> None:
-    size, put = 2 << 20, {"key": "YQ==", "value": base64.b64encode(bytes(SMALL_BYTES)).decode()}
+    size, put = 1 << 20, {"key": "YQ==", "value": base64.b64encode(bytes(SMALL_BYTES)).decode()}
     with ExitStack() as stack:
         for _ in range(HELD_BYTES_MAX // size):
             stack.enter_context(gateway.socket()).sendall(_head(size + 1) + bytes(size))
