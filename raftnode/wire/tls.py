@@ -58,6 +58,11 @@ _NO_CHECK_TIME: Final = 0x200000
 _NO_COMPRESSED_CERTIFICATES: Final = 1 << 33 if ssl.OPENSSL_VERSION_INFO >= (3, 2) and sys.maxsize > 1 << 32 else 0
 """SSL_OP_NO_RX_CERTIFICATE_COMPRESSION: if compressed, 250 similar certificates would fit HANDSHAKE_BYTES_MAX."""
 
+_NO_ROOT: Final = 2
+_WRONG_PURPOSE: Final = 26
+_UNKNOWN_ISSUER: Final = (7, 18, 19, 20, 21)
+"""OpenSSL's X509_V_ERR codes. With 7, a trusted CA has only the same name as the issuer."""
+
 _UNRECOGNIZED_NAME: Final = bytes((21, 3, 3, 0, 2, 2, 112))
 """The alert for a caller that names none of the authorities (RFC 8446, section 6.2), as a record."""
 
@@ -388,7 +393,7 @@ class TlsStream:
         """Translate an error of the library."""
         reason = error.reason or str(error)
         if isinstance(error, ssl.SSLCertVerificationError):
-            return TlsError(REJECT_TLS_CA, f"its certificate is not trusted here: {error.verify_message}")
+            return TlsError(REJECT_TLS_CA, f"its certificate is not trusted here: {self._flaw(error)}")
         if reason == "TLSV1_UNRECOGNIZED_NAME":
             return TlsError(REJECT_TLS_CA, "it belongs to another CA")
         if reason in ("TLSV1_ALERT_UNKNOWN_CA", "SSLV3_ALERT_BAD_CERTIFICATE", "SSLV3_ALERT_CERTIFICATE_UNKNOWN"):
@@ -402,6 +407,15 @@ class TlsStream:
         if reason == "WRONG_VERSION_NUMBER" and not self._server_side:
             return TlsError("", "its response is not TLS: is it a node, and does it use TLS?")
         return TlsError("", f"TLS failed: {reason.lower().replace('_', ' ')}")
+
+    def _flaw(self, error: ssl.SSLCertVerificationError) -> str:
+        """Return why the other side's certificate is refused."""
+        if error.verify_code == _WRONG_PURPOSE:
+            purpose = "clientAuth" if self._server_side else "serverAuth"
+            return f"its extended key usage must have {purpose}, and its key usage digitalSignature"
+        if error.verify_code == _NO_ROOT:
+            return f"{CA_FILE} has an intermediate CA of it, but lacks the root CA above that"
+        return error.verify_message
 
 
 class Credentials:
@@ -424,6 +438,7 @@ class Credentials:
         self.dialing = self._context(ssl.PROTOCOL_TLS_CLIENT)
         """For connections that this side opens."""
         self._recognize(self.dialing)
+        self._require_root()
         self.tickets: dict[str, ssl.SSLSession | None] = {}
         """The addresses that a client has connected to with these files, each with its ticket if it has one."""
 
@@ -445,6 +460,16 @@ class Credentials:
         except (ValueError, ssl.SSLError) as error:
             raise CredentialsError(f"{self._authorities} has a certificate that cannot be read: {error}") from error
 
+    def _require_root(self) -> None:
+        """Raise CredentialsError if all trusted CAs are intermediate ones, because OpenSSL then trusts nothing."""
+        found = self.dialing.get_ca_certs()
+        if found and all(each["subject"] != each["issuer"] for each in found):
+            missing = {_name(each["issuer"]) for each in found} - {_name(each["subject"]) for each in found}
+            raise CredentialsError(
+                f"{self._authorities} has no root CA, only intermediate ones; "
+                f"add the certificate of {', '.join(sorted(missing))}, and those above it"
+            )
+
     def _accepting(self, trusted: str = "") -> Context:
         context = self._context(ssl.PROTOCOL_TLS_SERVER, trusted)
         context.verify_mode = ssl.CERT_OPTIONAL
@@ -461,14 +486,22 @@ class Credentials:
             found = self._shown_to(self.accepting, verifies=self.kind == NODE)
             assert found.identity is not None, "`identity` raises if the certificate has no owner"
         except TlsError as error:
-            if error.code == REJECT_TLS_CA:
-                why = error.reason.rpartition(": ")[2]
-                raise CredentialsError(
-                    f"{self._certificate} was issued by {self.issuer}, which {self._authorities} does not trust: {why}"
-                    f"{self.missing_link}"
-                ) from error
-            raise CredentialsError(f"{self._certificate} cannot be used: {error.reason}") from error
+            raise CredentialsError(self._why_unusable(error)) from error
         return found
+
+    def _why_unusable(self, error: TlsError) -> str:
+        """Explain the failure of the handshake with itself."""
+        cause = error.__cause__
+        if not isinstance(cause, ssl.SSLCertVerificationError):
+            return f"{self._certificate} cannot be used: {error.reason}"
+        why = error.reason.partition(": ")[2]
+        if cause.verify_code not in _UNKNOWN_ISSUER:
+            return f"{self._certificate} cannot be used: {why}"
+        issuer = self.issuer or "a CA"
+        return (
+            f"{self._certificate} was issued by {issuer}, which {self._authorities} does not trust: {why}"
+            f"{self.missing_link}"
+        )
 
     @cached_property
     def issuer(self) -> str:
