@@ -11,6 +11,7 @@ SLOW = (
 DEEP_PARTS = {
     "hour": ("test_hour_processes.py",),
     "machines": ("deployment/test_day_processes.py",),
+    "helm": ("helm/*",),
     "operators": ("deployment/test_operators_processes.py",),
     "simulation": ("simulation/test_simulation.py", "simulation/test_mixed.py"),
     "scenarios": ("simulation/*",),

@@ -5,7 +5,7 @@
 #   docker run --rm --entrypoint raftctl raft --help
 #
 # A node keeps everything in /data: give it a volume that no other container uses, and make the data directory there first,
-# with `raftnode format` or `raftnode join`. compose.yaml does all that for three nodes.
+# with `raftnode format` or `raftnode join`. compose.yaml does all that for three nodes. For Kubernetes, see docs/how-to/helm.md.
 FROM python:3.12-slim AS build
 COPY pyproject.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE /source/
 COPY docs /source/docs
@@ -15,7 +15,7 @@ COPY raftnode /source/raftnode
 COPY raftctl /source/raftctl
 # The environment gets no pip: nothing is installed into it later.
 RUN python -m venv --without-pip /opt/raft \
-    && pip --python /opt/raft/bin/python install --no-cache-dir --disable-pip-version-check "/source[speed,tls]"
+    && pip --python /opt/raft/bin/python install --no-cache-dir --disable-pip-version-check "/source[speed,tls,etcd]"
 
 FROM python:3.12-slim
 COPY --from=build /opt/raft /opt/raft

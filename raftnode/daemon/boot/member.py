@@ -51,7 +51,8 @@ def removed_error(identity: NodeIdentity, path: Path) -> RefusedError:
     return RefusedError(
         f"{identity.node_name} was removed from the cluster, and {path} holds its old data",
         f"node {identity.node_id} cannot rejoin; without that data, the node joins as a new member",
-        f"disable its service; or, to join again, delete its volume or move the data away: {move_away(path)}",
+        "disable its service; or, to join again, delete its volume (in Kubernetes: its claim, then its pod), "
+        f"or move the data away: {move_away(path)}",
         code="E_MEMBER_REMOVED",
     )
 

@@ -1,0 +1,60 @@
+{{- /*
+Restores a backup as a cluster of pod 0 alone. The other pods then join it, as after a lost volume.
+
+A pod can mount only volumes of one zone. So the Job brings the new claim of pod 0, which is then made near the backups.
+*/}}
+{{- if .Values.restore }}
+{{- if .Release.IsUpgrade }}
+{{- fail "the value restore is only for `helm template`: see docs/how-to/helm.md#restore-a-backup" }}
+{{- end }}
+{{- if not .Values.clusterId }}
+{{- fail "a restore needs a new clusterId: see docs/how-to/helm.md#restore-a-backup" }}
+{{- end }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-{{ .Release.Name }}-0
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "raft.labels" (list $ "node") | nindent 4 }}
+  annotations: {helm.sh/resource-policy: keep}
+spec: {{- include "raft.claim" .Values.storage | nindent 2 }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ .Release.Name }}-restore
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "raft.labels" (list $ "restore") | nindent 4 }}
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels: {{- include "raft.labels" (list $ "restore") | nindent 8 }}
+      annotations:
+        cluster.toml: |
+          {{- include "raft.clusterToml" (list $ 1) | nindent 10 }}
+    spec:
+      {{- include "raft.pod" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: restore
+          {{- include "raft.container" . | nindent 10 }}
+          command:
+            - raftctl
+            - snapshot
+            - restore
+            - {{ printf "/backups/%s" .Values.restore | quote }}
+            - --cluster-file=/config/cluster.toml
+            - --name={{ .Release.Name }}-0
+            - --data-dir=/data
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: config, mountPath: /config}
+            - {name: backups, mountPath: /backups, readOnly: true}
+      volumes:
+        - {name: data, persistentVolumeClaim: {claimName: data-{{ .Release.Name }}-0}}
+        - {name: backups, persistentVolumeClaim: {claimName: {{ .Release.Name }}-backups}}
+        - name: config
+          downwardAPI:
+            items: [{path: cluster.toml, fieldRef: {fieldPath: "metadata.annotations['cluster.toml']"}}]
+{{- end }}

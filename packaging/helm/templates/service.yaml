@@ -1,0 +1,16 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+  labels: {{- include "raft.labels" (list $ "node") | nindent 4 }}
+spec:
+  clusterIP: None
+  # No node is ready before the nodes have found each other.
+  publishNotReadyAddresses: true
+  selector: {{- include "raft.labels" (list $ "node") | nindent 4 }}
+  ports:
+    - {name: raft, port: 7001}
+    - {name: http, port: 9001}
+    {{- if .Values.gateway.enabled }}
+    - {name: etcd, port: 2379}
+    {{- end }}
