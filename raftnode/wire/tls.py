@@ -438,7 +438,6 @@ class Credentials:
         self.dialing = self._context(ssl.PROTOCOL_TLS_CLIENT)
         """For connections that this side opens."""
         self._recognize(self.dialing)
-        self._require_root()
         self.tickets: dict[str, ssl.SSLSession | None] = {}
         """The addresses that a client has connected to with these files, each with its ticket if it has one."""
 
@@ -459,16 +458,6 @@ class Credentials:
             context.recognize()
         except (ValueError, ssl.SSLError) as error:
             raise CredentialsError(f"{self._authorities} has a certificate that cannot be read: {error}") from error
-
-    def _require_root(self) -> None:
-        """Raise CredentialsError if all trusted CAs are intermediate ones, because OpenSSL then trusts nothing."""
-        found = self.dialing.get_ca_certs()
-        if found and all(each["subject"] != each["issuer"] for each in found):
-            missing = {_name(each["issuer"]) for each in found} - {_name(each["subject"]) for each in found}
-            raise CredentialsError(
-                f"{self._authorities} has no root CA, only intermediate ones; "
-                f"add the certificate of {', '.join(sorted(missing))}, and those above it"
-            )
 
     def _accepting(self, trusted: str = "") -> Context:
         context = self._context(ssl.PROTOCOL_TLS_SERVER, trusted)
@@ -491,6 +480,8 @@ class Credentials:
 
     def _why_unusable(self, error: TlsError) -> str:
         """Explain the failure of the handshake with itself."""
+        if self.missing_root:
+            return self.missing_root
         cause = error.__cause__
         if not isinstance(cause, ssl.SSLCertVerificationError):
             return f"{self._certificate} cannot be used: {error.reason}"
@@ -521,6 +512,18 @@ class Credentials:
         if not self.issuer or self.issuer in known:
             return ""
         return f"; if {self.issuer} is an intermediate CA, add its certificate to {self._certificate}"
+
+    @cached_property
+    def missing_root(self) -> str:
+        """The cause of every refusal if all trusted CAs are intermediate ones, which OpenSSL does not accept; or ""."""
+        found = self.dialing.get_ca_certs()
+        if not found or any(each["subject"] == each["issuer"] for each in found):
+            return ""
+        missing = {_name(each["issuer"]) for each in found} - {_name(each["subject"]) for each in found}
+        return (
+            f"{self._authorities} has no root CA, only intermediate ones; "
+            f"add the certificate of {', '.join(sorted(missing))}, and those above it"
+        )
 
     def _shown_to(self, accepting: Context, *, verifies: bool) -> Certificate:
         """Return the certificate that this side shows when it dials. Raises TlsError."""

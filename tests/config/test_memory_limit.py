@@ -2,6 +2,7 @@
 
 import os
 import resource
+import runpy
 from pathlib import Path
 
 import pytest
@@ -81,6 +82,13 @@ def test_the_defaults_follow_the_memory(memory: int, quota: int, history: int) -
 )
 def test_a_gateways_buffers_follow_the_memory(memory: int, expected: tuple[int, ...]) -> None:
     assert gateway_budget(memory * MIB) == tuple(size * MIB for size in expected)
+
+
+def test_a_gateways_limits_are_those_of_its_budget(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftnode.config.memory_limit.memory_limit", lambda: 256 * MIB)
+    limits = runpy.run_path(str(ROOT / "raftnode/gateway/limits.py"))
+    names = ("HELD", "UNSENT_MEDIUM", "UNSENT_LARGE", "RESPONSE")
+    assert tuple(limits[f"{name}_BYTES_MAX"] for name in names) == gateway_budget(256 * MIB)
 
 
 def test_settings_replace_the_defaults() -> None:

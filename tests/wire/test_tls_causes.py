@@ -1,5 +1,6 @@
 """The error for a certificate from another CA names what it lacks."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -39,8 +40,7 @@ def test_a_key_that_may_not_sign_is_named(tmp_path: Path) -> None:
 def test_a_ca_file_without_its_root_is_refused_with_the_name_of_the_root(tmp_path: Path, uri: str) -> None:
     """cert-manager and Vault deliver only the CA that signs."""
     site = Authority.create("site CA", Authority.create("company root"))
-    with pytest.raises(CredentialsError, match=r"ca\.crt has no root CA.*company root"):
-        Credentials(site.issue(tmp_path, uri))
+    assert re.search(r"ca\.crt has no root CA.*company root", why_unusable(site.issue(tmp_path, uri)))
 
 
 def test_a_missing_root_is_also_named_beside_the_root_of_another_ca(tmp_path: Path) -> None:

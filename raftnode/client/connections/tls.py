@@ -172,7 +172,8 @@ class NodeStream:
         credentials = self._trust.credentials
         if by_node:
             return f"that is of {credentials.issuer}{credentials.missing_link}" if credentials.issuer else ""
-        return f"{credentials.directory} trusts {', '.join(authority.issuer for authority in credentials.trusted)}"
+        trusted = ", ".join(authority.issuer for authority in credentials.trusted)
+        return credentials.missing_root or f"{credentials.directory} trusts {trusted}"
 
 
 def _load(directory: str | os.PathLike[str]) -> tuple[Credentials, list[tuple[str, int, int]]]:

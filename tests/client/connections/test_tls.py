@@ -217,6 +217,17 @@ def test_a_certificate_without_its_intermediate_is_refused_with_the_cause(tmp_pa
     assert f"if site CA is an intermediate CA, add its certificate to {bob}/client.crt" in str(error)
 
 
+@pytest.mark.parametrize("node_has_it", [True, False])
+def test_a_client_that_trusts_only_an_intermediate_ca_is_told_to_add_the_root(
+    tmp_path: Path, node_has_it: bool
+) -> None:
+    site = Authority.create("site CA", authority())
+    own = site.issue(tmp_path / "n1", "raft://demo/node/n1", trusted=[authority(), site][: 1 + node_has_it])
+    with node_at(Credentials(own)) as node:
+        error = refusal(node.address, site.issue(tmp_path / "bob", "raft://demo/client/bob?role=admin"))
+    assert "has no root CA, only intermediate ones; add the certificate of demo CA" in str(error)
+
+
 def test_a_certificate_for_servers_only_is_refused_with_the_cause(tmp_path: Path) -> None:
     """As web authorities make them now. The node's alert says only that it is unsupported."""
     use = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
