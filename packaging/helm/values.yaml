@@ -32,6 +32,7 @@ clusterDomain: cluster.local
 
 # Each pod needs a Secret with its own name, and with ca.crt, tls.crt, tls.key and perhaps access.toml. A gateway needs
 # the Secret POD-gateway. Without TLS, anyone who reaches a pod can read and change everything.
+# Choose before you install: a pod with TLS and a pod without it refuse each other.
 tls:
   enabled: true
 

@@ -115,6 +115,16 @@ def test_the_gateway_gets_no_key_of_a_node() -> None:
     ]
 
 
+def test_the_nodes_avoid_each_other_and_only_one_is_evicted_at_a_time() -> None:
+    objects = render("replicas=5")
+    labels = objects["StatefulSet/db"]["spec"]["template"]["metadata"]["labels"]
+    assert objects["PodDisruptionBudget/db"]["spec"] == {"maxUnavailable": 1, "selector": {"matchLabels": labels}}
+    (terms,) = pod_of(objects["StatefulSet/db"])["affinity"]["podAntiAffinity"].values()
+    assert {"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}} in [
+        term["podAffinityTerm"] for term in terms
+    ]
+
+
 def test_no_volume_is_deleted() -> None:
     objects = render(*RESTORE)
     assert set(objects["StatefulSet/db"]["spec"]["persistentVolumeClaimRetentionPolicy"].values()) == {"Retain"}
@@ -137,4 +147,5 @@ def test_a_restore_is_rendered_only_on_request_and_never_in_an_upgrade() -> None
     file = render(*RESTORE)["Job/db-restore"]["spec"]["template"]["metadata"]["annotations"]["cluster.toml"]
     assert tomllib.loads(file)["cluster"]["id"] == "raft@20261230T031500Z"
     assert [node["name"] for node in tomllib.loads(file)["node"]] == ["db-0"]
+    assert "backups.enabled" in helm_template(*RESTORE, "backups.enabled=false").stderr
     assert "only for `helm template`" in helm_template(*RESTORE, options=("--is-upgrade",)).stderr

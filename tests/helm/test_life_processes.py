@@ -200,7 +200,7 @@ class Operator(Shell):
 
     def uninstall_and_install(self) -> None:
         members = self.member_ids()
-        self.type("helm uninstall raft --wait --cascade foreground")
+        self.type(documented("helm uninstall").partition("kubectl delete")[0])
         self.type(documented("helm install"))
         self.settle(3)
         assert self.member_ids() == members

@@ -10,6 +10,9 @@ A pod can mount only volumes of one zone. So the Job brings the new claim of pod
 {{- if not .Values.clusterId }}
 {{- fail "a restore needs a new clusterId: see docs/how-to/helm.md#restore-a-backup" }}
 {{- end }}
+{{- if not .Values.backups.enabled }}
+{{- fail "a restore reads the claim of the backups, so set backups.enabled: see docs/how-to/helm.md#restore-a-backup" }}
+{{- end }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
