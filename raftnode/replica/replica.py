@@ -2,7 +2,7 @@
 
 import math
 import random
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Sequence
 from functools import partial
 from itertools import groupby
 from operator import attrgetter
@@ -19,10 +19,10 @@ from raftnode.core.membership import SnapshotMeta
 from raftnode.core.messages import AppendEntriesRequest, AppendEntriesResponse
 from raftnode.core.node import RaftNode
 from raftnode.core.ready import Ready
-from raftnode.core.storage import data_bytes
 from raftnode.core.types import EntryKind, LogEntry, NodeId, NodeRole
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.replica.backlog import Backlog
 from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import ReplicaContext, Transport
 from raftnode.replica.durability import Durability
@@ -136,7 +136,7 @@ class Replica:
         self._client_inbox: list[tuple[Hashable, AnyRequest]] = []
         self._responses: list[tuple[NodeId, PeerResponse]] = []
         """Responses to peers that wait until the data that they acknowledge is durable."""
-        self._backlog: list[LogEntry] = []
+        self._backlog = Backlog()
         """Committed entries that the last turn had no time to apply."""
         self._tick_at = float("-inf")
         """When the core needs its next tick."""
@@ -369,7 +369,7 @@ class Replica:
         self.requests.snapshots.failed(error)
 
     def snapshot_installed(self, index: int) -> None:
-        self._backlog = [entry for entry in self._backlog if entry.index > index]
+        self._backlog.drop([entry for entry in self._backlog.entries if entry.index <= index])
         self.levels.state_replaced()
         self.requests.snapshot_installed(index)
 
@@ -500,16 +500,17 @@ class Replica:
 
     def _drain_ready(self) -> bool:
         """Act on what the core wants. Return whether it wants more."""
+        unapplied = self._backlog.entries
         for _ in range(READIES_PER_TURN):
             ready = self.node.take_ready()
-            if self._backlog:
-                ready.committed_entries, self._backlog = self._backlog + ready.committed_entries, []
-            if ready.is_empty() and not self._responses and not self.durability.wants_sync:
+            if ready.committed_entries:
+                self._backlog.add(ready.committed_entries)
+            if not unapplied and ready.is_empty() and not self._responses and not self.durability.wants_sync:
                 return False
+            is_long = len(unapplied) > APPLIED_AT_ONCE
             if not self._handle_ready(ready):
                 return False
-            is_long = len(ready.committed_entries) > APPLIED_AT_ONCE
-            if self._backlog or (is_long and self._stall_detector.turn_seconds > APPLYING_SECONDS):
+            if unapplied or (is_long and self._stall_detector.turn_seconds > APPLYING_SECONDS):
                 # While a node applies a long log, it still has to answer a Hello in time.
                 break
         return True
@@ -534,8 +535,9 @@ class Replica:
             requests[:0] = messages
 
         # A leader answers before the fsync of later entries, so that its clients and its disk work at the same time.
-        has_answers = ready.committed_entries or ready.reads or self.requests.reads.wait_for_entries
-        answers_first = has_answers and not self._responses and self._is_durable(ready.committed_entries)
+        applies = bool(self._backlog.entries)
+        has_answers = applies or ready.reads or self.requests.reads.wait_for_entries
+        answers_first = has_answers and not self._responses and self._is_durable(self._backlog.entries)
         if answers_first:
             self._answer(ready)
 
@@ -563,7 +565,7 @@ class Replica:
         for peer in ready.snapshots_needed:
             self._catch_up.begin(peer)
         # Serving a renewal may have proposed an entry.
-        return syncs or any((ready.committed_entries, ready.transfers, ready.snapshots_needed)) or durability.wants_sync
+        return syncs or any((applies, ready.transfers, ready.snapshots_needed)) or durability.wants_sync
 
     def _for_receivers(
         self, appends: list[tuple[NodeId, AppendEntriesRequest]]
@@ -575,19 +577,20 @@ class Replica:
         ((_, adapted),) = self._for_receivers([(peer, request)])
         self._transport.send_request(peer, adapted)
 
-    def _is_durable(self, entries: list[LogEntry]) -> bool:
+    def _is_durable(self, entries: Sequence[LogEntry]) -> bool:
         """Return whether these entries, and this node's term, are on its own disk."""
         return self._storage.hard_state_durable and (not entries or entries[-1].index <= self._storage.stable_index)
 
     def _answer(self, ready: Ready) -> None:
         """Apply the committed entries, serve the confirmed reads, and send the answers."""
-        if ready.committed_entries:
-            self._apply(ready.committed_entries)
+        if self._backlog.entries:
+            self._apply()
         self.requests.reads.confirmed(ready.reads)
         self._transport.flush()
 
-    def _apply(self, entries: list[LogEntry]) -> None:
-        """Apply committed entries. If they are slow, such as deletions of ranges, leave some in the backlog."""
+    def _apply(self) -> None:
+        """Apply the backlog. If its entries are many or slow, such as deletions of ranges, leave some for later."""
+        backlog, entries = self._backlog, self._backlog.entries
         snapshots, every = self.snapshots, self.snapshots.period
         until = self.clock() + APPLYING_SECONDS if self.machine.applies_lazily else math.inf
         awaited = self.requests.digests.awaited
@@ -596,19 +599,18 @@ class Replica:
             count = every - (entries[0].index - 1) % every if every else len(entries)
             if awaited >= entries[0].index:
                 count = min(count, awaited - entries[0].index + 1)
-            count = self._apply_batch(entries[: min(count, APPLIED_AT_ONCE)], until)
-            batch, entries = entries[:count], entries[count:]
-            snapshots.bytes_since += data_bytes(batch)
+            batch = backlog.peek(min(count, APPLIED_AT_ONCE))
+            del batch[self._apply_batch(batch, until) :]
+            snapshots.bytes_since += backlog.drop(batch)
             if every and batch[-1].index % every == 0:
                 snapshots.take_at(batch[-1].index)
             if batch[-1].index == awaited:
                 self.requests.digests.read_keys()
             self._heartbeats.repeat()
             if entries and self.clock() > until:
-                if data_bytes(entries) <= BACKLOG_BYTES_MAX:
+                if backlog.size_bytes <= BACKLOG_BYTES_MAX:
                     break
                 until = self.clock() + APPLYING_SECONDS
-        self._backlog = entries
         snapshots.has_work = True
         self.node.advance_applied(batch[-1].index)
         self._failover_timer.entry_applied()

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from raftnode.core.storage import data_bytes
 from raftnode.replica.replica import APPLYING_SECONDS
 from tests.support.replicas import SETTINGS, Cluster, Observer, put
 
@@ -71,3 +72,22 @@ def test_a_snapshot_replaces_the_backlog():
         cluster.step()
     cluster.run_for(5.0)
     assert follower.running.machine.digest() == cluster.replica(leader).machine.digest()
+
+
+def test_the_work_for_a_backlog_is_linear(monkeypatch):
+    """Each turn copied and measured the whole backlog."""
+
+    def counted(entries):
+        measured.append(len(entries))
+        return data_bytes(entries)
+
+    measured = []
+    for module in ("replica", "backlog"):
+        monkeypatch.setattr(f"raftnode.replica.{module}.data_bytes", counted, raising=False)
+    cluster = Cluster(1)
+    cluster.leader()
+    SlowMachines(cluster, cluster.nodes)
+    client = burst(cluster)
+    cluster.run_for(1.0)
+    assert len(client.answers) == ENTRIES
+    assert ENTRIES <= sum(measured) <= 3 * ENTRIES
