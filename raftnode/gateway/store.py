@@ -246,3 +246,4 @@ class Store:
         """Free a mirror that cannot catch up. The memory budget has room for only one."""
         self.copied.clear()
         self.mirror.drop()
+        self.watches.next_batch.cache_clear()

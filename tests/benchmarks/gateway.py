@@ -36,6 +36,7 @@ GRPC_COUNTS = {
     "compare-and-swap": {1: 500, 100: 4000},
     "keep-alive": {1: 1000, 100: 20_000},
     "watch event": {1: 20_000, 100: 100_000},
+    "watch event, own connections": {1: 20_000, 100: 100_000},
 }
 """The requests or events of one round, by the number in flight."""
 SETTLE_S = 0.1

@@ -1,4 +1,4 @@
-// The loads of gateway.py that use etcd's Go client, on one connection.
+// The loads of gateway.py that use etcd's Go client.
 //
 // Usage: load ENDPOINT KIND COUNT IN_FLIGHT. It prepares, prints "ready", and begins at the end of its input.
 package main
@@ -27,12 +27,16 @@ var (
 )
 
 func main() {
-	client = must(etcd.NewFromURL(os.Args[1]))
+	client = connect()
 	count, inFlight = must(strconv.Atoi(os.Args[3])), must(strconv.Atoi(os.Args[4]))
 	map[string]func(){
-		"put": puts, "get": gets, "compare-and-swap": swaps, "keep-alive": renewals, "watch event": events, "leases": leases,
+		"put": puts, "get": gets, "compare-and-swap": swaps, "keep-alive": renewals, "leases": leases,
+		"watch event":                  func() { events(func() *etcd.Client { return client }) },
+		"watch event, own connections": func() { events(connect) },
 	}[os.Args[2]]()
 }
+
+func connect() *etcd.Client { return must(etcd.NewFromURL(os.Args[1])) }
 
 func must[T any](result T, err error) T {
 	require(err == nil, err)
@@ -119,11 +123,11 @@ func renewals() {
 	}
 }
 
-// events delivers each put to all watches of one stream.
-func events() {
+// events delivers each put to all watches. The watches of one client share a stream.
+func events(watcher func() *etcd.Client) {
 	var channels [watches]etcd.WatchChan
 	for n := range channels {
-		channels[n] = client.Watch(forever, "load/", etcd.WithPrefix(), etcd.WithCreatedNotify())
+		channels[n] = watcher().Watch(forever, "load/", etcd.WithPrefix(), etcd.WithCreatedNotify())
 		<-channels[n]
 	}
 	begin()
