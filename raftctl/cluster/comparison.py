@@ -53,6 +53,8 @@ from raftnode.wire.frame import FrameError
 from raftnode.wire.gateway import GATEWAY
 
 LOG_PAGE: Final = 1000
+DIGEST_ENTRIES: Final = 100_000
+"""How many more entries each digest of the log covers. A node needs a second or two for them."""
 KEYS_PAGE: Final = 1000
 DIGEST_TRIES: Final = 5
 """How often to ask for digests of the keys if writes are faster than the request."""
@@ -189,10 +191,7 @@ class Comparison:
         """Compare the entries `first`..`last`, which all members have committed."""
         found = self.log = LogFound(first, last)
         self._tick(f"comparing the log up to entry {last}")
-        if first <= last and (agreed := self._agreed(self._digests(GetLogDigest(0, first, last)))):
-            found.agreed = agreed.sha256.hex()
-            return
-        position = first
+        position = self._compare_log_digests(found)
         wait_limit = Deadline(self._timeout)
         while position <= found.last and self.active:
             pages = self._log_pages(position, found.last)
@@ -210,6 +209,28 @@ class Comparison:
                 share = (position - first) / max(1, found.last + 1 - first)
                 self._tick(f"compared the log up to entry {position - 1} of {found.last}", share)
 
+    def _compare_log_digests(self, found: LogFound) -> int:
+        """Compare digests of a growing part of the log. Return from where on the entries must be read instead."""
+        after, step = found.first - 1, DIGEST_ENTRIES
+        while after < found.last:
+            last = min(after + step, found.last)
+            digests = self._digests(GetLogDigest(0, found.first, last, after))
+            if digests.failed or digests.failures or not digests.answers:
+                # The members may be equal, and the digest of the result must then cover all entries.
+                return found.first
+            distinct = {answer.sha256 for answer in digests.answers.values()}
+            if len(distinct) > 1:
+                return after + 1
+            if last == found.last:
+                found.agreed = distinct.pop().hex()
+            if not all(answer.can_continue for answer in digests.answers.values()):
+                # An older member would read the first entries again for each step.
+                step = found.last
+            after = last
+            share = (last + 1 - found.first) / (found.last + 1 - found.first)
+            self._tick(f"compared the log up to entry {last} of {found.last}", share)
+        return after + 1
+
     def _digests(self, request: Request[D]) -> Answers[D]:
         """Have every member calculate a digest; stop when one fails."""
         addresses = [s.address for s in self.active]
@@ -217,7 +238,7 @@ class Comparison:
             addresses, request, Deadline(self._timeout), enough=lambda found: bool(found.failed or found.failures)
         )
 
-    def _agreed(self, found: Answers[D]) -> D | None:
+    def _agreed(self, found: Answers[KeysDigest]) -> KeysDigest | None:
         """Return the digest that every member has calculated; None if they differ, or if one did not."""
         digests = {replace(answer, id=0) for answer in found.answers.values()}
         return digests.pop() if len(digests) == 1 and not found.failed and not found.failures else None

@@ -322,6 +322,8 @@ class GetLog(Request["LogResult"], frozen=True, array_like=True, gc=False, tag=3
     that knows LEVEL entries gives `level` 2. Others could not read them, so they get them as NOOP entries.
 
     Without `summaries`, commands may come with an empty summary, which is several times faster.
+
+    The first read of an archived entry may take seconds. With `may_pause`, the node says meanwhile that it is indexing.
     """
 
     right: ClassVar = Right.DUMP
@@ -334,6 +336,7 @@ class GetLog(Request["LogResult"], frozen=True, array_like=True, gc=False, tag=3
     bytes_max: Count = 1024 * 1024
     level: Number = 1
     summaries: bool = True
+    may_pause: bool = False
 
     def wait_s(self) -> float:
         return self.wait_ms / 1000
@@ -380,6 +383,8 @@ class GetLogDigest(Request["LogDigest"], frozen=True, array_like=True, gc=False,
 
     A node reads them in slices of time, between its other work: a million entries take it about a second. Any node; one
     of 0.1.0 closes the connection.
+
+    If the client has just got the digest of `first`..`after`, the node may read only the later entries.
     """
 
     right: ClassVar = Right.DUMP
@@ -388,6 +393,7 @@ class GetLogDigest(Request["LogDigest"], frozen=True, array_like=True, gc=False,
 
     first: Number
     last: Number
+    after: Number = 0
 
 
 class GetKeysDigest(Request["KeysDigest"], frozen=True, array_like=True, gc=False, tag=36):
@@ -838,6 +844,8 @@ class LogResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=64):
     entries: list[LogEntryView]
     commit_index: int
     first_log_index: int
+    is_indexing: bool = False
+    """There are no entries yet, but the node has made progress: ask again."""
 
 
 class EventsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=65):
@@ -881,6 +889,8 @@ class LogDigest(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=73):
 
     id: int
     sha256: bytes
+    can_continue: bool = False
+    """Whether the node knows `GetLogDigest.after`. One before 0.7.0 begins again at `first`."""
 
 
 class KeysDigest(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=74):

@@ -51,8 +51,8 @@ FIXED: list[tuple[Request[Any], str]] = [
     (GetStatus(7), "941e07c2c2"),
     (GetStatus(7, probe=True), "941e07c3c2"),
     (GetStatus(7, with_declarations=True), "941e07c2c3"),
-    (GetLog(7, 1, 9), "991f07010900cd03e8ce0010000001c3"),
-    (GetLog(7, 1, 9, 5, 10, 100), "991f070109050a6401c3"),
+    (GetLog(7, 1, 9), "9a1f07010900cd03e8ce0010000001c3c2"),
+    (GetLog(7, 1, 9, 5, 10, 100), "9a1f070109050a6401c3c2"),
     (GetEvents(7), "962007a0a0cd03e800"),
     (GetEvents(7, "1:4411", "member.*", 5, 1000), "962007a6313a34343131a86d656d6265722e2a05cd03e8"),
     (
@@ -73,7 +73,7 @@ FIXED: list[tuple[Request[Any], str]] = [
     (GetCaller(7), "922107"),
     (GetDetails(7), "93220700"),
     (GetDetails(7, 200), "932207ccc8"),
-    (GetLogDigest(7, 1, 9), "9423070109"),
+    (GetLogDigest(7, 1, 9), "952307010900"),
     (GetKeysDigest(7, 9), "93240709"),
 ]
 

@@ -412,3 +412,20 @@ def test_the_base_before_a_damaged_snapshot_stays() -> None:
     lone.node.running.turn()
     lone.cluster.run_until(lambda: "storage.healed" in lone.node.event_types())
     assert (lone.past, lone.causes) == (first, [])
+
+
+def test_a_client_that_allows_it_learns_that_the_archive_is_being_indexed(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftnode.storage.archive.STEP_BYTES", ENTRY_BYTES)
+    monkeypatch.setattr("raftnode.replica.requests.polls.INDEXING_SECONDS", 0.0)
+    lone = Lone(segment_bytes=1 << 20)
+    index = lone.back_up(4) - WRITES
+
+    def read(first: int, *, may_pause: bool) -> wire.LogResult:
+        return lone.client.ask(1, wire.GetLog(lone.client.next_id(), first, first, may_pause=may_pause))
+
+    assert [view.entry.index for view in read(WRITES, may_pause=False).entries] == [WRITES]
+    pauses = 0
+    while (answer := read(index, may_pause=True)).is_indexing:
+        assert not answer.entries
+        pauses += 1
+    assert (pauses > 5, [view.entry.index for view in answer.entries]) == (True, [index])

@@ -9,7 +9,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from hashlib import sha256
-from typing import Final
+from typing import Any, Final
 
 from raftnode.core.errors import LogCompacted
 from raftnode.machine.errors import StateNotSaved
@@ -25,6 +25,9 @@ ENTRIES_AT_ONCE: Final = 1000
 BYTES_AT_ONCE: Final = 512 * 1024
 PIECES_AT_ONCE: Final = 4
 """How much of the log and of the keys one turn reads. This takes one or two milliseconds, while requests wait."""
+
+LOG_DIGESTS_KEPT: Final = 16
+"""How many of the latest digests of the log can be continued."""
 
 ENTRY_TIMEOUT: Final = 1.0
 """How long to wait for the entry after which the keys are read."""
@@ -50,6 +53,8 @@ class Digests(PendingRequests[_KeysDigest]):
         self._machine = machine
         self._log = log
         self._current: _KeysDigest | None = None
+        self._log_digests: dict[tuple[int, int], Any] = {}
+        """The hash objects of the latest digests, by their first and last entry; the oldest first."""
 
     @property
     def has_work(self) -> bool:
@@ -65,7 +70,7 @@ class Digests(PendingRequests[_KeysDigest]):
         """Answer with the digest when all entries are read. This may take many turns."""
         committed = self._node.commit_index
         if 1 <= request.first <= request.last <= committed:
-            work = _digest_log(request, self._log)
+            work = self._digest_log(request)
             self._replies.answer_when_writable(
                 client, request.id, partial(self._go_on_with_log, client, request.id, work)
             )
@@ -105,6 +110,28 @@ class Digests(PendingRequests[_KeysDigest]):
         if (answer := self._replies.made(current.request_id, partial(_step, current.work))) is not None:
             self._answer(current, answer)
 
+    def _digest_log(self, request: GetLogDigest) -> Work:
+        log, kept = self._log, self._log_digests
+        digest, position = sha256(), request.first
+        if request.after < request.last and (earlier := kept.get((request.first, request.after))):
+            digest, position = earlier.copy(), request.after + 1
+        while position <= request.last:
+            last = min(request.last, position + ENTRIES_AT_ONCE - 1)
+            while not log.prepare(position):
+                yield
+            try:
+                entries = log.read(position, last, BYTES_AT_ONCE)
+            except LogCompacted as error:
+                return compacted(request.id, error)
+            digest.update(log_digest_input(entries))
+            position += len(entries)
+            yield
+        kept.pop((request.first, request.last), None)
+        kept[request.first, request.last] = digest
+        if len(kept) > LOG_DIGESTS_KEPT:
+            del kept[next(iter(kept))]
+        return LogDigest(request.id, digest.digest(), can_continue=True)
+
     def _go_on_with_log(self, client: Hashable, request_id: int, work: Work) -> Answer | None:
         """Work for the time of one turn. Return the answer if it is complete."""
         if (answer := _step(work)) is None:
@@ -129,22 +156,6 @@ def _step(work: Work) -> Answer | None:
         answer: Answer = done.value
         return answer
     return None
-
-
-def _digest_log(request: GetLogDigest, log: CommittedLog) -> Work:
-    digest, position = sha256(), request.first
-    while position <= request.last:
-        last = min(request.last, position + ENTRIES_AT_ONCE - 1)
-        while not log.prepare(position):
-            yield
-        try:
-            entries = log.read(position, last, BYTES_AT_ONCE)
-        except LogCompacted as error:
-            return compacted(request.id, error)
-        digest.update(log_digest_input(entries))
-        position += len(entries)
-        yield
-    return LogDigest(request.id, digest.digest())
 
 
 def _digest_keys(request_id: int, machine: DigestedMachine) -> Work:

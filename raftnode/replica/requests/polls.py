@@ -1,5 +1,6 @@
 """Long polls: requests for the log, events and changes of keys that wait until there is something to return."""
 
+import math
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from functools import partial
@@ -23,6 +24,8 @@ WAIT_MS_MAX: Final = 60_000
 LOG_BYTES_MAX: Final = 4 * 1024 * 1024
 LOG_ENTRIES_MAX: Final = 10_000
 """The limits of one answer to GetLog, whatever the request asks for, because one turn reads and describes it."""
+INDEXING_SECONDS: Final = 0.2
+"""After this time, a client that allows it learns that the archive is still being indexed."""
 TYPES_GLOB_MAX: Final = 256
 POLL_SLICE_SECONDS: Final = 0.002
 """How long each turn tries polls. This is short because writes wait; a hundred thousand polls take many turns."""
@@ -97,15 +100,19 @@ class Polls(PendingRequests[Poll]):
     def log(self, client: Hashable, request: wire.GetLog) -> None:
         """Answer when an entry of the range is committed."""
         if self._log.is_archived(request.first):
-            self._replies.answer_when_writable(client, request.id, partial(self._archived_entries, client, request))
+            pause_at = self._clock() + INDEXING_SECONDS if request.may_pause else math.inf
+            make = partial(self._archived_entries, client, request, pause_at)
+            self._replies.answer_when_writable(client, request.id, make)
         else:
             self._poll(client, request, lambda: self._entries(request), lambda: self._no_entries(request))
 
-    def _archived_entries(self, client: Hashable, request: wire.GetLog) -> Answer | None:
+    def _archived_entries(self, client: Hashable, request: wire.GetLog, pause_at: float) -> Answer | None:
         """Return the answer, or index a part of the archive and go on in a later turn."""
         if self._log.prepare(request.first):
             return self._entries(request)
-        self._replies.answer_next_turn(client, request.id, partial(self._archived_entries, client, request))
+        if self._clock() >= pause_at:
+            return wire.LogResult(request.id, [], self._node.commit_index, self._log.first_index, is_indexing=True)
+        self._replies.answer_next_turn(client, request.id, partial(self._archived_entries, client, request, pause_at))
         return None
 
     def events(self, client: Hashable, request: wire.GetEvents) -> None:

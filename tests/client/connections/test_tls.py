@@ -223,7 +223,7 @@ def test_a_client_that_trusts_only_an_intermediate_ca_is_told_to_add_the_root(
 ) -> None:
     site = Authority.create("site CA", authority())
     own = site.issue(tmp_path / "n1", "raft://demo/node/n1", trusted=[authority(), site][: 1 + node_has_it])
-    with node_at(Credentials(own)) as node:
+    with node_at(own) as node:
         error = refusal(node.address, site.issue(tmp_path / "bob", "raft://demo/client/bob?role=admin"))
     assert "has no root CA, only intermediate ones; add the certificate of demo CA" in str(error)
 

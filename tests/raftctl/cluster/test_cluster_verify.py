@@ -605,3 +605,36 @@ def test_the_last_copy_of_the_old_data_is_not_replaced(written: FakeCluster, cli
     assert got.code == 3
     assert "only on n3" in got.err
     assert "member replace" not in got.err
+
+
+def test_only_the_entries_from_a_range_that_differs_on_are_fetched(
+    written: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interfere(node: int, request: Any) -> Reply | None:
+        if isinstance(request, wire.GetLogDigest):
+            return msgspec.structs.replace(written._digest_log(node, request), can_continue=True)
+        if isinstance(request, wire.GetLog) and request.level > 1:
+            fetched.append(request.first)
+        return planted(node, request)
+
+    monkeypatch.setattr("raftctl.cluster.comparison.DIGEST_ENTRIES", 4)
+    fetched, planted = [], on(2, wire.GetLog, other_entry(9, data=b"other"))(written)
+    written.interfere = interfere
+    (difference,) = cli("cluster verify -o json").json["differences"]
+    assert (difference["members"], difference["index"], min(fetched)) == (["n2"], 9, 9)
+
+
+@pytest.mark.parametrize("fails", [False, True])
+def test_a_member_that_cannot_continue_a_digest_is_asked_for_the_rest_at_once(
+    written: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, fails: bool
+) -> None:
+    def interfere(node: int, request: Any) -> Reply | None:
+        if node == 2 and isinstance(request, wire.GetLogDigest):
+            asked.append(request.last)
+            return HANG_UP if fails and request.after else None
+        return None
+
+    expected, asked = cli("cluster verify -o json").json, []
+    monkeypatch.setattr("raftctl.cluster.comparison.DIGEST_ENTRIES", 4)
+    written.interfere = interfere
+    assert (cli("cluster verify -o json").json, asked) == (expected, [4, 12])

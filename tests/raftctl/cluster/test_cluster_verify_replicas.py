@@ -7,6 +7,7 @@ import pytest
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from raftnode.wire.digests import log_digest_input
 from tests.support.replicas import SETTINGS, Cluster, add_learner, change, put
 from tests.support.verification import assert_equal, verify_simulated
 
@@ -69,3 +70,26 @@ def test_a_key_that_only_one_member_has_is_found() -> None:
     machine.apply(1, kv.encode(kv.Put(b"stray", b"v")))
     with pytest.raises(AssertionError, match=f"says different: key stray: .*n{wrong}: revision 1"):
         assert_equal(verify_simulated(cluster))
+
+
+def test_digests_in_ranges_read_each_entry_once_and_equal_one_digest(monkeypatch: pytest.MonkeyPatch) -> None:
+    def counted(entries):
+        read.extend(entry.index for entry in entries)
+        return log_digest_input(entries)
+
+    cluster = Cluster()
+    client, read = cluster.client(), []
+    for _ in range(20):
+        client.ask(cluster.leader(), put(client, b"k"))
+    cluster.settle()
+    whole = verify_simulated(cluster).comparison.log
+    monkeypatch.setattr("raftctl.cluster.comparison.DIGEST_ENTRIES", 3)
+    monkeypatch.setattr("raftnode.replica.requests.digests.log_digest_input", counted)
+    assert verify_simulated(cluster).comparison.log.agreed == whole.agreed != ""
+    assert sorted(read) == sorted([*range(whole.first, whole.last + 1)] * 3)
+
+    # A node that has forgotten the earlier range begins again.
+    monkeypatch.setattr("raftnode.replica.requests.digests.LOG_DIGESTS_KEPT", 0)
+    for node in cluster.nodes:
+        cluster.replica(node).requests.digests._log_digests.clear()
+    assert verify_simulated(cluster).comparison.log.agreed == whole.agreed
