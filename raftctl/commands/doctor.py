@@ -62,7 +62,8 @@ def doctor(
     Without findings, it prints one line on a terminal, and nothing elsewhere, so cron sends no mail.
 
     With --data-dir, it checks the local node's data, settings, certificate, disk and connections, and asks no other
-    machine. For a stopped node, it says why it exited and what prevents a restart.
+    machine. For a stopped node, it says why it exited and what prevents a restart. It leaves a retained past of more
+    than 16 MiB to `log verify`.
 
     The exit codes are those of `cluster health`, with 3 for any warning or critical finding. With --check, the code is
     1 for warnings, and 2 for critical findings or if no node answers.

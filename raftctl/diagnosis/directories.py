@@ -134,10 +134,7 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         text = f"the data of {name} is damaged: {content.reasons[0]}"
         verify = raftctl("log verify --data-dir", content.data_dir)
         yield Finding(Severity.CRITICAL, "directory.damaged", name, text, verify, evidence=content.reasons[1:])
-    if directory.past_damage:
-        text = f"the retained past of {name} is damaged: {directory.past_damage[0]}"
-        evidence = (*directory.past_damage[1:], ONLY_THE_PAST)
-        yield Finding(Severity.WARNING, "past.damaged", name, text, CHECK_DISK, evidence=evidence)
+    yield from _past(directory)
     if directory.settings_problem:
         text = f"{name} cannot start with these settings: {directory.settings_problem}"
         # If access.toml is refused, it must be copied again, not edited here.
@@ -145,6 +142,19 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         remedies = _remedies(directory)
         step = remedies.renew(check) if directory.is_access_refused else remedies.change_settings(_target(directory))
         yield Finding(Severity.CRITICAL, "settings.refused", name, text).with_step(step)
+
+
+def _past(directory: NodeDirectory) -> Iterator[Finding]:
+    name, past = _name(directory), directory.past
+    if past.damage:
+        text = f"the retained past of {name} is damaged: {past.damage[0]}"
+        evidence = (*past.damage[1:], ONLY_THE_PAST)
+        yield Finding(Severity.WARNING, "past.damaged", name, text, CHECK_DISK, evidence=evidence)
+    if past.unread_bytes:
+        text = f"the retained past of {name} ({format_bytes(past.unread_bytes)}) was not read; it cannot stop a start"
+        yield Finding(
+            Severity.NOTE, "past.unread", name, text, raftctl("log verify --data-dir", directory.content.data_dir)
+        )
 
 
 def _disk(directory: NodeDirectory) -> Iterator[Finding]:

@@ -1,13 +1,14 @@
 """Reads a node's data directory without the node: damage, process, settings, certificate and last run."""
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from raftctl.diagnosis.past import PastCheck
 from raftctl.local.cluster_files import explain_missing_data
 from raftctl.local.processes import lock_held, locked_by
-from raftctl.offline.data_dir import storage_errors
+from raftctl.offline.data_dir import storage_errors, with_progress
 from raftctl.recovery.survivors import UNUSABLE, Survivor, read_survivor
 from raftnode.cli_common.errors import CommandError, ConflictError, UsageError
 from raftnode.config import data_files
@@ -19,7 +20,7 @@ from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S
 from raftnode.provisioning.ownership import chown_command, denials_explained, describe_foreign, foreign_file
 from raftnode.storage.data_dir import read_identity
 from raftnode.storage.event_files import EventFiles
-from raftnode.storage.filesystem import RealFilesystem, UncachedFilesystem
+from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
 from raftnode.wire.files import open_regular
 from raftnode.wire.tls import Certificate, Credentials, CredentialsError
@@ -41,12 +42,12 @@ class NodeProcess:
     listen: str = ""
     """The listen address in its node.toml; empty: the address that the members know."""
     damage: str = ""
-    """Why the node would refuse to start on its data. Only checked if no process uses the directory."""
+    """Why the node would refuse to start on its data. Only checked on request, if no process uses the directory."""
     is_embedded: bool = False
     """Whether a program runs the node. It may give settings and credentials that are not in the directory."""
 
 
-def find_process(data_dir: str) -> NodeProcess | None:
+def find_process(data_dir: str, *, checks_data: bool = True) -> NodeProcess | None:
     """Return the process on a data directory; None if it is not a data directory, or is unreadable. Locks nothing."""
     try:
         identity = read_identity(data_dir)
@@ -65,7 +66,7 @@ def find_process(data_dir: str) -> NodeProcess | None:
         process=process,
         is_stopped=process is not None and is_stopped(process),
         listen=listen,
-        damage=_find_damage(data_dir) if process is None else "",
+        damage=_find_damage(data_dir) if process is None and checks_data else "",
         is_embedded=identity.machine is not None,
     )
 
@@ -78,7 +79,7 @@ def read_settings(data_dir: str) -> NodeSettings:
 
 def _find_damage(data_dir: str) -> str:
     try:
-        with DataDirReader(data_dir) as reader:
+        with DataDirReader(data_dir, with_progress(data_dir)) as reader:
             return "; ".join(map(str, reader.damage))
     except (DataDirError, StorageError) as error:
         return str(error)
@@ -123,21 +124,20 @@ class NodeDirectory:
     """
     is_access_refused: bool = False
     """Whether `settings_problem` is about access.toml."""
-    past_damage: tuple[str, ...] = ()
-    """Damage that costs only the retained past."""
+    past: PastCheck = field(default_factory=PastCheck)
     waiting: tuple[str, str] | None = None
     """If a node waits on the empty directory: why, and what to do."""
 
 
 def read_node_directory(data_dir: str) -> NodeDirectory:
-    """Read all of a data directory, even if it is damaged.
+    """Read a data directory, even if it is damaged.
 
     Raises CommandError or PermissionError if this user may not read it.
     """
-    foreign, missing, waiting = _find_foreign(data_dir), None, None
+    foreign, missing, waiting, past = _find_foreign(data_dir), None, None, PastCheck()
     try:
         with storage_errors():
-            content = read_survivor(data_dir, UncachedFilesystem())
+            content = read_survivor(data_dir, with_progress(data_dir, is_uncached=True), past.run, reads_ttls=False)
             if content.state == UNUSABLE:
                 missing = explain_missing_data(Path(data_dir))
                 waiting = None if missing is None else _ask_waiting_node(data_dir)
@@ -157,7 +157,7 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
         settings_problem = str(error)
     certificate, certificate_problem = _read_certificate(tls, access)
     failure, removed = _read_last_run(data_dir)
-    process = find_process(data_dir)
+    process = find_process(data_dir, checks_data=False)
     obstacle = None
     if process is not None and not settings_problem and not removed:
         # A program may give its node other ports than node.toml has.
@@ -174,7 +174,7 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
         missing,
         obstacle,
         is_access_refused=has_settings and bool(settings_problem),
-        past_damage=() if content.state == UNUSABLE else _find_past_damage(data_dir),
+        past=past,
         waiting=waiting,
     )
 
@@ -187,11 +187,6 @@ def _ask_waiting_node(data_dir: str) -> tuple[str, str] | None:
     except CommandError:
         # No node waits there, or this user may not ask it. The finding is then about the empty directory.
         return None
-
-
-def _find_past_damage(data_dir: str) -> tuple[str, ...]:
-    with storage_errors(), DataDirReader(data_dir, UncachedFilesystem()) as reader:
-        return tuple(map(str, reader.verify().past_damage))
 
 
 def _check_readable(data_dir: str) -> None:

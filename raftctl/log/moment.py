@@ -7,18 +7,14 @@ from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.log.reach import Past
 from raftctl.log.source import PART_ENTRIES, LogSource
-from raftctl.log.times import Doubt, Mark, first_from, last_up_to
+from raftctl.log.times import Doubt, Mark, Samples, first_command, first_from, last_up_to
 from raftctl.offline.log_entries import stamp, timestamp
 from raftctl.output.text import shown_time
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.config.values import rfc3339
-from raftnode.wire.client import LogEntryView
 
 AT: Final = Opt("--at", "Use the state of this time or age, such as 03:10 or 10m.", "WHEN")
-
-NEIGHBORS: Final = 1000
-"""How many more entries the search for a time reads on each side."""
 
 
 class Moment(NamedTuple):
@@ -41,15 +37,9 @@ def require_one(**options: object) -> None:
 
 def moment_of(source: LogSource, revision: int) -> Moment:
     """Return a revision with the time of its last command, or of its snapshot. Raises CommandError."""
-    if view := _first_command(source, range(revision, source.first_index - 1, -1)):
+    if view := first_command(source, range(revision, source.first_index - 1, -1)):
         return Moment(revision, timestamp(stamp(view).time_ms))
     return Moment(revision, dict(source.snapshots()).get(revision))
-
-
-def _first_command(source: LogSource, indexes: range) -> LogEntryView | None:
-    """Return the first command at these indexes. It is usually the first entry, so each is read alone."""
-    views = (next(source.read(index, index)) for index in indexes)
-    return next((view for view in views if view.entry.is_command), None)
 
 
 def revision_at(ctx: CommandContext, past: Past, time: float) -> int:
@@ -77,19 +67,10 @@ def revision_at(ctx: CommandContext, past: Past, time: float) -> int:
 
 
 def _commands_around(ctx: CommandContext, past: Past, limit_ms: int) -> list[Mark]:
-    """Return the commands around a time. The commands at the bases and at both ends of the log choose the part to read.
-
-    The times of snapshots play no part: they come from the member's clock, and those of entries from the leaders'.
-    """
+    """Return the commands around a time."""
     source, progress, now_ms = past.source, ctx.progress(), round(ctx.now * 1000)
-    first, last = max(source.first_index, past.oldest), source.committed_to
-    found = [_first_command(source, range(first, last + 1))]
-    found += [_first_command(source, range(end, first - 1, -1)) for end in sorted({*past.bases, last})]
-    samples = [Mark.of(view, limit_ms, now_ms) for view in found if view]
-    begin = last_up_to((mark for mark in samples if mark.position <= max(past.bases)), limit_ms).position or first
-    end = first_from(reversed(samples), limit_ms + 1).position or last
-    # Only its neighbors show that the time of a sample is wrong.
-    begin, end = max(begin - NEIGHBORS, first), min(end + NEIGHBORS, last)
+    samples = Samples(source, past.bases, max(source.first_index, past.oldest), source.committed_to)
+    begin, end = samples.part_around(limit_ms, now_ms)
     marks = []
     for view in source.read(begin, end):
         # A change of members has a time too, but it changes no key.

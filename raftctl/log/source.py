@@ -14,6 +14,8 @@ from raftctl.cluster.fetch import ROUND_S, fetch_view
 from raftctl.cluster.view import Member, View, find_one_member
 from raftctl.local.atomic_write import cannot_read
 from raftctl.offline.data_dir import OfflineLog, chunks_of, open_log, storage_errors
+from raftctl.output.output import wipe_progress
+from raftctl.output.progress import reading_reporter
 from raftctl.snapshots.download import checked, read_pieces
 from raftctl.snapshots.nodes import SnapshotUnavailable
 from raftnode.cli_common.advice import advise, raftctl
@@ -86,6 +88,10 @@ class LogSource(ABC):
         """Return the present first index: a member may have discarded entries since `first_index` was read."""
         return self.first_index
 
+    def intact_from(self, first: int, last: int) -> int:
+        """Return `first`, or where the log begins after damage of the past in these entries. Raises CommandError."""
+        return first
+
     def requests(self) -> int:
         """Return how many requests for entries were made so far."""
         return 0
@@ -106,8 +112,12 @@ class LogSource(ABC):
 
 
 @contextmanager
-def log_source(ctx: CommandContext, node: str | None, data_dir: str | None) -> Iterator[LogSource]:
+def log_source(
+    ctx: CommandContext, node: str | None, data_dir: str | None, *, checks_past: bool = True
+) -> Iterator[LogSource]:
     """Give the log of a data directory or a member; without either, the leader's. Raises CommandError.
+
+    Without `checks_past`, a directory's log may turn out to begin later, as a member's does.
 
     --timeout is how long each page may take. If the leader is slow, another member gives the page, because all members
     have the same committed entries.
@@ -119,7 +129,7 @@ def log_source(ctx: CommandContext, node: str | None, data_dir: str | None) -> I
                 "a data directory is read from files, without asking a node",
                 "use only one of them",
             )
-        with open_log(data_dir) as log:
+        with open_log(data_dir, checks_past=checks_past) as log:
             yield DirectorySource(log)
         return
     with ctx.cluster() as cluster:
@@ -253,14 +263,25 @@ class MemberLog:
         self._ctx = ctx
         self._cluster = cluster
         self._address = address
+        self._report = reading_reporter()
         self.requests = 0
 
     def page(self, first: int, last: int, wait_ms: int = 0, timeout: float | None = None) -> LogResult:
         """Return the entries from `first` on. If there are none, the node waits for them up to `wait_ms`."""
         self.requests += 1
-        self._cluster.deadline = Deadline((timeout or self._ctx.timeout) + wait_ms / 1000)
-        request = GetLog(0, first, last, wait_ms, level=FEATURE_LEVEL, summaries=False)
-        return self._cluster.call_any(request, self._address)
+        request = GetLog(0, first, last, wait_ms, level=FEATURE_LEVEL, summaries=False, may_pause=True)
+        while True:
+            self._cluster.deadline = Deadline((timeout or self._ctx.timeout) + wait_ms / 1000)
+            result = self._cluster.call_any(request, self._address)
+            if not result.is_indexing:
+                break
+            self._report(f"the node is indexing its archive for entry {first}")
+        if result.entries and (reached := result.entries[-1].entry.index) < result.commit_index:
+            self._report(f"reading the log: entry {reached} of {result.commit_index}")
+        elif wait_ms:
+            # A follower of the log has caught up.
+            wipe_progress()
+        return result
 
     def extent(self, timeout: float | None = None) -> tuple[int, int]:
         """Return the first index of the log, and the last that is committed."""
@@ -305,7 +326,10 @@ class DirectorySource(LogSource):
         return self._log.node
 
     def read(self, first: int, last: int) -> Iterator[LogEntryView]:
-        _check_first(self._log, first)
+        if self.damage and first < self.first_index:
+            # Unless the entry was compacted, which this raises, it is behind the damage.
+            next(self._log.read(first, 0), None)
+            raise self.damage
         for view in self._log.read(first, last):
             first = view.entry.index + 1
             yield view
@@ -315,6 +339,14 @@ class DirectorySource(LogSource):
                 f"{self.node} is running and replaced the end of its log, or a snapshot covers it now",
                 "repeat the command",
             )
+
+    def begins_at(self) -> int:
+        self.first_index = self._log.begins_at()
+        return self.first_index
+
+    def intact_from(self, first: int, last: int) -> int:
+        self._log.check(first, last)
+        return max(first, self.begins_at())
 
     def snapshots(self) -> tuple[tuple[int, str], ...]:
         return tuple((each.index, each.created_at) for each in self._log.snapshots)
@@ -370,7 +402,9 @@ def pages_backward(source: LogSource, first: int, last: int) -> Iterator[Iterato
     def page(begin: int, end: int) -> Iterator[LogEntryView]:
         nonlocal first
         try:
-            yield from source.read(begin, end)
+            if (intact := source.intact_from(begin, end)) > begin:
+                first = end + 1
+            yield from source.read(intact, end)
         except NotFound as error:
             if not discarded(error):
                 raise
@@ -397,16 +431,3 @@ def discarded(error: NotFound) -> bool:
 
 
 NODE: Final = Opt("--node", "Ask this member.", "MEMBER", default_text="the leader, or any node that answers")
-
-
-def _check_first(log: OfflineLog, first: int) -> None:
-    """Raise NotFound if entry `first` was discarded, ConditionFalse if it is behind damage."""
-    if first <= log.compacted_to:
-        raise NotFound(
-            f"entry {first} was compacted; the log begins at entry {log.compacted_to + 1}",
-            f"the oldest available entry is {log.first_index}",
-            advise("read from there", "log tail --from", log.first_index, "--data-dir", log.data_dir),
-            code="E_COMPACTED",
-        )
-    if log.damage and first < log.first_index:
-        raise log.damaged()

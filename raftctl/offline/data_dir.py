@@ -11,6 +11,8 @@ from typing import Any, Final, TypeVar
 
 from raftctl.offline.log_entries import call_of
 from raftctl.output.output import note
+from raftctl.output.progress import reading_reporter
+from raftctl.output.text import format_bytes
 from raftnode import __version__
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NotFound, RefusedError, UsageError
@@ -18,8 +20,21 @@ from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.data_dir import NodeIdentity
-from raftnode.storage.filesystem import MissingFileError, NoSpaceError, RealFilesystem
-from raftnode.storage.inspect import DataDirError, DataDirReader, SnapshotDamaged, StorageError, WalDamaged
+from raftnode.storage.filesystem import (
+    CountingFilesystem,
+    MissingFileError,
+    NoSpaceError,
+    RealFilesystem,
+    UncachedFilesystem,
+)
+from raftnode.storage.inspect import (
+    DataDirError,
+    DataDirReader,
+    LogCompacted,
+    SnapshotDamaged,
+    StorageError,
+    WalDamaged,
+)
 from raftnode.storage.replay import find_extent, replay
 from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
 from raftnode.wire.client import LogEntryView
@@ -44,8 +59,6 @@ class OfflineLog:
     snapshot_term: int
     snapshots: tuple[StoredSnapshot, ...]
     """Newest first."""
-    compacted_to: int
-    """Entries up to here were discarded because a snapshot covers them."""
     known_committed: int
     """The last entry that the files prove to be committed."""
     committed_to: int
@@ -56,7 +69,11 @@ class OfflineLog:
     is_newer_format: bool
     """Whether the unreadable part is not damaged, but was written by a later version."""
     read: Callable[[int, int], Iterator[LogEntryView]]
-    """Gives the existing entries from one index to another. Raises CommandError."""
+    """Gives the existing entries from one index to another. Raises CommandError, with E_COMPACTED as a member does."""
+    check: Callable[[int, int], None]
+    """Looks for damage of the past in the entries from one index to another. Raises CommandError."""
+    begins_at: Callable[[], int]
+    """Returns `first_index`, or a later one if `read` or `check` has found damage of the past since."""
 
     def damaged(self) -> CommandError:
         """Return the error for a directory that can be shown only in part."""
@@ -71,20 +88,75 @@ class OfflineLog:
         )
 
 
+def with_progress(data_dir: str, *, is_uncached: bool = False) -> CountingFilesystem:
+    """Return a file system that shows on a terminal how much of a data directory was read."""
+    report, done = reading_reporter(), 0
+
+    def count(size: int) -> None:
+        nonlocal done
+        done += size
+        report(f"reading {data_dir}: {format_bytes(done)}")
+
+    return UncachedFilesystem(count) if is_uncached else CountingFilesystem(count)
+
+
+class _PastReader:
+    """Reads a log that may have damage in its past, and warns of that damage once."""
+
+    def __init__(self, look: DataDirReader) -> None:
+        self._look = look
+        self._warned = 0
+
+    def warn(self) -> None:
+        for damage in self._look.past_damage[self._warned :]:
+            note(f"warning: the retained past is damaged: {damage}")
+        self._warned = len(self._look.past_damage)
+
+    def check(self, first: int, last: int) -> None:
+        with storage_errors():
+            self._look.check_entries(first, last)
+        self.warn()
+
+    def read(self, first: int, last: int) -> Iterator[LogEntryView]:
+        look = self._look
+        self._require(first)
+        with storage_errors():
+            try:
+                for view in describe_entries(look.entries(first, last), None, look.members_before):
+                    first = view.entry.index + 1
+                    yield view
+            except (WalDamaged, LogCompacted):
+                look.check_past()
+                self.warn()
+                self._require(first)
+                raise
+        self.warn()
+
+    def _require(self, index: int) -> None:
+        """Raise NotFound if an entry was discarded."""
+        look = self._look
+        if index <= (compacted_to := look.wal.archive.start.index):
+            raise NotFound(
+                f"entry {index} was compacted; the log begins at entry {compacted_to + 1}",
+                f"the oldest available entry is {look.first_index}",
+                advise("read from there", "log tail --from", look.first_index, "--data-dir", look.path),
+                code="E_COMPACTED",
+            )
+
+
 @contextmanager
-def open_log(data_dir: str, *, checks_snapshots: bool = False) -> Iterator[OfflineLog]:
-    """Read a data directory's log, and the snapshots' heads. Raises UsageError if it is not a data directory."""
-    with storage_errors(), DataDirReader(data_dir) as look:
-        look.check_past()
+def open_log(data_dir: str, *, checks_past: bool = True, checks_snapshots: bool = False) -> Iterator[OfflineLog]:
+    """Read a data directory's log, and the snapshots' heads. Raises UsageError if it is not a data directory.
+
+    Without `checks_past`, damage in the archive is found only where it is read.
+    """
+    with storage_errors(), DataDirReader(data_dir, with_progress(data_dir)) as look:
+        if checks_past:
+            look.check_past()
         if checks_snapshots:
             look.check_snapshots()
-        for damage in look.past_damage:
-            note(f"warning: the retained past is damaged: {damage}")
-
-        def read(first: int, last: int) -> Iterator[LogEntryView]:
-            with storage_errors():
-                yield from describe_entries(look.entries(first, last), None, look.members_before)
-
+        past = _PastReader(look)
+        past.warn()
         newest = look.snapshots[0] if look.snapshots else None
         identity = look.identity
         yield OfflineLog(
@@ -99,13 +171,14 @@ def open_log(data_dir: str, *, checks_snapshots: bool = False) -> Iterator[Offli
             snapshot_index=newest.index if newest else 0,
             snapshot_term=newest.term if newest else 0,
             snapshots=tuple(look.snapshots),
-            compacted_to=look.wal.archive.start.index,
             known_committed=look.known_committed,
             committed_to=committed_to(look),
             past_damage=tuple(map(str, look.past_damage)),
             damage=tuple(map(str, look.damage)),
             is_newer_format=any(damage.is_newer_format for damage in look.damage),
-            read=read,
+            read=past.read,
+            check=past.check,
+            begins_at=lambda: look.first_index,
         )
 
 
@@ -249,7 +322,7 @@ def rebuild(
 
 
 def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable[[int, int], None]) -> Rebuilt:
-    with DataDirReader(data_dir) as reader:
+    with DataDirReader(data_dir, with_progress(data_dir)) as reader:
         found = reader.verify_state()
         damage = tuple(map(str, found.damage))
         if damage and not damaged:

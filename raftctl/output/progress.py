@@ -3,6 +3,7 @@
 A command gets its `ProgressReporter` from `ctx.progress()`. All other output first removes the progress line.
 """
 
+import math
 import os
 import sys
 import threading
@@ -19,6 +20,10 @@ from raftnode.cli_common.text import printable
 BAR_CELLS_MAX: Final = 30
 IN_PLACE_EVERY_S: Final = 0.1
 LINE_EVERY_S: Final = 5.0
+READING_AFTER_S: Final = 0.5
+
+_drawn_at = -math.inf
+"""When a command has last shown its own progress. This is global because the process has only one terminal."""
 
 
 class ProgressReporter(Protocol):
@@ -29,23 +34,49 @@ class ProgressReporter(Protocol):
 
 def progress_reporter() -> ProgressReporter:
     """Return the function with which a command reports its progress."""
-    terminal = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+    terminal = _is_terminal()
     every_s = IN_PLACE_EVERY_S if terminal else LINE_EVERY_S
     last = time.monotonic()
 
     def report(text: str, share: float | None = None) -> None:
+        global _drawn_at
         nonlocal last
         if time.monotonic() - last < every_s:
             return
         last = time.monotonic()
         if terminal:
-            width = os.get_terminal_size(sys.stderr.fileno()).columns or 80
-            draw_progress(_cut(progress_line(printable(text), share, width - 1), width - 1))
+            _drawn_at = last
+            _draw(text, share)
         else:
             sys.stderr.write(f"{printable(text)}\n")
             sys.stderr.flush()
 
     return report
+
+
+def reading_reporter() -> ProgressReporter:
+    """Return a reporter for the readers of a log, which all commands share.
+
+    It shows only on a terminal, only if the reading lasts, and only while the command shows no progress of its own.
+    """
+    due = time.monotonic() + READING_AFTER_S if _is_terminal() else math.inf
+
+    def report(text: str, share: float | None = None) -> None:
+        nonlocal due
+        if (now := time.monotonic()) >= max(due, _drawn_at + READING_AFTER_S):
+            due = now + IN_PLACE_EVERY_S
+            _draw(text, share)
+
+    return report
+
+
+def _is_terminal() -> bool:
+    return sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
+
+
+def _draw(text: str, share: float | None) -> None:
+    width = os.get_terminal_size(sys.stderr.fileno()).columns or 80
+    draw_progress(_cut(progress_line(printable(text), share, width - 1), width - 1))
 
 
 @contextmanager

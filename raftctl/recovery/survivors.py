@@ -4,18 +4,18 @@ Logs are compared as in an election (§5.4.1): by the last entry's term, then by
 of its entries to be committed. Later entries may have been acknowledged or not, and the lost nodes may have had more.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
-from raftctl.offline.data_dir import chunks_of, members_record, read_again
+from raftctl.offline.data_dir import chunks_of, members_record, read_again, with_progress
 from raftctl.offline.snapshot_contents import read_ttls
 from raftnode.cli_common.errors import UsageError, permission_denied
 from raftnode.storage.data_dir import origin_of, read_instances
 from raftnode.storage.filesystem import Filesystem
 from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
-from raftnode.storage.replay import Extent, find_extent, replay
+from raftnode.storage.replay import Extent, find_extent, last_members
 from raftnode.wire import kv
 from raftnode.wire.entries import WriteEntry, decode_entry
 from raftnode.wire.frame import FrameError
@@ -67,58 +67,72 @@ class Survivor:
         return self.last_index > 0 and self.state != REFORMATTED
 
 
-def read_survivor(data_dir: str, fs: Filesystem | None = None) -> Survivor:
+def read_survivor(
+    data_dir: str,
+    fs: Filesystem | None = None,
+    then: Callable[[DataDirReader], None] = lambda reader: None,
+    *,
+    reads_ttls: bool = True,
+) -> Survivor:
     """Read all that a directory's newest state needs, even if it is damaged. Nothing is locked or changed.
+
+    `then` may read more. Opening the directory again for that could take seconds.
 
     Raises StorageError or DataDirError if permission is denied, because this may be the best directory.
     """
+
+    def read() -> Survivor:
+        with DataDirReader(data_dir, fs or with_progress(data_dir)) as reader:
+            survivor = _read(data_dir, reader, reads_ttls)
+            then(reader)
+            return survivor
+
     try:
-        return read_again(lambda: _read(data_dir, fs), lambda survivor: survivor.usable)
+        return read_again(read, lambda survivor: survivor.usable)
     except (DataDirError, StorageError) as error:
         if permission_denied(error):
             raise
         return Survivor(data_dir, UNUSABLE, (error.reason if isinstance(error, DataDirError) else str(error),))
 
 
-def _read(data_dir: str, fs: Filesystem | None) -> Survivor:
-    with DataDirReader(data_dir, fs) as reader:
-        found = reader.verify_state()
-        reasons = tuple(map(str, found.damage))
-        is_newer_format = any(damage.is_newer_format for damage in found.damage)
-        files = tuple(damage.file for damage in found.damage)
-        survivor = Survivor(
-            data_dir, DAMAGED if reasons else WHOLE, reasons, is_newer_format=is_newer_format, damaged_files=files
-        )
-        if (identity := found.identity) is not None:
-            survivor = replace(
-                survivor,
-                node=identity.node_name,
-                id=identity.node_id,
-                cluster_id=identity.cluster_id,
-                cluster_name=identity.cluster_name,
-                origin=origin_of(identity.instance_id) if identity.capacity == "voter" else None,
-                instance_id=identity.instance_id,
-                formatted_at=identity.created_at,
-                known_instances=_known_instances(data_dir),
-                level=identity.level,
-                is_embedded=identity.machine is not None,
-            )
-        extent = find_extent(reader, found)
-        if extent is None or not extent.last.index:
-            empty = "its log is empty: it was never used, or it was wiped"
-            return survivor if reasons else replace(survivor, state=EMPTY, reasons=(empty,))
-        # Without identity.json, the level is not known.
-        ttls = _ttls(reader, extent) if identity is None or identity.level > 1 else set()
-        return replace(
+def _read(data_dir: str, reader: DataDirReader, reads_ttls: bool) -> Survivor:
+    found = reader.verify_state()
+    reasons = tuple(map(str, found.damage))
+    is_newer_format = any(damage.is_newer_format for damage in found.damage)
+    files = tuple(damage.file for damage in found.damage)
+    survivor = Survivor(
+        data_dir, DAMAGED if reasons else WHOLE, reasons, is_newer_format=is_newer_format, damaged_files=files
+    )
+    if (identity := found.identity) is not None:
+        survivor = replace(
             survivor,
-            level=max(survivor.level, kv.LATER_LEVEL if ttls else 1),
-            longest_ttl_ms=max((ttl_ms for ttl_ms in ttls if ttl_ms <= kv.SHORT_TTL_MS_MAX), default=0),
-            cluster_id=survivor.cluster_id or (extent.base.cluster_id if extent.base else ""),
-            last_term=extent.last.term,
-            last_index=extent.last.index,
-            committed_index=extent.committed_index,
-            members=replay(reader, extent, extent.last.index).configuration,
+            node=identity.node_name,
+            id=identity.node_id,
+            cluster_id=identity.cluster_id,
+            cluster_name=identity.cluster_name,
+            origin=origin_of(identity.instance_id) if identity.capacity == "voter" else None,
+            instance_id=identity.instance_id,
+            formatted_at=identity.created_at,
+            known_instances=_known_instances(data_dir),
+            level=identity.level,
+            is_embedded=identity.machine is not None,
         )
+    extent = find_extent(reader, found)
+    if extent is None or not extent.last.index:
+        empty = "its log is empty: it was never used, or it was wiped"
+        return survivor if reasons else replace(survivor, state=EMPTY, reasons=(empty,))
+    # Without identity.json, the level is not known.
+    ttls = _ttls(reader, extent) if reads_ttls and (identity is None or identity.level > 1) else set()
+    return replace(
+        survivor,
+        level=max(survivor.level, kv.LATER_LEVEL if ttls else 1),
+        longest_ttl_ms=max((ttl_ms for ttl_ms in ttls if ttl_ms <= kv.SHORT_TTL_MS_MAX), default=0),
+        cluster_id=survivor.cluster_id or (extent.base.cluster_id if extent.base else ""),
+        last_term=extent.last.term,
+        last_index=extent.last.index,
+        committed_index=extent.committed_index,
+        members=last_members(extent, found),
+    )
 
 
 def _ttls(reader: DataDirReader, extent: Extent) -> set[int]:

@@ -99,6 +99,10 @@ class Archive:
         """Free the index of a segment that was removed."""
         self._scans.pop(sequence, None)
 
+    def segment_sizes(self) -> dict[str, int]:
+        """Return the size of each segment of the log, by its path."""
+        return {segment.file.path: segment.file.size() for segment in self._segments.values()}
+
     def segment_of(self, index: int) -> int:
         """Return the first segment that is needed to read an entry. A later one may have replaced the entry."""
         for sequence, segment in reversed(self._segments.items()):
@@ -183,6 +187,16 @@ class Archive:
         scan = self._scan_from(sequence)
         while scan.sequence == sequence:
             self._advance(scan)
+
+    def prepare_all(self, first: int, last: int) -> None:
+        """Index the archived ones of these entries, however long that takes. Raises WalDamaged."""
+        first, last = max(first, self.first_index), min(last, self.end.index)
+        if first > last:
+            return
+        ends = [segment.head.last_index for segment in self._segments.values()]
+        for index in (*(end for end in ends if first <= end < last), last):
+            while not self.prepare(index):
+                pass
 
     def _scan_for(self, index: int) -> _Scan:
         return self._scan_from(self.segment_of(index))

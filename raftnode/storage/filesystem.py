@@ -403,7 +403,30 @@ class RealFilesystem:
         return os.urandom(size)
 
 
-class UncachedFilesystem(RealFilesystem):
+class _CountedFile(RealFile):
+    __slots__ = ("_on_read",)
+
+    def __init__(self, file: RealFile, on_read: Callable[[int], None]) -> None:
+        super().__init__(file.path, file._descriptor)
+        self._on_read = on_read
+
+    def pread(self, size: int, offset: int) -> bytes:
+        data = super().pread(size, offset)
+        self._on_read(len(data))
+        return data
+
+
+class CountingFilesystem(RealFilesystem):
+    """Calls `on_read` with the size of each read, for commands that show their progress."""
+
+    def __init__(self, on_read: Callable[[int], None] = lambda size: None) -> None:
+        self._on_read = on_read
+
+    def open(self, path: str, *, writable: bool = False) -> RealFile:
+        return _CountedFile(super().open(path, writable=writable), self._on_read)
+
+
+class UncachedFilesystem(CountingFilesystem):
     """Reads each file from the disk, for commands that look for damage.
 
     Do not use it to rescue data: the page cache may have the only good copy.

@@ -14,7 +14,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from raftnode.config import data_files
-from raftnode.core.errors import SerializationError, StorageError, permission_denied
+from raftnode.core.errors import LogCompacted, SerializationError, StorageError, permission_denied
 from raftnode.core.membership import Configuration, decode_configuration
 from raftnode.core.types import EntryKind, HardState, LogEntry, SnapshotPoint
 from raftnode.storage.data_dir import (
@@ -37,6 +37,7 @@ __all__ = [
     "Damage",
     "DataDirError",
     "DataDirReader",
+    "LogCompacted",
     "SerializationError",
     "SnapshotDamaged",
     "StorageError",
@@ -104,6 +105,8 @@ class Verification(msgspec.Struct, frozen=True):
     """Unfinished files, which are ignored."""
     damage: list[Damage]
     past_damage: list[Damage]
+    last_change: LogEntry | None = None
+    """The last CONFIGURATION entry that was read."""
 
 
 def check_place(path: str, fs: Filesystem) -> None:
@@ -120,7 +123,8 @@ class DataDirReader:
     """The contents of a data directory, as its node would find them.
 
     The log is read up to the first damage, which is listed in `damage`. The files of the retained past are different:
-    damage there is listed in `past_damage`, and the log begins after it. Only `check_past()` reads all of these files.
+    damage there is listed in `past_damage`, and the log begins after it. Only `check_past()` reads all of these files;
+    `check_entries()` reads a part.
     """
 
     def __init__(self, path: StrPath, fs: Filesystem | None = None) -> None:
@@ -184,6 +188,20 @@ class DataDirReader:
                     pass
                 return
 
+    def check_entries(self, first: int, last: int) -> None:
+        """Read the archive where it has these entries. If that part is damaged, let the log begin after any damage."""
+        try:
+            self.wal.archive.prepare_all(first, last)
+        except WalDamaged:
+            self.check_past()
+
+    def past_files(self) -> dict[str, int]:
+        """Return the size of each segment and snapshot that only the past needs, by its path."""
+        wal = self.wal
+        segments = wal.archive.segment_sizes()
+        sizes = {path: size for path, size in segments.items() if wal.is_archived(path)}
+        return sizes | {stored.path: stored.size_bytes for stored in self.snapshots[1:]}
+
     def check_snapshots(self) -> None:
         """Read all snapshots, and leave only the intact ones in `snapshots`."""
         self.snapshots = self._verify_snapshots()
@@ -199,6 +217,10 @@ class DataDirReader:
             if since - 1 <= stored.index < index:
                 members, since = stored.configuration, stored.index + 1
                 break
+        self.check_entries(since, index - 1)
+        if since < self.first_index:
+            # Those entries were damaged.
+            return self.members_before(index)
         for entry in self.entries(since, index - 1):
             if entry.kind is EntryKind.CONFIGURATION:
                 members = decode_configuration(entry.data)
@@ -223,7 +245,7 @@ class DataDirReader:
     def _verify(self, snapshots: list[StoredSnapshot], first: int) -> Verification:
         self._document(data_files.INSTANCES, read_instances)
         boots = self._document(data_files.BOOTS, read_boots) or 0
-        terms = self._verify_entries(first)
+        terms, last_change = self._verify_entries(first)
         wal = self.wal
         return Verification(
             self.identity,
@@ -238,6 +260,7 @@ class DataDirReader:
             self._unfinished(),
             self.damage,
             self.past_damage,
+            last_change,
         )
 
     def _document(self, name: str, read: Callable[[StrPath, Filesystem], _T]) -> _T | None:
@@ -345,8 +368,9 @@ class DataDirReader:
                 return False
         return True
 
-    def _verify_entries(self, first: int) -> list[TermRun]:
+    def _verify_entries(self, first: int) -> tuple[list[TermRun], LogEntry | None]:
         runs: list[TermRun] = []
+        last_change = None
         wal = self.wal
         begun, term, last = first, 0, first - 1
         try:
@@ -356,6 +380,7 @@ class DataDirReader:
                     begun = entry.index
                 term, last = entry.term, entry.index
                 if entry.kind is EntryKind.CONFIGURATION:
+                    last_change = entry
                     decode_configuration(entry.data)
         except SerializationError as error:
             self._add_nonsense(last, str(error))
@@ -365,7 +390,7 @@ class DataDirReader:
             runs.append(TermRun(term, begun, last))
         if term > wal.load_hard_state().current_term and not self.damage:
             self._add_nonsense(last, f"its term is {term}, above the hard state's {wal.load_hard_state().current_term}")
-        return runs
+        return runs, last_change
 
     def _verify_snapshots(self, *, only_newest: bool = False) -> list[StoredSnapshot]:
         """Return the intact snapshots, newest first."""

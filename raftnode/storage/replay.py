@@ -68,6 +68,14 @@ def find_extent(reader: DataDirReader, found: Verification) -> Extent | None:
     return Extent(base, base.configuration, end, max(base.index, min(reader.wal.commit_index, end.index)))
 
 
+def last_members(extent: Extent, found: Verification) -> Configuration:
+    """Return the members at the end of an extent, without reading the log again. Raises SerializationError."""
+    change, base = found.last_change, extent.base.index if extent.base else 0
+    if change is not None and base < change.index <= extent.last.index:
+        return decode_configuration(change.data)
+    return extent.members
+
+
 def _continues(base: StoredSnapshot, point: SnapshotPoint, found: Verification) -> bool:
     """Return whether the log holds the snapshot's last entry, or begins right after it."""
     if base.index == point.index:
@@ -81,18 +89,18 @@ def _continues(base: StoredSnapshot, point: SnapshotPoint, found: Verification) 
 class Replayer:
     """Applies consecutive entries to a machine that has the state of `base`. Without a base, `members` are in force."""
 
-    def __init__(self, machine: Machine | None, base: StoredSnapshot | None, members: Configuration) -> None:
+    def __init__(self, machine: Machine, base: StoredSnapshot | None, members: Configuration) -> None:
         self._machine = machine
         self.index, self.term, self.members = (base.index, base.term, base.configuration) if base else (0, 0, members)
 
     def apply(self, entry: LogEntry) -> object:
         """Apply the next entry, and return the outcome of a command. Raises StorageError."""
         self.index, self.term = entry.index, entry.term
-        if entry.kind is _COMMAND and self._machine is not None:
+        if entry.kind is _COMMAND:
             return self._machine.apply(entry.index, entry.data)
         if entry.kind is EntryKind.CONFIGURATION:
             self.members = decode_configuration(entry.data)
-        elif entry.kind is EntryKind.LEVEL and self._machine is not None:
+        elif entry.kind is EntryKind.LEVEL:
             self._machine.apply_level(entry.index, entry.data)
         return None
 
@@ -106,15 +114,15 @@ def replay(
     reader: DataDirReader,
     extent: Extent,
     to: int,
-    machine: Machine | None = None,
+    machine: Machine,
     progress: Callable[[int], None] = lambda index: None,
 ) -> SnapshotMeta:
     """Bring `machine` to the state after entry `to`, which is not before the base; return its SnapshotMeta.
 
-    Without a machine only the members are followed. `progress` is called with each applied index. Raises StorageError.
+    `progress` is called with each applied index. Raises StorageError.
     """
     replayer = Replayer(machine, extent.base, extent.members)
-    if extent.base is not None and machine is not None:
+    if extent.base is not None:
         _load(machine, extent.base)
     for entry in reader.entries(replayer.index + 1, to):
         replayer.apply(entry)

@@ -1,4 +1,4 @@
-"""What the past costs: `python -m tests.benchmarks.past [CLONE...]`.
+"""What the past costs: `python -m tests.benchmarks.past [PART...] [CLONE...]`.
 
 Most figures are the least CPU time of some rounds, of the command and the node together. Each CLONE is a checkout of
 another version with its own `.venv`. It runs each part of this file right after this version has. A version without a
@@ -11,7 +11,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -34,6 +34,7 @@ from tests.support.processes import ProcessCluster, running_cluster
 ENTRIES = 500_000
 KEYS = 10_000
 ROUNDS = 3
+DAY_ENTRIES = 30 * 86_400
 SPECIAL = {2: Revoke(7), ENTRIES: kv.Delete(b"key/1")}
 BEGIN_MS = round(time.time() - 3600) * 1000
 
@@ -55,14 +56,17 @@ print(sorted(times)[len(times) // 10] / len(writes))
 """The CPU time of a put on a leader without sockets and followers, where a timestamp weighs most."""
 
 
-def entry(index: int) -> LogEntry:
-    command = SPECIAL.get(index) or kv.Put(b"key/%d" % (index % KEYS), b"x" * 256)
-    write = encode_write(1, index - 1, max(index - 2, 0), kv.encode(command), "", BEGIN_MS + index)
-    return LogEntry(1, index, write if index > 1 else encode_open_session("", BEGIN_MS))
+def entry(index: int, time_ms: int = 0, value: bytes = b"x" * 256) -> LogEntry:
+    time_ms = time_ms or BEGIN_MS + index
+    command = SPECIAL.get(index) or kv.Put(b"key/%d" % (index % KEYS), value)
+    write = encode_write(1, index - 1, max(index - 2, 0), kv.encode(command), "", time_ms)
+    return LogEntry(1, index, write if index > 1 else encode_open_session("", time_ms))
 
 
 @contextmanager
-def node_with_log(entries: int, per_fsync: int, snapshot: dict[str, int]) -> Iterator[ProcessCluster]:
+def node_with_log(
+    entries: int, per_fsync: int, snapshot: dict[str, int], entry: Callable[[int], LogEntry] = entry
+) -> Iterator[ProcessCluster]:
     """Give a node that has applied such a log, with these settings for snapshots."""
     with tempfile.TemporaryDirectory() as folder:
         cluster = ProcessCluster(Path(folder), 1, {"snapshot": snapshot})
@@ -102,7 +106,8 @@ def command_seconds(cluster: ProcessCluster, line: str) -> float:
         return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]) + node_seconds(cluster)
 
     before = used()
-    cluster.raftctl(*line.split())
+    environment = os.environ | {"RAFTCTL_ENDPOINTS": ",".join(cluster.endpoints)}
+    subprocess.run([sys.executable, "-m", "raftctl", *line.split()], check=True, capture_output=True, env=environment)
     return used() - before
 
 
@@ -151,6 +156,33 @@ def measure_start() -> None:
     measure_full_budget(350_000 if __version__ == "0.5.0" else 2_950_000, 1)
 
 
+def measure_traffic(entries: int) -> None:
+    """The log has 30 writes a second. The node starts again before each command, so it has indexed nothing."""
+    end_ms = round(time.time() * 1000)
+    with node_with_log(entries, 1, {}, lambda index: entry(index, end_ms - (entries - index) * 1000 // 30)) as cluster:
+        directory = cluster.data_dir("n1")
+        size = sum(path.stat().st_size for path in (directory / "wal").iterdir()) >> 20
+        print(f"{entries:,} entries in {size} MiB")
+        for name, line in {
+            "log range --since 10m": f"log range --since {rfc3339(end_ms / 1000 - 600)} --key none --timeout 2m",
+            "log tail --data-dir": f"log tail --data-dir {directory}",
+            "doctor --data-dir": f"doctor --data-dir {directory}",
+            "cluster verify": "cluster verify --timeout 30s",
+        }.items():
+            start(cluster)
+            print(f"  {name}: {command_seconds(cluster, line):.1f} s", flush=True)
+
+
+def measure_day() -> None:
+    measure_traffic(DAY_ENTRIES // 10)
+    measure_traffic(DAY_ENTRIES)
+
+
+def measure_backlog() -> None:
+    with node_with_log(1_000_000, 1000, {"entries": 0, "bytes": 0}, lambda index: entry(index, value=b"")) as cluster:
+        print(f"applying a million puts of empty values: {node_seconds(cluster):.1f} s")
+
+
 def measure_new_member() -> None:
     """Add a voter to a store of 4 MiB, after 750 MiB of writes."""
     value = os.urandom(8192)
@@ -173,7 +205,14 @@ def measure_put() -> None:
     print(f"put: {least * 1e6:.2f} us")
 
 
-PARTS = {"reading": measure_reading, "start": measure_start, "member": measure_new_member, "put": measure_put}
+PARTS = {
+    "reading": measure_reading,
+    "start": measure_start,
+    "day": measure_day,
+    "backlog": measure_backlog,
+    "member": measure_new_member,
+    "put": measure_put,
+}
 
 
 def main(arguments: list[str]) -> None:
@@ -182,8 +221,8 @@ def main(arguments: list[str]) -> None:
             print(f"== {__version__}", flush=True)
             PARTS[arguments[1]]()
         return
-    for part in PARTS:
-        for root in (ROOT, *(Path(clone).absolute() for clone in arguments)):
+    for part in [word for word in arguments if word in PARTS] or PARTS:
+        for root in (ROOT, *(Path(clone).absolute() for clone in arguments if clone not in PARTS)):
             command = [root / ".venv/bin/python", "-P", __file__, "--part", part]
             subprocess.run(command, cwd=root, env=os.environ | {"PYTHONPATH": str(root)}, check=True)
 

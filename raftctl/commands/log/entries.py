@@ -121,9 +121,10 @@ def range_(
     """
     chosen = entry_filter(ctx, where, term, key, prefix, session, by, (since, until), raw=raw)
     _check_range(lo, hi)
-    with log_source(ctx, node, data_dir) as source:
-        lo, hi = lo or source.begins_at(), hi or source.last_index
-        views = source.read(*chosen.narrow(ctx, source, lo, min(hi, source.last_index)))
+    with log_source(ctx, node, data_dir, checks_past=False) as source:
+        hi = hi or source.last_index
+        lo, wanted = _wanted(ctx, source, chosen, lo, min(hi, source.last_index))
+        views = source.read(*wanted)
         parts = (list(chosen.select(part)) for part in in_parts(views))
         values = 0
         if raw:
@@ -143,6 +144,18 @@ def range_(
             raise source.damage
     if raw and not values:
         raise no_value()
+
+
+def _wanted(
+    ctx: CommandContext, source: LogSource, chosen: EntryFilter, lo: int | None, last: int
+) -> tuple[int, tuple[int, int]]:
+    """Return LO or else the beginning of the log, and the part from there to `last` that is within the times."""
+    start = lo or source.begins_at()
+    first, last = chosen.narrow(ctx, source, start, last)
+    intact = source.intact_from(first, last)
+    if lo is not None:
+        return lo, (first, last)
+    return max(start, source.first_index), (intact, last)
 
 
 def _check_range(lo: int | None, hi: int | None) -> None:
@@ -205,8 +218,10 @@ def tail(
         _check_follow(ctx, data_dir, chosen)
     count = None if since is not None and lines is LINES_DEFAULT else lines
     if data_dir is not None:
-        with log_source(ctx, node, data_dir) as source:
+        with log_source(ctx, node, data_dir, checks_past=False) as source:
             ranges = _last_ranges(ctx, source, chosen, from_, count)
+            if from_ is None:
+                ranges = [(source.intact_from(first, last), last) for first, last in ranges]
             _show(ctx, source, chosen, in_parts(chain.from_iterable(starmap(source.read, ranges))))
         return
     with ctx.cluster() as cluster:
@@ -359,19 +374,20 @@ def export(
     chosen = entry_filter(ctx, where, term, key, prefix, session, by, (since, until), raw=raw)
     _check_range(lo, hi)
     _check_output(ctx, file, force=force)
-    with log_source(ctx, node, data_dir) as source:
-        lo, hi = lo or source.begins_at(), hi or source.last_index
-        source.check_range(lo)
+    with log_source(ctx, node, data_dir, checks_past=False) as source:
+        hi = hi or source.last_index
+        source.check_range(lo or source.first_index)
         last = min(hi, source.last_index)
+        lo, wanted = _wanted(ctx, source, chosen, lo, last)
         selected = {"filter": chosen.record} if chosen.active else {}
         count = None if chosen.active else last - lo + 1
         head = {"cluster_id": source.cluster_id, "first": lo, "last": last, **selected, "count": count}
         if dry_run:
-            next(source.read(lo, lo), None)
+            next(source.read(*wanted), None)
             sha256 = None
         else:
             with destination(ctx.output, file, replace=force, mode=mode) as write:
-                sha256, head["count"] = _write(ctx, source, head, chosen, write)
+                sha256, head["count"] = _write(ctx, source, head, chosen.select(source.read(*wanted)), chosen, write)
         if source.damage is not None:
             raise source.damage
     if hi > last:
@@ -391,7 +407,12 @@ def _check_output(ctx: CommandContext, file: str, *, force: bool) -> None:
 
 
 def _write(
-    ctx: CommandContext, source: LogSource, head: dict[str, Any], chosen: EntryFilter, write: Write
+    ctx: CommandContext,
+    source: LogSource,
+    head: dict[str, Any],
+    views: Iterable[LogEntryView],
+    chosen: EntryFilter,
+    write: Write,
 ) -> tuple[str, int]:
     """Write the entries, with a line before and after them unless --raw was given. Raises CommandError.
 
@@ -401,7 +422,7 @@ def _write(
     report = ctx.progress()
     pending = bytearray() if chosen.raw else bytearray(_line("log.export", head))
     count = 0
-    for view in chosen.select(source.read(*chosen.narrow(ctx, source, head["first"], head["last"]))):
+    for view in views:
         pending += chosen.value(view) if chosen.raw else _line("log.export.entry", _record(view))
         count += 1
         if len(pending) >= CHUNK_BYTES:

@@ -13,13 +13,12 @@ from raftctl.cluster.view import Member
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.local.processes import locked_by
 from raftctl.log.source import NODE, DirectorySource, LogSource, from_first, log_source
-from raftctl.offline.data_dir import members_record, of_later_version, open_log, storage_errors
+from raftctl.offline.data_dir import members_record, of_later_version, open_log, storage_errors, with_progress
 from raftctl.offline.log_entries import Rate, Statistics, Tally, rates
 from raftctl.output.report import Column, Report, list_report
 from raftctl.output.text import escape_text, format_bytes, shown_time
 from raftnode.cli_common.errors import ConditionFalse
 from raftnode.cli_common.text import printable
-from raftnode.storage.filesystem import UncachedFilesystem
 from raftnode.storage.inspect import DataDirReader
 from raftnode.wire.counted import counted
 
@@ -228,7 +227,7 @@ def verify(
     Example: raftctl log verify --data-dir demo/data/n1
     """
     with storage_errors():
-        with DataDirReader(data_dir, UncachedFilesystem()) as look:
+        with DataDirReader(data_dir, with_progress(data_dir, is_uncached=True)) as look:
             found = look.verify()
         damage = list(found.damage)
         if damage and not damage[0].is_newer_format and locked_by(data_dir) is not None:

@@ -1,8 +1,10 @@
 """How much of a long past the commands read. The tests count entries and snapshots."""
 
+from itertools import count
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -23,7 +25,7 @@ BATCH = kv.DeletePrefix(b"a/", 2)
 def keys(logged: LoggedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftctl.log.batches.GAP_MAX", GAP)
     monkeypatch.setattr("raftctl.exports.deletion_search.GAP_MAX", GAP)
-    monkeypatch.setattr("raftctl.log.moment.NEIGHBORS", PAGE)
+    monkeypatch.setattr("raftctl.log.times.NEIGHBORS", PAGE)
     for module in ("exports.deletion_search", "log.source", "log.key_ranges"):
         monkeypatch.setattr(f"raftctl.{module}.PART_ENTRIES", PAGE)
     logged.raise_level(4)
@@ -138,3 +140,64 @@ def test_the_end_of_a_lease_costs_the_entries_since_its_snapshot(logged: LoggedC
     assert (ends("tail -n 1"), logged.entries_read < INTERVAL) == ([second], True)
     assert (ends(f"range {first} {first}"), logged.entries_read < INTERVAL) == ([first], True)
     assert ends("tail -n 2") == [first, second]
+
+
+def indexes(cli: Cli, line: str) -> list[int]:
+    done = cli(line if line.startswith("log export") else f"{line} -o jsonl")
+    assert done.code == 0, done.err
+    return [each["index"] for each in done.lines if "index" in each]
+
+
+@pytest.mark.parametrize("command", ["range", "tail", "export"])
+@pytest.mark.parametrize(("since", "until"), [(995, 2000), (450, 455), (500, 502), (20, 23)])
+def test_a_period_costs_its_intervals(logged: LoggedCluster, cli: Cli, command: str, since: int, until: int) -> None:
+    def short_pages(_node: int, request: Any) -> Reply | None:
+        return logged._read_log(replace(request, entries_max=PAGE)) if isinstance(request, wire.GetLog) else None
+
+    fill(logged, 10)
+    logged.interfere = short_pages
+    found = indexes(cli, f"log {command} --since {at(since)} --until {at(until)}")
+    assert found == list(range(since, min(until, 1001)))
+    assert logged.entries_read <= 2 * INTERVAL + 6 * PAGE
+
+
+@pytest.mark.parametrize("command", ["range", "tail", "export"])
+@pytest.mark.parametrize("requests", [0, 1, 5])
+def test_a_search_outlasts_the_loss_of_the_oldest_entries(
+    logged: LoggedCluster, cli: Cli, command: str, requests: int
+) -> None:
+    def discard(_node: int, request: Any) -> None:
+        if isinstance(request, wire.GetLog) and request.first <= 1000 and next(asked) == requests:
+            logged.first_log_index = 801
+
+    fill(logged, 10)
+    asked, logged.interfere = count(), discard
+    assert indexes(cli, f"log {command} --since {at(997)}") == [997, 998, 999, 1000]
+    assert logged.first_log_index == 801
+
+
+def test_a_named_entry_that_is_discarded_during_a_search_is_not_skipped(logged: LoggedCluster, cli: Cli) -> None:
+    def discard(_node: int, request: Any) -> None:
+        if isinstance(request, wire.GetLog):
+            logged.first_log_index = 101
+
+    fill(logged, 3)
+    logged.interfere = discard
+    assert cli(f"log range 50 --until {at(200)}").error == "E_COMPACTED"
+
+
+def test_the_timeout_begins_again_while_the_node_is_indexing(
+    logged: LoggedCluster, cli: Cli, clock, monkeypatch
+) -> None:
+    def index_slowly(_node: int, request: Any) -> Reply | None:
+        if not isinstance(request, wire.GetLog) or next(asked) >= 10:
+            return None
+        clock.advance(1.0)
+        return wire.LogResult(0, [], 100, 1, is_indexing=request.may_pause)
+
+    fill(logged, 1)
+    monkeypatch.setattr("raftctl.output.progress._is_terminal", lambda: True)
+    monkeypatch.setattr("raftctl.output.progress._draw", lambda text, share: drawn.append(text))
+    drawn, asked, logged.interfere = [], count(), index_slowly
+    assert indexes(cli, "log range 50 50 --timeout 5s") == [50]
+    assert "indexing" in drawn[0]

@@ -18,7 +18,7 @@ FUTURE = 100 * YEAR
 
 @pytest.fixture(autouse=True)
 def few_neighbors(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftctl.log.moment.NEIGHBORS", 1)
+    monkeypatch.setattr("raftctl.log.times.NEIGHBORS", 1)
 
 
 def state_at(cli: Cli, second: float) -> str:
