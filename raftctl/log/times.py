@@ -122,7 +122,7 @@ def indexes_between(ctx: CommandContext, source: LogSource, first: int, last: in
 
 
 def _search(ctx: CommandContext, source: LogSource, first: int, last: int, times: Range) -> tuple[int, int]:
-    now, doubts = round(ctx.now * 1000), []
+    now, doubts, may_be_cut = round(ctx.now * 1000), [], False
     # A bundle lists no snapshots.
     is_long = last - first > NEIGHBORS and ctx.recording is None
     samples = Samples(source, source.bases(), first, last) if is_long else None
@@ -135,9 +135,7 @@ def _search(ctx: CommandContext, source: LogSource, first: int, last: int, times
             # The sample had a wrong time.
             before = _last_before(source, first, last, since, now)
         if before.position is not None:
-            first = before.position + 1
-        elif may_be_cut:
-            ctx.note(f"the log may not reach back that far: it begins at entry {first}")
+            first, may_be_cut = before.position + 1, False
         doubts.append(before.doubt)
     if times.until is not None:
         until = round(times.until * 1000)
@@ -147,6 +145,10 @@ def _search(ctx: CommandContext, source: LogSource, first: int, last: int, times
             after = _first_since(source, first, last, until, now)
         last = last if after.position is None else after.position - 1
         doubts.append(after.doubt)
+    if times.since is not None and (intact := source.intact_from(first, last)) > first:
+        first, may_be_cut = intact, True
+    if may_be_cut:
+        ctx.note(f"the log may not reach back that far: it begins at entry {first}")
     if first <= last and (doubt := next(filter(None, doubts), None)):
         note(f"warning: some of these entries may lie outside the period: {doubt.value}")
     return first, last

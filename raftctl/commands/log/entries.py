@@ -220,8 +220,8 @@ def tail(
     if data_dir is not None:
         with log_source(ctx, node, data_dir, checks_past=False) as source:
             ranges = _last_ranges(ctx, source, chosen, from_, count)
-            if from_ is None:
-                ranges = [(source.intact_from(first, last), last) for first, last in ranges]
+            intact = [(source.intact_from(first, last), last) for first, last in ranges]
+            ranges = intact if from_ is None else ranges
             _show(ctx, source, chosen, in_parts(chain.from_iterable(starmap(source.read, ranges))))
         return
     with ctx.cluster() as cluster:

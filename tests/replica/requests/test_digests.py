@@ -57,7 +57,7 @@ def test_a_long_digest_of_the_log_takes_many_turns(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(digests, "ENTRIES_AT_ONCE", 2)
     stage.digests.of_log("c", wire.GetLogDigest(1, 1, 10))
     assert stage.turns() == 5
-    assert stage.parts.desk.take() == [("c", wire.LogDigest(1, expected))]
+    assert stage.parts.desk.take() == [("c", wire.LogDigest(1, expected, can_continue=True))]
 
 
 def test_the_times_to_live_have_a_digest_of_the_same_moment(monkeypatch: pytest.MonkeyPatch) -> None:
