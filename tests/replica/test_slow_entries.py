@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 
 from raftnode.core.storage import data_bytes
+from raftnode.core.types import LogEntry
 from raftnode.replica.replica import APPLYING_SECONDS
 from tests.support.replicas import SETTINGS, Cluster, Observer, put
 
@@ -91,3 +92,11 @@ def test_the_work_for_a_backlog_is_linear(monkeypatch):
     cluster.run_for(1.0)
     assert len(client.answers) == ENTRIES
     assert ENTRIES <= sum(measured) <= 3 * ENTRIES
+
+
+def test_a_snapshot_also_replaces_its_own_last_entry():
+    cluster = Cluster(1)
+    replica = cluster.replica(cluster.leader())
+    replica._backlog.add([LogEntry(1, index, b"abc") for index in (7, 8, 9)])
+    replica.snapshot_installed(8)
+    assert ([entry.index for entry in replica._backlog.entries], replica._backlog.size_bytes) == ([9], 3)

@@ -96,3 +96,10 @@ def test_a_finished_replay_needs_the_log_no_more(
     monkeypatch.setattr("raftctl.log.rebuilt_snapshot.replay_to", replay_and_lose_the_log)
     saved = cli(f"snapshot save {tmp_path}/s --revision 2 -o json").json
     assert (saved["revision"], saved["ts"], saved["created_at"]) == (2, at(2), at(2))
+
+
+def test_a_wrong_time_at_a_snapshot_hides_no_earlier_entry(logged: LoggedCluster, cli: Cli) -> None:
+    logged.write_at(1, 2, 3, 100, 101, 5)
+    logged.take_snapshot()
+    logged.write_at(103)
+    assert shown(cli, f"--since {at(50)}") == [4, 5, 6, 7]

@@ -5,10 +5,14 @@ import os
 import pytest
 
 from raftctl.output import progress
+from raftnode.core.types import LogEntry
+from raftnode.machine.sessions.machine import encode_write
 from raftnode.storage import archive
 from raftnode.storage.event_files import EventFiles, StoredEvent
 from raftnode.storage.filesystem import RealFilesystem
+from raftnode.wire.kv import Put, encode
 from tests.raftctl.data_dirs import flip, make_data_dir
+from tests.raftctl.past import BEGIN, at
 
 ENTRIES, SNAPSHOT = 100, 90
 
@@ -82,11 +86,22 @@ def test_a_command_that_meets_damage_warns_and_begins_after_it(cli, data_dir, se
         assert (done.lines[0]["first"], done.lines[0]["count"]) == (first, ENTRIES + 1 - first)
 
 
-@pytest.mark.parametrize("line", ["range 2", "export 2", "tail --from 2"])
+@pytest.mark.parametrize("line", ["range 2 -o name", "export 2", "tail --from 2 -o name"])
 def test_a_named_entry_behind_damage_is_gone_and_the_node_is_not_blamed(cli, data_dir, segments, line):
     flip(segments[3], 600)
     done = cli(f"log {line} --data-dir {data_dir}")
-    assert (done.code, done.error, "remove the node" in done.err) == (3, "E_COMPACTED", False)
+    assert (done.code, done.error, "remove the node" in done.err, done.out) == (3, "E_COMPACTED", False, "")
+
+
+@pytest.mark.parametrize("command", ["range", "tail"])
+def test_a_period_that_damage_cuts_short_has_a_note(cli, tmp_path, monkeypatch, command):
+    put = encode(Put(b"k", b"v"))
+    log = [LogEntry(1, n, encode_write(0, 0, 0, put, "", (BEGIN + n) * 1000)) for n in range(1, ENTRIES + 1)]
+    monkeypatch.setattr("tests.raftctl.data_dirs.log_entries", lambda count: log)
+    data_dir = make_data_dir(tmp_path / "n1", entries=ENTRIES, snapshot=SNAPSHOT, commit=ENTRIES, segment_bytes=1024)
+    flip(sorted((data_dir / "wal").glob("segment-*"))[5], 600)
+    done = cli(f"log {command} --since {at(3)} --data-dir {data_dir} -o name")
+    assert f"may not reach back that far: it begins at entry {done.out.split()[0]}" in done.err
 
 
 def test_the_doctor_leaves_a_large_past_to_log_verify(cli, data_dir, segments, read_segments, monkeypatch):
@@ -114,6 +129,7 @@ def test_the_doctor_reports_what_the_node_has_recorded_in_a_large_past(cli, data
 @pytest.mark.parametrize("line", ["log verify", "log info", "log range --key none", "doctor", "recover"])
 @pytest.mark.parametrize("is_terminal", [True, False])
 def test_a_long_reading_shows_progress_only_on_a_terminal(cli, data_dir, monkeypatch, line, is_terminal):
+    monkeypatch.setattr("raftctl.offline.data_dir.PROGRESS_BYTES", 1000)
     monkeypatch.setattr(progress, "READING_AFTER_S", 0.0)
     monkeypatch.setattr(progress, "_is_terminal", lambda: is_terminal)
     monkeypatch.setattr(progress, "_draw", lambda text, share: drawn.append(text))

@@ -16,6 +16,7 @@ from raftctl.offline.data_dir import rebuild
 from raftctl.recovery.rescue import read_protection
 from raftctl.recovery.survivors import Survivor, rank, read_survivor
 from raftnode.core.membership import make_configuration
+from raftnode.core.types import EntryKind, LogEntry
 from raftnode.storage.data_dir import DataDir, read_identity
 from raftnode.storage.filesystem import MissingFileError, RealFilesystem
 from raftnode.storage.replay import find_extent
@@ -474,3 +475,18 @@ def test_a_deployed_cluster_is_recovered_with_one_command(data_dir: Path, cli: C
     command = "raftctl deploy '/my prod/cluster.toml' --recover"
     assert cli("recover", str(data_dir), "-o", "json").json["commands"] == [command]
     assert [line for line in cli("recover", str(data_dir)).out.splitlines() if not line.startswith("#")] == [command]
+
+
+@pytest.mark.parametrize(
+    ("changes", "voters"), [((), (1, 2, 3)), ((20,), (1, 2, 3)), ((40,), (1, 2)), ((40, 50), (1,))]
+)
+def test_a_survivor_has_the_members_at_the_end_of_its_log(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, changes: tuple[int, ...], voters: tuple[int, ...]
+) -> None:
+    """The snapshot at entry 30 has three voters."""
+    log = log_entries(60)
+    for index, members in zip(changes, ([1, 2], [1]), strict=False):
+        data = make_configuration(members).encode()
+        log[index - 1] = LogEntry(log[index - 1].term, index, data, EntryKind.CONFIGURATION)
+    monkeypatch.setattr("tests.raftctl.data_dirs.log_entries", lambda count: log)
+    assert read_survivor(str(make_data_dir(tmp_path / "n1", entries=60, snapshot=30))).members.voters == voters

@@ -160,3 +160,13 @@ def test_a_node_that_stops_answers_who_waits_for_a_digest() -> None:
         stage.digests.close()
         assert stage.codes() == [("c", ErrorCode.SHUTTING_DOWN)]
         assert not stage.digests
+
+
+def test_two_clients_may_continue_the_same_digest() -> None:
+    stage = Stage()
+    stage.commit(7)
+    for last, after in ((4, 0), (8, 4), (10, 4)):
+        stage.digests.of_log("c", wire.GetLogDigest(1, 1, last, after))
+        stage.turns()
+        ((_, answer),) = stage.parts.desk.take()
+        assert answer.sha256 == sha256(log_digest_input(stage.parts.node.log_entries_range(1, last))).digest()
