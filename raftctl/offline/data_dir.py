@@ -42,6 +42,8 @@ from raftnode.wire.describe import describe_entries
 from raftnode.wire.frame import FrameError
 from raftnode.wire.peer import MemberContext, decode_member_context
 
+PROGRESS_BYTES: Final = 256 * 1024
+
 
 @dataclass(frozen=True)
 class OfflineLog:
@@ -94,8 +96,10 @@ def with_progress(data_dir: str, *, is_uncached: bool = False) -> CountingFilesy
 
     def count(size: int) -> None:
         nonlocal done
-        done += size
-        report(f"reading {data_dir}: {format_bytes(done)}")
+        before, done = done, done + size
+        # A log may be read in millions of small pieces.
+        if done // PROGRESS_BYTES > before // PROGRESS_BYTES:
+            report(f"reading {data_dir}: {format_bytes(done)}")
 
     return UncachedFilesystem(count) if is_uncached else CountingFilesystem(count)
 
