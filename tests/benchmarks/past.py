@@ -56,9 +56,9 @@ print(sorted(times)[len(times) // 10] / len(writes))
 """The CPU time of a put on a leader without sockets and followers, where a timestamp weighs most."""
 
 
-def entry(index: int, time_ms: int = 0, value: bytes = b"x" * 256) -> LogEntry:
+def entry(index: int, time_ms: int = 0) -> LogEntry:
     time_ms = time_ms or BEGIN_MS + index
-    command = SPECIAL.get(index) or kv.Put(b"key/%d" % (index % KEYS), value)
+    command = SPECIAL.get(index) or kv.Put(b"key/%d" % (index % KEYS), b"x" * 256)
     write = encode_write(1, index - 1, max(index - 2, 0), kv.encode(command), "", time_ms)
     return LogEntry(1, index, write if index > 1 else encode_open_session("", time_ms))
 
@@ -178,11 +178,6 @@ def measure_day() -> None:
     measure_traffic(DAY_ENTRIES)
 
 
-def measure_backlog() -> None:
-    with node_with_log(1_000_000, 1000, {"entries": 0, "bytes": 0}, lambda index: entry(index, value=b"")) as cluster:
-        print(f"applying a million puts of empty values: {node_seconds(cluster):.1f} s")
-
-
 def measure_new_member() -> None:
     """Add a voter to a store of 4 MiB, after 750 MiB of writes."""
     value = os.urandom(8192)
@@ -209,7 +204,6 @@ PARTS = {
     "reading": measure_reading,
     "start": measure_start,
     "day": measure_day,
-    "backlog": measure_backlog,
     "member": measure_new_member,
     "put": measure_put,
 }
