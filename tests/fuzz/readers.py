@@ -78,6 +78,7 @@ READERS = {
     "raftnode.storage.event_files:_EventFile.load": "events",
     "raftnode.storage.filesystem:RealFile.pread": "raftctl log, of a segment",
     "raftnode.storage.filesystem:RealFilesystem.lock": "LOCK",
+    "raftnode.storage.filesystem:_CountedFile.pread": "raftctl log, of a segment",
     "raftnode.storage.filesystem:read_whole": "boots.json",
     "raftnode.storage.address_overrides:read_overrides": "moves of members",
     "raftnode.daemon.quota_file:read_quotas": "quotas of members",

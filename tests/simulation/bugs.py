@@ -312,17 +312,21 @@ def an_entry_applied_twice(patch: Patch) -> None:
 def an_entry_skipped_after_a_restart(patch: Patch) -> None:
     real = Replica._apply
 
-    def apply(self: Replica, entries: list[LogEntry]) -> None:
+    def apply(self: Replica) -> None:
         restarted = self.events.previous_end != "first" and "applied" not in self.counters
         self.counters["applied"] = 1
-        real(self, entries[1:] if restarted and len(entries) > 1 else entries)
+        if restarted and len(self._backlog.entries) > 1:
+            self._backlog.drop(self._backlog.peek(1))
+        real(self)
 
     patch.setattr(Replica, "_apply", apply)
 
 
 @noticed_by(r"counts entry \d+ as applied, but no node has applied it")
 def an_entry_that_nobody_applies(patch: Patch) -> None:
-    def apply(self: Replica, entries: list[LogEntry]) -> None:
+    def apply(self: Replica) -> None:
+        entries = list(self._backlog.entries)
+        self._backlog.drop(entries)
         self.node.advance_applied(entries[-1].index)
 
     patch.setattr(Replica, "_apply", apply)
