@@ -31,6 +31,8 @@ _TIME_OF_DAY: Final = re.compile(r"(\d?\d):(\d\d)(?::(\d\d))?")
 _DAY: Final = re.compile(rf"(today|yesterday)(?:[ T]{_TIME_OF_DAY.pattern})?", re.IGNORECASE)
 """Without a time of day, it is where the day begins."""
 _CURSOR: Final = re.compile(r"\d{1,19}:\d{1,19}(,\d{1,19}:\d{1,19})*", re.ASCII)
+_AGO: Final = re.compile(r"((?:[\d.]+ ?[a-z]+ ?)+) ago")
+_UNIT_WORD: Final = re.compile(r"(?:(s)ec(?:ond)?|(m)in(?:ute)?|(h)our|(d)ay)s?")
 _TWO_NUMBERS: Final = re.compile(r"(\d?\d)\.(\d\d)")
 """A number of seconds, but much of Europe writes a time or a date like this."""
 _OTHER_SEPARATOR: Final = re.compile(
@@ -197,6 +199,8 @@ def _parse(
             is_near = option == "--until" and moment - today <= AHEAD
             is_today = moment.timestamp() <= now or is_near or (begin is not None and before.timestamp() < begin)
             return moment if is_today else before
+        if found := _AGO.fullmatch(text.lower()):
+            return now - parse_duration(_UNIT_WORD.sub(r"\1\2\3\4", found[1]).replace(" ", ""))
         return now - parse_duration(text)
     except (ValueError, OverflowError):
         cursor = ", or the cursor of an event" if cursors else ""

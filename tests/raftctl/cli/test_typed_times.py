@@ -88,6 +88,29 @@ def test_a_unit_or_a_whole_zone_leaves_one_meaning(cli: Cli, text: str, age_s: f
     assert "warning" not in cli("log range --since", text).err
 
 
+@pytest.mark.parametrize(
+    ("text", "age_s"),
+    [
+        ("10 minutes ago", 600),
+        ("1 hour ago", 3600),
+        ("1.5 Hours ago", 5400),
+        ("10min ago", 600),
+        ("2 days ago", 172800),
+        ("1 hour 30 seconds ago", 3630),
+        ("4m2s ago", 242),
+        ("500ms ago", 0.5),
+    ],
+)
+def test_an_age_may_be_written_in_words(cli: Cli, text: str, age_s: float) -> None:
+    assert parse_range(text, None, NIGHT).since == parse_range(None, text, NIGHT).until == NIGHT - age_s
+    assert cli("log range --since", text).code == 0
+
+
+@pytest.mark.parametrize("text", ["10 ago", "1 month ago", "1 5 minutes ago", "ago", "10 minutes", "1 m s ago"])
+def test_words_that_name_no_exact_age_are_refused(cli: Cli, text: str) -> None:
+    assert cli("log range --since", text).code == cli("kv export --at", text).code == 2
+
+
 @pytest.mark.parametrize("zone", ["UTC0", "CET-1CEST,M3.5.0,M10.5.0/3", "EST5EDT,M3.2.0,M11.1.0", "<+14>-14"])
 @pytest.mark.parametrize("end", ["9999-12-31", "9999-12-31 23:59:59", "9999-12-31T23:59:59Z", "9999-12-31T23:59-12:00"])
 def test_the_last_day_is_a_time_like_any_other(cli: Cli, monkeypatch: pytest.MonkeyPatch, zone: str, end: str) -> None:
