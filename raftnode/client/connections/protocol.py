@@ -42,7 +42,7 @@ from raftnode.wire.client import (
     unknown_request,
 )
 from raftnode.wire.codes import Refusal
-from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
+from raftnode.wire.frame import FrameDecoder, FrameError, SpeaksHttp, beginning_of, encode_frame
 from raftnode.wire.hello import RECEIVING, Welcome
 from raftnode.wire.leases import LEASE_LEVEL
 
@@ -209,6 +209,9 @@ class ClientProtocol:
                         answers.append(answer)
                 else:
                     self._drop(answer, request)
+        except SpeaksHttp as error:
+            reason = "does not speak this protocol: it speaks HTTP, as a gateway does; use the port of a node"
+            raise self.failure(reason) from error
         except FrameError as error:
             raise self.failure(f"does not speak this protocol: {error}") from error
         return answers

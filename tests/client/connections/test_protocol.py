@@ -144,6 +144,17 @@ def test_another_protocol_is_called_so(data: bytes, is_welcomed: bool) -> None:
     assert raised.value.sent == is_welcomed
 
 
+@pytest.mark.parametrize("cut", [0, 2])
+def test_an_answer_in_http_points_at_a_gateway(cut: int) -> None:
+    protocol, answer = ClientProtocol(ClusterGuard(), "n1:2379"), b"HTTP/1.1 400 Bad Request\r\n\r\n"
+    if cut:
+        assert protocol.receive_data(answer[:cut]) == []
+    with pytest.raises(ConnectionFailed, match=r"n1:2379: .*speaks HTTP, as a gateway does") as raised:
+        protocol.receive_data(answer[cut:])
+    assert "a frame of" not in str(raised.value)
+    assert not raised.value.sent
+
+
 @pytest.mark.parametrize("is_welcomed", [False, True])
 def test_the_end_of_the_connection_says_whether_a_request_may_have_arrived(is_welcomed: bool) -> None:
     """It decides whether a write that must not happen twice may be sent again."""
