@@ -65,6 +65,10 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
                 error.reason,
                 "use the same version as the nodes",
             )
+        case client.NoNodeAnswers(failures=failures) if failures and all(
+            isinstance(failure, client.HttpEndpoint) for failure in failures.values()
+        ):
+            return Unreachable("no node answers", error.reason, "use a node's port, which cluster.toml has")
         case client.NoNodeAnswers(failures=failures) if has_waiting_nodes(error):
             return _only_waiting(failures)
         case client.NoNodeAnswers():

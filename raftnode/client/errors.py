@@ -101,6 +101,13 @@ class UnknownProtocol(ConnectionFailed):
         return True
 
 
+class HttpEndpoint(ConnectionFailed):
+    """An HTTP server answers at the address, such as a gateway, or a node's endpoint for metrics."""
+
+    def __init__(self, address: str) -> None:
+        super().__init__(address, "does not speak this protocol: it speaks HTTP, as a gateway does")
+
+
 class ConnectionDenied(ConnectionFailed):
     """The node is up, but it refuses this client, or the client refuses the node. Trying again does not help.
 

@@ -39,10 +39,6 @@ class FrameError(SerializationError):
     """These bytes are not a frame of this protocol. The connection they came from must be closed."""
 
 
-class SpeaksHttp(FrameError):
-    """The other side has sent the first line of an HTTP response."""
-
-
 class Beginning(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """How each request and each answer begins, also those of later versions. What follows is checked and dropped."""
 
@@ -92,8 +88,6 @@ class FrameDecoder:
         while start <= end:
             (length,) = _unpack_length(data, start - HEADER_BYTES)
             if not 0 < length <= limit:
-                if data.startswith(b"HTTP", start - HEADER_BYTES):
-                    raise SpeaksHttp("an HTTP response; the other side does not speak this protocol")
                 raise FrameError(
                     f"a frame of {length} bytes: the limit is {limit} and the least is 1; "
                     "the other side does not speak this protocol"

@@ -24,7 +24,7 @@ from msgspec.structs import replace
 
 from raftnode import __version__
 from raftnode.client.connections.guard import ClusterGuard
-from raftnode.client.errors import UNREADABLE_ANSWER, ConnectionFailed, Refused
+from raftnode.client.errors import UNREADABLE_ANSWER, ConnectionFailed, HttpEndpoint, Refused
 from raftnode.wire import legacy
 from raftnode.wire.client import (
     ANSWERED_BY,
@@ -42,7 +42,7 @@ from raftnode.wire.client import (
     unknown_request,
 )
 from raftnode.wire.codes import Refusal
-from raftnode.wire.frame import FrameDecoder, FrameError, SpeaksHttp, beginning_of, encode_frame
+from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
 from raftnode.wire.hello import RECEIVING, Welcome
 from raftnode.wire.leases import LEASE_LEVEL
 
@@ -72,6 +72,7 @@ class ClientProtocol:
         self._in_flight: dict[int, type[Request[Any]]] = {}
         self._forgotten: set[int] = set()
         self._last_id = 0
+        self._first_bytes = b""
 
     def _hello(self) -> bytes:
         return encode_frame(replace(self._guard.hello(), wants_receiving=True))
@@ -174,6 +175,10 @@ class ClientProtocol:
         """
         if not data:
             raise self.failure("the node closed the connection")
+        if self.welcome is None:
+            self._first_bytes = (self._first_bytes + data)[:4]
+            if self._first_bytes == b"HTTP":
+                raise HttpEndpoint(self.address)
         if self._tls is not None:
             data = self._tls.receive(data)
         answers: list[Answer] = []
@@ -209,9 +214,6 @@ class ClientProtocol:
                         answers.append(answer)
                 else:
                     self._drop(answer, request)
-        except SpeaksHttp as error:
-            reason = "does not speak this protocol: it speaks HTTP, as a gateway does; use the port of a node"
-            raise self.failure(reason) from error
         except FrameError as error:
             raise self.failure(f"does not speak this protocol: {error}") from error
         return answers

@@ -94,7 +94,7 @@ class TlsConfig:
         if self._cluster and owner.cluster != self._cluster:
             reason, is_foreign = f"its certificate is for cluster {owner.cluster}, not {self._cluster}", True
         elif owner.kind != NODE:
-            reason = f"its certificate is client {owner.name}'s, not a node's"
+            reason = f"its certificate is client {owner.name}'s, not a node's; if that is a gateway, use a node's port"
         elif owner.name != expected:
             reason = f"its certificate is for {owner.name}, but member {expected} has the address"
         if reason:

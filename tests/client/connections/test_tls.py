@@ -17,6 +17,7 @@ from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
+from raftnode.client.errors import HttpEndpoint
 from raftnode.wire import client as wire
 from raftnode.wire.hello import (
     REJECT_DENIED,
@@ -128,8 +129,15 @@ def test_a_token_is_sent_to_an_accepted_node_only(tmp_path: Path, alice: Path) -
     (impostor / "client.key").rename(impostor / "node.key")
     with node_at(impostor) as node:
         error = refusal(node.address, tmp_path / "ci", "s")
-        assert "client eve's, not a node's" in str(error)
+        assert "client eve's, not a node's; if that is a gateway" in str(error)
         assert node.hellos == []
+
+
+def test_an_answer_in_http_points_at_a_gateway_without_tls(alice: Path) -> None:
+    protocol = ClientProtocol(ClusterGuard(trust=load_tls_config(alice)), "n1:2379")
+    protocol.data_to_send()
+    with pytest.raises(HttpEndpoint):
+        protocol.receive_data(b"HTTP/1.1 400 Bad Request\r\n\r\n")
 
 
 def test_a_token_without_credentials_is_refused() -> None:
