@@ -166,12 +166,12 @@ def view_with_leader(cluster: Cluster) -> View:
     return view
 
 
-def as_leader_sees(cluster: Cluster) -> View:
+def as_leader_sees(cluster: Cluster, within_s: float = LEADER_S) -> View:
     """Return the view from the leader alone. This usually takes only one request, so it can be called often.
 
-    Raises NoLeaderError if none leads within LEADER_S or the deadline, Unreachable.
+    Raises NoLeaderError if none leads within `within_s` seconds or the deadline, Unreachable.
     """
-    return build_view([cluster.leader_status(LEADER_S)])
+    return build_view([cluster.leader_status(within_s)])
 
 
 UNKNOWN_DIR: Final = "DATA_DIR"

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.fetch import POLL_S, as_leader_sees
+from raftctl.cluster.fetch import LEADER_S, POLL_S, as_leader_sees
 from raftctl.cluster.view import Member, View
 from raftctl.members.change import FOLLOW, MemberChange
 from raftctl.output.text import format_bytes
@@ -26,9 +26,10 @@ from raftnode.cli_common.errors import (
 )
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.cli_common.text import quote
-from raftnode.client.deadline import Deadline
+from raftnode.client.deadline import TRY_S_MIN, Deadline
 from raftnode.client.dispatch.dispatcher import EXPLAIN_S
 from raftnode.client.dispatch.fanout import ask_all
+from raftnode.client.errors import HttpEndpoint, NoNodeAnswers
 from raftnode.config.cluster_file import join_command
 from raftnode.wire.address import parse_node_name, same_address
 from raftnode.wire.client import GetStatus, MemberAction, MemberOperation
@@ -43,6 +44,33 @@ SLICE_S: Final = 1.0
 """How long the leader waits per request, so that progress can be shown in between."""
 ANSWER_MARGIN_S: Final = 0.2
 """The time reserved before the deadline for the leader's answer after such a wait."""
+
+
+def wait_for_leader(ctx: CommandContext, cluster: Cluster) -> View:
+    """Return the leader's view. A script may add a member while the nodes start, so this waits until the deadline.
+
+    Raises NoLeaderError, Unreachable.
+    """
+    is_first = True
+    while True:
+        try:
+            return as_leader_sees(cluster, LEADER_S if is_first else ctx.timeout)
+        except (NoLeaderError, Unreachable) as error:
+            # With less time, another try could not tell why it fails.
+            if _is_permanent(error) or cluster.deadline.remaining() < TRY_S_MIN:
+                raise
+            if is_first:
+                ctx.note(f"{error.what}: {error.why}", f"waiting up to {ctx.timeout:g} s for a leader")
+        is_first = False
+        cluster.deadline.pause(POLL_S)
+
+
+def _is_permanent(error: CommandError) -> bool:
+    """Return whether every endpoint has answered, but none is a node that this command can use."""
+    cause = error.__cause__
+    if not isinstance(cause, NoNodeAnswers):
+        return False
+    return all(failure.is_final or isinstance(failure, HttpEndpoint) for failure in cause.failures.values())
 
 
 def existing(view: View, name: str, address: str) -> Member | None:

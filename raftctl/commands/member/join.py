@@ -6,7 +6,7 @@ from typing import Annotated
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
-from raftctl.cluster.fetch import as_leader_sees, view_with_leader
+from raftctl.cluster.fetch import view_with_leader
 from raftctl.cluster.view import Member, View, find_member, find_one_member
 from raftctl.local.contexts import check_member_address
 from raftctl.members.catch_up import (
@@ -18,6 +18,7 @@ from raftctl.members.catch_up import (
     existing,
     progress_text,
     start_hint,
+    wait_for_leader,
 )
 from raftctl.members.change import (
     DRY_RUN,
@@ -54,7 +55,8 @@ def add(
     """Add a member as a learner, and make it a voter when it has caught up.
 
     Adding a learner never risks the quorum. Start the new node with raftnode join, before or after this command.
-    Repeating the command continues where it stopped.
+    If the cluster is still starting, the command waits for it until --timeout. Repeating the command continues where
+    it stopped.
 
     Example: raftctl member add n4 --address 10.0.0.4:7001
     """
@@ -68,7 +70,7 @@ def add(
     # Without waiting it stays a learner.
     votes = wait and not learner and not observer
     with ctx.cluster() as cluster:
-        view = as_leader_sees(cluster)
+        view = wait_for_leader(ctx, cluster)
         member = existing(view, name, address)
         if member is None:
             check_newcomer(view, name, address, ctx.trust)
@@ -141,7 +143,8 @@ def replace(
     """Replace a voter with a new member: add it as a learner, let it catch up, then swap the two.
 
     The swap is one change (joint consensus), and needs confirmation. Start the new node with raftnode join, before or
-    after this command. After a timeout, repeat the command to continue.
+    after this command. If the cluster is still starting, the command waits for it. After a timeout, repeat the command
+    to continue.
 
     In JSON, `done` says whether the swap was made; if it was not, `next` is the command that continues.
 
@@ -150,7 +153,7 @@ def replace(
     check_member_address(address)
     again = raftctl("member replace", old, new, "--address", address, "--yes")
     with ctx.cluster() as cluster:
-        view = as_leader_sees(cluster)
+        view = wait_for_leader(ctx, cluster)
         member = existing(view, new, address)
         leaver = _leaver(view, old, member)
         if member is None:

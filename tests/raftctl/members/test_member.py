@@ -1,6 +1,8 @@
 """raftctl member, against scripted nodes."""
 
+import contextlib
 import io
+import socketserver
 import threading
 import time
 from collections.abc import Callable
@@ -9,12 +11,15 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftctl.cluster.fetch import LEADER_S
 from raftnode.cli_common.errors import UsageError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.codes import Refusal
+from raftnode.wire.hello import REJECT_VERSION, Rejected
 from tests.raftctl.conftest import Cli, interrupt_the_command
-from tests.support.fake_node import HANG_UP, FakeCluster, Reply
+from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode, Reply
+from tests.support.processes import free_ports
 
 ADDRESS = "127.0.0.1:9"
 
@@ -33,6 +38,63 @@ def test_add_makes_a_learner_and_then_a_voter(cluster: FakeCluster, cli: Cli) ->
     assert got.out == f"changed: true  n4 at {ADDRESS} is a voter\n"
     kinds = [r.operations[0].action.value for r in cluster.nodes[1].requests if isinstance(r, wire.ChangeMembers)]
     assert kinds == ["add_learner", "promote"]
+
+
+JOINS = ["member add n4", "member replace n3 n4 --yes"]
+
+
+@pytest.mark.parametrize("command", JOINS)
+def test_a_new_member_waits_for_nodes_that_are_starting(cluster: FakeCluster, cli: Cli, command: str) -> None:
+    """At first nothing listens. The election then takes longer than other commands wait for a leader."""
+    (port,) = free_ports(1)
+    cluster.leader = 0
+    with contextlib.ExitStack() as stack:
+
+        def start() -> None:
+            time.sleep(2)
+            stack.enter_context(FakeNode(cluster.nodes[1].handler, listen=("127.0.0.1", port)))
+            time.sleep(3 * LEADER_S)
+            cluster.leader = 1
+
+        starter = threading.Thread(target=start)
+        starter.start()
+        got = cli(f"{command} -e 127.0.0.1:{port} --address", ADDRESS)
+        starter.join()
+    assert got.code == 0, got.err
+    assert got.err.count("waiting up to 60 s") == 1
+    assert [member.kind for member in cluster.members if member.name == "n4"] == ["voter"]
+
+
+@pytest.mark.parametrize("command", JOINS)
+def test_a_new_member_waits_for_the_nodes_until_its_timeout(cli: Cli, command: str) -> None:
+    (port,) = free_ports(1)
+    began = time.monotonic()
+    got = cli(f"{command} -e 127.0.0.1:{port} --timeout 8s --address", ADDRESS)
+    assert (got.code, got.error) == (4, "E_UNREACHABLE")
+    assert time.monotonic() - began > 7
+    assert "connection refused" in got.err.partition("error:")[2]
+
+
+def test_add_does_not_wait_for_a_node_of_another_protocol(cluster: FakeCluster, cli: Cli) -> None:
+    cluster.nodes[1].refuse(Rejected(REJECT_VERSION, "protocol 1 is too old"))
+    got = cli("member add n4 -e", cluster.nodes[1].address, "--address", ADDRESS)
+    assert got.code == 4
+    assert "waiting" not in got.err
+
+
+def test_add_does_not_wait_for_a_gateway(cli: Cli) -> None:
+    class Gateway(socketserver.BaseRequestHandler):
+        def handle(self) -> None:
+            self.request.recv(65536)
+            self.request.sendall(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+
+    with socketserver.TCPServer(("127.0.0.1", 0), Gateway) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        got = cli(f"member add n4 -e 127.0.0.1:{server.server_address[1]} --address", ADDRESS)
+        server.shutdown()
+    assert (got.code, got.error) == (4, "E_UNREACHABLE")
+    assert "use a node's port" in got.err
+    assert "waiting" not in got.err
 
 
 def test_add_repeated_is_changed_false(cluster: FakeCluster, cli: Cli) -> None:
