@@ -57,7 +57,7 @@ def progress_reporter() -> ProgressReporter:
 def reading_reporter() -> ProgressReporter:
     """Return a reporter for the readers of a log, which all commands share.
 
-    It shows only on a terminal, only if the reading lasts, and only while the command shows no progress of its own.
+    It draws on a terminal once the reading has taken READING_AFTER_S. It pauses while another reporter draws.
     """
     due = time.monotonic() + READING_AFTER_S if _is_terminal() else math.inf
 

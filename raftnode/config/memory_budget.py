@@ -44,7 +44,7 @@ def memory_budget(settings: NodeSettings, memory_bytes: int) -> MemoryBudget:
 
 
 class GatewayBudget(NamedTuple):
-    """The bytes that a gateway's clients may make it hold. Encoding takes up to four times as much."""
+    """The limits of a gateway's buffers. While a response is encoded, it needs up to four times its size."""
 
     request_bytes: int
     """All requests that are arriving or being answered."""
@@ -52,7 +52,7 @@ class GatewayBudget(NamedTuple):
     large_response_bytes: int
     """All responses of each size that are being sent."""
     one_response_bytes: int
-    """The keys and values of one response, which is sent alone if it exceeds the room of all."""
+    """The keys and values of one response. A response that is larger than its buffer is sent alone."""
 
 
 def gateway_budget(memory_bytes: int) -> GatewayBudget:

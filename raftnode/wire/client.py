@@ -323,7 +323,8 @@ class GetLog(Request["LogResult"], frozen=True, array_like=True, gc=False, tag=3
 
     Without `summaries`, commands may come with an empty summary, which is several times faster.
 
-    The first read of an archived entry may take seconds. With `may_pause`, the node says meanwhile that it is indexing.
+    The first read of an archived entry may take seconds. With `may_pause`, the node answers early with `is_indexing`,
+    and the client asks again.
     """
 
     right: ClassVar = Right.DUMP
