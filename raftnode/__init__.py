@@ -43,6 +43,29 @@ other `LogStorage` works as well. `encode_message()` and `decode_message()` turn
 `raftnode.testing` has simulated clocks, disks, networks and clusters.
 
 The public names are loaded on first use (PEP 562), so that `import raftnode.wire` does not load the server.
+
+Modules
+-------
+
+    core/           the Raft algorithm, without I/O
+    wire/           frames and messages
+    storage/        the log, the snapshots and the data directory
+    machine/        the key-value store and client sessions
+    replica/        a whole node, without sockets
+    daemon/         sockets, timers and signals around a replica
+    client/         the client library
+    embedded/       a node inside a Python program
+    gateway/        etcd's v3 API
+    config/         the configuration files
+    provisioning/   creates data directories
+    cli_common/     what the two command lines share
+    testing/        tools for tests
+    main.py         the raftnode program, which __main__.py starts
+    commands.py     its commands
+    metrics.py      a node's status as Prometheus metrics
+    quoting.py      quotes the commands that messages recommend
+    lazy.py         loads a package's public names on first use
+    moved.py        keeps the former names of modules importable
 """
 
 from typing import TYPE_CHECKING

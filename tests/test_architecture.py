@@ -1,12 +1,17 @@
-"""The architecture page names only code that exists, and gives its budgets as the code has them."""
+"""The architecture page names only code that exists, with the code's budgets, and each package maps its modules."""
 
+import ast
 import re
 from functools import cache
+from pathlib import Path
+
+import pytest
 
 from tests.support.paths import ROOT
 
 PAGE = (ROOT / "docs" / "architecture.md").read_text()
 CODE_SPANS = sorted(set(re.findall(r"`([^`\n]+)`", PAGE)))
+PACKAGES = sorted(path.parent for folder in ("raftctl", "raftnode") for path in (ROOT / folder).rglob("__init__.py"))
 
 
 @cache
@@ -48,3 +53,13 @@ def test_every_budget_has_its_value() -> None:
     assert budgets
     for name, value, module in budgets:
         assert f"\n{name}: Final = {value}\n" in (ROOT / "raftnode" / module).read_text(), name
+
+
+@pytest.mark.parametrize("package", PACKAGES, ids=lambda package: str(package.relative_to(ROOT)))
+def test_the_docstring_of_a_package_names_all_its_modules(package: Path) -> None:
+    """The page promises this. A subpackage is named with its slash, and maps its own modules."""
+    text = ast.get_docstring(ast.parse((package / "__init__.py").read_text())) or ""
+    modules = {path.name for path in package.glob("*.py")} - {"__init__.py"}
+    subpackages = {f"{path.parent.name}/" for path in package.glob("*/__init__.py")}
+    named = set(re.findall(r"(?<![\w/])\w+(?:\.py\b|/(?!\w))", text))
+    assert (modules | subpackages) - named == set()

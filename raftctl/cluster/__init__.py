@@ -1,10 +1,19 @@
 """The connection to a cluster, and its state according to its nodes. Begin with connection.py and fetch.py.
 
-    connection.py, errors.py          send requests under one deadline, and explain their errors
-    fetch.py                          asks all nodes for their status
-    health.py                         judges the answers, and returns the `View` of view.py
-    status_report.py, top_report.py   show that view
-    verification.py, comparison.py    check that the members have the same log and keys
+Asking the nodes:
+
+    connection.py        sends requests under one deadline
+    errors.py            turns the client library's errors into errors for the user
+    fetch.py             asks all nodes for their status
+    gateways.py          asks the store and the gateways about the gateways
+    health.py            judges the answers, and returns the `View` of view.py
+    verification.py      checks that the members have the same log and keys, with comparison.py
+
+Showing the view:
+
+    status_report.py     the report of `status`
+    top_report.py        the report of `top`
+    gateway_summary.py   the gateways in both reports
 
 problems.py, split.py, waiting.py, certificates.py, quota.py and gateway_health.py find the problems that `status` and
 `doctor` both report.

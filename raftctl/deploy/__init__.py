@@ -40,6 +40,7 @@ The work on a machine:
 
     ssh.py              runs a script there as root
     machines.py         runs the steps of machine/steps.sh, and holds the machines' locks
+    machine/            the scripts that are sent there
     probation.py        watches a node with a new package, and puts the former one back if it fails
 
 Backups:

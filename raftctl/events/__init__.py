@@ -1,7 +1,11 @@
 """Reads the events that nodes recorded, shows them, and arranges them into incidents. Begin with stream.py.
 
-table.py shows the events, with the words of sentences.py. The incidents of `events explain` and `doctor` are found in
-these steps:
+    stream.py                 reads the events
+    fields.py                 reads an event's fields, which may have any value
+    table.py                  shows the events, with the words of sentences.py
+    routine.py                decides which events a terminal folds
+
+`events explain` and `doctor` find the incidents of incident.py in these steps:
 
     ordering.py, clocks.py    merge the events of several nodes into one order
     members.py                finds the members whose events are missing
@@ -9,7 +13,8 @@ these steps:
     leaderships.py            finds when each leader could commit
     outages.py                finds the gaps in between
     states.py                 turns recorded states into incidents
-    other_events.py           does the same for damaged files, warnings and errors
+    damage.py                 pairs each report of damage with the event that ends it
+    other_events.py           turns damaged files, warnings and errors into incidents
     elections.py              describes each change of the leader
     grouping.py               joins the incidents that belong together
     timeline.py               draws --timeline

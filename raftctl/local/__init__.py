@@ -1,1 +1,15 @@
-"""The files and processes on this machine. Begin with contexts.py and processes.py."""
+"""The files and processes on this machine. Begin with contexts.py and processes.py.
+
+contexts.py        chooses the endpoints and the credentials
+credentials.py     loads the certificates and the token
+node.py            finds the installed node, for commands that name no cluster
+cluster_files.py   reads a cluster file, and finds its nodes' data and credentials
+deployment.py      finds the cluster file that a node was deployed from
+processes.py       starts and stops nodes, and waits until they answer
+gateways.py        starts the gateways of `cluster up --gateway`
+removed_nodes.py   finds the nodes that are no longer members
+programs.py        what the commands that run a program share
+process_tree.py    runs a program so that all its processes can be stopped in time
+atomic_write.py    writes a file completely or not at all
+toml_edit.py       changes a TOML file, and keeps its comments and layout
+"""

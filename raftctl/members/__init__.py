@@ -1,1 +1,7 @@
-"""Plans and makes changes of the members. Begin with change.py for one change, and plan.py for a cluster file."""
+"""Plans and makes changes of the members. Begin with change.py for one change, and plan.py for a cluster file.
+
+change.py       evaluates, confirms and makes a change, and waits until every member has it
+operations.py   the operations on one member, such as removing it
+catch_up.py     adds a member, and waits until it has caught up
+plan.py         plans the steps from the present members to those of cluster.toml; no I/O
+"""

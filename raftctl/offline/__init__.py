@@ -1,1 +1,7 @@
-"""Reads data directories and snapshot files without their node. Begin with data_dir.py."""
+"""Reads data directories and snapshot files without their node. Begin with data_dir.py.
+
+data_dir.py            reads a node's log, and rebuilds its state
+log_entries.py         the data of entries, and their statistics
+snapshot_contents.py   counts the keys and sizes in a snapshot
+corruption_hints.py    recognizes a file that was compressed, copied as text or written by etcd
+"""

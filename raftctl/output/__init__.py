@@ -1,1 +1,13 @@
-"""Prints results as tables, JSON or names. Begin with output.py."""
+"""Prints results as tables, JSON or names. Begin with output.py.
+
+report.py           a command's result, for all formats
+output.py           prints it in the format that -o names
+formats.py          JSON and YAML
+table.py            tables as aligned text
+terminal.py         fits a table to the terminal's width
+shell_commands.py   breaks long lines so that their commands can still be pasted
+screen.py           draws on the whole terminal, and reads its keys
+progress.py         shows the progress of long work
+text.py             keys, durations, times and sizes as text
+lookalikes.py       finds the characters of a key that must be shown as escapes
+"""

@@ -1,4 +1,9 @@
 """Gets snapshots from members and from files. Begin with nodes.py for members, and files.py for files.
 
-rotation.py removes old backups, and restoring.py makes a data directory from a backup.
+nodes.py       gets snapshots from the members
+barrier.py     makes sure that a snapshot has every acknowledged write
+download.py    downloads a snapshot in pieces, and checks it
+files.py       reads and checks a snapshot in a file, a stream or a data directory
+rotation.py    names the backups in a directory, and removes the old ones
+restoring.py   makes a data directory from a backup
 """

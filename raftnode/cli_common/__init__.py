@@ -1,1 +1,11 @@
-"""What both programs share: errors, exit codes, advice, streams and signals. Begin with errors.py."""
+"""What both programs share: errors, exit codes, advice, streams and signals. Begin with errors.py.
+
+errors.py       the errors of commands, and their exit codes
+denials.py      the errors for refused connections
+usage.py        the errors for invalid command lines
+advice.py       the commands that a message recommends
+text.py         makes untrusted text safe to print, and finds similar names
+streams.py      standard streams that never lose data silently
+journal.py      gives lines their priority in systemd's journal
+interrupts.py   handles Ctrl-C, SIGTERM and SIGHUP during a command
+"""

@@ -8,4 +8,15 @@ membership_changes.py   configuration changes and joint consensus
 transfer.py             leadership transfer
 snapshot.py             snapshots and log compaction
 ready.py                what the caller has to store, send and apply
+stickiness.py           decides who may replace a live leader
+promotion.py            gives a learner its vote once it has caught up
+recovery.py             starts a node from its disk; applied.py has the state of the caller's machine
+log.py                  the log, over the interface of storage.py
+quorum.py               counts votes and acknowledgements
+membership.py           voters, learners and observers
+messages.py             one struct for each RPC; types.py has entries, roles and the hard state
+config.py               a node's settings; clock.py has its clocks
+status.py               the state for an operator; causes.py says why a role changed
+arguments.py            checks the caller's arguments; errors.py has the errors
+invariants.py           checks Raft's invariants
 """

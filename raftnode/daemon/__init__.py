@@ -1,9 +1,20 @@
 """Sockets, timers and signals around a replica. Begin with server.py, which assembles a node, and loop.py.
 
-start.py   `raftnode run`, and run.py its process; join.py is `raftnode join`
-boot/      `raftnode run --cluster-file`, which also joins or forms a cluster
-loop.py    the event loop that drives the replica
-network/   connections to peers and clients
-tls/       who may connect
-http/      metrics and probes
+start.py             `raftnode run`; run.py is its process
+join.py              `raftnode join`
+reload.py            `raftnode config reload`
+boot/                `raftnode run --cluster-file`, which also joins or forms a cluster
+startup.py           opens a node's files; start_check.py finds what keeps it from starting
+host.py              what a node needs from the program that it runs in
+loop.py              the event loop that drives the replica
+network/             connections to peers and clients
+tls/                 who may connect
+http/                metrics and probes
+signals.py           catches signals from the start; controls.py acts on them in a running node
+log.py               writes log lines
+notify.py            reports the node's state to systemd
+details.py           describes the process and its machine for operators
+pause_monitor.py     detects pauses of the process
+deferred_unlink.py   removes old files without delaying the node
+quota_file.py        keeps the members' quotas across a restart
 """

@@ -3,10 +3,13 @@
 Begin with machine.py and node.py, which programs use. blocking.py has the node for programs without asyncio.
 
     the node        options.py, lifecycle.py and thread.py run it; local.py and network.py carry its calls
+    threads         applying.py runs commands in the program's loop; blocking.py adds loop_thread.py and state_lock.py
     a call          adapter.py applies it; signature.py and results.py encode it; isolation.py sets its context
     direct calls    direct_calls.py keeps them from changing one node's state
     exact values    values.py encodes them; equality.py compares them; corrections.py restores what msgpack loses
-    snapshots       snapshot.py and fields.py
+    types           kinds.py lists the allowed ones; scanning.py checks a value's types; structure.py finds its children
+    snapshots       snapshot.py and fields.py; defaults.py copies defaults; undeclared.py guards other attributes
+    problems        errors.py has the errors, and notices.py the warnings
     upgrades        version.py and declarations.py describe a class; transition.py makes calls during an upgrade
 """
 

@@ -10,5 +10,16 @@ A request passes these modules in turn:
     responses.py   answers it from mirror.py, the cache of all keys, which watches.py follows too
     memory.py      gives the response room, within limits.py; sizes.py and pacer.py divide the work on a large one
 
+They use these modules:
+
+    caller.py      what a caller may do; checks.py checks a transaction against that
+    schema.py      the fields of each message, for both encodings
+    keys.py        ranges of keys
+    loading.py     builds a new mirror while the store keeps changing
+    renewals.py    sends the renewals of leases in batches
+    outage.py      ends the streams that require a leader, if there is none
+    errors.py      etcd's errors; aborts.py has those for aborted commands
+    refusals.py    the calls that the gateway refuses; no_grpc.py refuses gRPC if its libraries are missing
+
 run.py is the process, and service.py its background work.
 """

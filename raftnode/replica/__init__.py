@@ -25,4 +25,6 @@ The components share one `ReplicaContext` (`component.py`). They reach the outsi
     stalls.py     pauses of the process, and heartbeats during long turns
     shutdown.py   an orderly stop
     timers.py     all deadlines
+
+backlog.py has the committed entries that wait to be applied, and committed_log.py serves the log to clients.
 """

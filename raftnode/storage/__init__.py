@@ -1,4 +1,33 @@
 """What a node keeps on disk. Begin with data_dir.py, then wal.py and snapshots.py.
 
-All files are read and written through filesystem.py. raftnode-files(5) describes their formats.
+The data directory:
+
+    data_dir.py            its identity, its lock, its log and its snapshots
+    data_dir_check.py      notices that it was emptied, replaced or unmounted
+    address_overrides.py   the members' new addresses in addresses.json
+    event_files.py         the node's events
+    legacy_plaintext.py    decides whether an upgraded node may run without TLS
+    inspect.py             reads it without changing it, even if it is damaged
+    replay.py              rebuilds the state at an index
+    restore.py             makes a new one from a snapshot
+
+The log and the snapshots:
+
+    wal.py                 the write-ahead log
+    wal_open.py            replays the segments at a start; log_state.py checks their order
+    segment.py             the format of a segment; segment_end.py appends to the newest one
+    entry_index.py         where each entry is on disk
+    watermark.py           detects a log that has lost its end
+    archive.py             compacted entries that stay for readers of the past
+    snapshots.py           the snapshots; snapshot_file.py has their format
+
+The operating system:
+
+    filesystem.py          the interface through which all files are read and written
+    directory.py           makes new names durable, and gives new files to the directory's owner
+    page_cache.py          lets a check read from the disk instead of the cache
+    mount_options.py       finds unsafe mount options
+    forks.py               keeps a node's files and sockets from forked children
+
+raftnode-files(5) describes the formats.
 """

@@ -16,6 +16,21 @@ in files, `check_file_storage()` also checks that it fsyncs them: of these tools
 `check_machine()` looks for commands of a `raftnode.embedded.Machine` that are not deterministic. It starts processes.
 
 `raftnode.testing.pytest` has real nodes, for tests of a service that uses `raftnode.client`.
+
+Modules
+-------
+
+stage.py            `Stage`; process.py runs each of its nodes
+clock.py            simulated time
+disk.py             a simulated disk
+network.py          a simulated network
+conformance.py      `check_log_storage()`; files.py runs it on real files
+machines.py         `check_machine()`; machine_trials.py compares the runs
+machine_calls.py    makes random calls for it
+machine_replay.py   replays them as another host would; machine_process.py does so in another process
+pytest.py           the pytest plugin
+cluster.py          its cluster, made of the real processes of nodes.py
+proxy.py            TCP proxies that partition those nodes
 """
 
 from raftnode.testing.clock import Clock, Event

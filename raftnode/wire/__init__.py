@@ -1,10 +1,15 @@
 """Frames and messages. Everything that arrives is checked here. Begin with frame.py, then hello.py and client.py.
 
-between clients and nodes   client.py; kv.py has the store's commands, and calls.py those of an embedded machine
+between clients and nodes   client.py; details.py, past.py and digests.py have answers for operators
+the store's commands        kv.py, txn.py and leases.py; calls.py has those of an embedded machine
+the store's other queries   usage.py measures keys; replay.py copies the store for a gateway
 between nodes               peer.py
 in the log and snapshots    entries.py, snapshot.py
 security                    tls.py, pem.py, identity.py
 reasons for programs        codes.py; legacy.py derives them from the sentences of older nodes
+names                       address.py for nodes, slots.py for the keys of a lock, gateway.py for gateways
+text for people             describe.py for entries, counted.py for numbers
+shared by both programs     tolerance.py computes the fault tolerance; files.py reads the files that people edit
 
 raftnode-protocol(7) describes the formats.
 """

@@ -1,1 +1,10 @@
-"""raftctl cluster: creates, checks and measures a cluster. Begin with init.py."""
+"""raftctl cluster: creates, checks and measures a cluster. Begin with init.py.
+
+init.py     init: writes a cluster file, and formats data directories on this machine
+up.py       up: starts those nodes
+local.py    down and list: finds them by the locks on their data directories
+apply.py    plan and apply: changes the members to those of the file
+health.py   health: a verdict for scripts and monitors
+verify.py   verify: checks that all members have the same data
+bench.py    bench: measures the cluster's speed
+"""

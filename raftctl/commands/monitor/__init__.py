@@ -1,1 +1,6 @@
-"""raftctl status and top, which share a live screen. Begin with status.py."""
+"""raftctl status and top, which share a live screen. Begin with status.py.
+
+status.py        status
+top.py           top
+live_screen.py   the screen of top and of status --watch
+"""

@@ -5,4 +5,5 @@ plans.py                        what a command changes, with state.py, effects.p
 history.py                      the recent changes, for queries.py, watch.py and watch_index.py
 scope.py, growth.py, slots.py   what a leader asks first: a command's keys, its size, and a lock's free slots
 snapshot.py, upgrade.py         saving and loading the state; converting it to feature level 4
+usage.py                        shows an operator what fills the store
 """

@@ -6,4 +6,5 @@ conf_change.py      plans a membership change, and computes its risk
 admission.py        checks the first frame of a connection
 removals.py         disconnects removed nodes
 write_gate.py       holds back the first write of a new cluster until its voters have joined
+member_quotas.py    tracks each member's quota
 """

@@ -1,6 +1,7 @@
 """Answers the requests of clients. Begin with router.py, then writes.py and reads.py.
 
 writes.py        proposals, and their flow control with inflight.py
+quota.py         refuses writes that add data once the quota is reached
 retries.py       the retry of a write that is not yet committed
 reads.py         linearizable reads with the read index
 polls.py         watches and other long polls
