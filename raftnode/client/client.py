@@ -198,6 +198,9 @@ class Client:
         if that revision is no longer available. `timeout` applies to each page of 1,000 keys. With `keys_only`, the
         values are empty.
 
+        The iterator reads ahead. Still, Compacted can follow a slow step in a list of more than 32 MiB, or a slow first
+        step in a list of more than three pages. To avoid that, read all keys first: `list(client.list("jobs/"))`.
+
         With `revision`, it shows the keys as they were then. The first step raises Compacted if the history no longer
         has that revision, and Refused if it is in the future.
         """
