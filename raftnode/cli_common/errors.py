@@ -1,4 +1,4 @@
-"""The errors of commands. Only this module assigns exit codes.
+"""The errors of commands. Only this module defines exit codes.
 
 An error has three lines: what happened, why (with the numbers), and what to do next.
 """
