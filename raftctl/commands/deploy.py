@@ -70,9 +70,10 @@ def deploy(
 ) -> None:
     """Make the machines match the directory of a cluster file, over ssh.
 
-    See OPERATE A CLUSTER in raft-operations(7) for the tasks. --timeout applies to each step. Exit code 7 means that
-    something was changed and something is left, which the error names. After the codes 2 to 6, 8 and 9, nothing was
-    changed.
+    See OPERATE A CLUSTER in raft-operations(7) for the tasks, and DEPLOYMENTS in raft-operations(7) for the rules.
+
+    --timeout applies to each step. Exit code 7 means that something was changed and something is left, which the error
+    names. After the codes 2 to 6, 8 and 9, nothing was changed.
 
     Example: raftctl deploy prod/cluster.toml --dry-run
     """

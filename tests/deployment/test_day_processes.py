@@ -117,8 +117,8 @@ def bare(machine: Machine) -> Machine:
 
 
 def documented(page: str, start: str) -> str:
-    """Return the first command of a page that begins with these words."""
-    found = re.search(rf"(?:^ *|`)({re.escape(start)}[^`\n]*)", OPERATIONS[page], re.MULTILINE)
+    """Return the first command of a page that begins with these words, without a prompt."""
+    found = re.search(rf"(?:^ *(?:\$ )?|`)({re.escape(start)}[^`\n]*)", OPERATIONS[page], re.MULTILINE)
     assert found, f"{page}.md has no command {start}"
     return found[1]
 

@@ -72,9 +72,13 @@ def restore(
     """Bring back the keys of the latest deletion under a prefix.
 
     It shows who deleted how many keys and when, and needs confirmation. A deletion is one log entry of any client, or
-    all batches of one command for a prefix or a range. Expired keys, revoked leases and released locks do not count.
-    The end of a keep() needs --deletion. So does the older value of a key that was written again and then ended in one
-    of these ways. If there is nothing to restore, the exit code is 3.
+    all batches of one command for a prefix or a range. If a program restarts and repeats the command, that is another
+    deletion. If no key can be restored, the exit code is 3.
+
+    Expired keys, revoked leases and released locks do not count as deletions. Only --deletion undoes the end of a
+    keep(). It is also needed if a deleted key was written again, and that newer value has expired, or was revoked or
+    released. A deletion that paused while the member took two snapshots may be found only in part. In that case, pass
+    its first revision to --deletion.
 
     raftctl reads the log backward until it finds the deletion, which needs the role admin, or backup and writer. If it
     sees other deletions under the prefix, a warning has the commands that undo the largest and all of them. With
@@ -90,8 +94,9 @@ def restore(
     An existing key is not changed without --overwrite. In JSON, unchanged counts the keys that needed no write, and
     kept_newer those of them that have another value.
 
-    Locks and leased keys are neither restored nor overwritten. Other keys get their full TTL again. Nothing is written
-    if the keys do not fit into the quota. They are buffered in TMPDIR. If the command stops, run it again.
+    Locks and leased keys are neither restored nor overwritten. Other keys get new revisions, and their full TTL again.
+    Nothing is written if the keys do not fit into the quota. They are buffered in TMPDIR. If the command stops, run it
+    again.
 
     Example: raftctl kv restore greeting --dry-run
     """

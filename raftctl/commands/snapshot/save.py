@@ -125,7 +125,11 @@ def save(
     standard error if FILE is -. `entries_missing` counts the later entries, which may be uncommitted.
 
     --keep counts and removes only regular files named CLUSTER-TIME.snap (in UTC) with an intact snapshot of this
-    cluster. See SCHEDULED BACKUPS in raft-operations(7).
+    cluster. It never removes the backup with the most entries, because a newer one from a lagging member may lack
+    acknowledged writes. See SCHEDULED BACKUPS in raft-operations(7).
+
+    --keep removes backups in the order of their names, so one that was saved while the clock was behind goes early. But
+    a backup with a later name and fewer entries than the new one goes first, because its clock was ahead.
 
     With --at or --revision, the backup has that earlier state, and the report has its `revision` and `ts`. See READ AN
     EARLIER STATE in raft-operations(7).
