@@ -119,11 +119,19 @@ def readme_session() -> str:
     )
 
 
-def snippets_of(heading: str, language: str = "sh") -> list[str]:
-    """Return the code in a section of the guide for provisioning by hand, up to the next heading."""
+def snippets_of(heading: str, language: str = "sh|console") -> list[str]:
+    """Return the code in a section of the guide for provisioning by hand, up to the next heading.
+
+    Of a transcript, this returns the lines that are typed.
+    """
     section = OPERATIONS["by-hand"].partition(f"\n## {heading}\n")[2].partition("\n##")[0]
-    found = re.findall(rf"^ *```{language}\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL)
-    return [textwrap.dedent(snippet) for snippet in found]
+    snippets = []
+    for found, code in re.findall(rf"^ *```({language})\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL):
+        if found == "console":
+            snippets.append("".join(re.findall(r"^ *\$ (.*\n)", code, re.MULTILINE)))
+        else:
+            snippets.append(textwrap.dedent(code))
+    return snippets
 
 
 def test_a_terminal_shows_the_transcript_of_the_readme(tmp_path: Path) -> None:
@@ -202,21 +210,20 @@ def shape(table: list[str]) -> tuple[list[str], list[list[str]]]:
 def test_a_backup_restores_into_a_new_cluster_as_the_manual_says(tmp_path: Path) -> None:
     """Backup and restore: the page's own lines, run one after the other, end in a cluster with the old keys."""
     by_hand = OPERATIONS["by-hand"].partition("\n## Recover a lost")[0]
-    lines = re.findall(r"^ *raftctl (snapshot .+)$", OPERATIONS["backup"] + by_hand, re.MULTILINE)
-    # A new cluster has no yesterday.
-    lines.remove("snapshot save before.snap --at 'yesterday 22:00'")
-    assert [line.split()[1] for line in lines] == ["save", "verify", "inspect", "rehearse", "restore"]
+    lines = re.findall(r"^ *(?:\$ )?raftctl (snapshot .+)$", OPERATIONS["backup"] + by_hand, re.MULTILINE)
+    assert [line.split()[1] for line in lines] == ["save", "rehearse", "restore"]
+    save, rehearse, restore = lines
     with running_cluster(tmp_path) as cluster:
         cluster.raftctl("kv", "put", "greeting", "hello")
-        for line in lines[:4]:
-            run_in(tmp_path, cluster, line)
+        run_in(tmp_path, cluster, save)
+        run_in(tmp_path, cluster, rehearse)
     document = tomllib.loads(cluster.cluster_file.read_text())
     document["cluster"] |= {"name": "restored", "id": "11b1f0de-6a0b-4a52-9d3a-2d5d3f4b7a10"}
     cluster.cluster_file.write_text(tomli_w.dumps(document))
     for name in cluster.names:
         shutil.rmtree(cluster.data_dir(name))
         directory = shlex.quote(str(cluster.data_dir(name)))
-        line = lines[4].replace("--name n1", f"--name {name}").replace("/var/lib/raftnode", directory)
+        line = restore.replace("--name n1", f"--name {name}").replace("/var/lib/raftnode", directory)
         run_in(tmp_path, cluster, line)
         assert (cluster.data_dir(name) / "node.toml").exists()
     try:
@@ -267,7 +274,7 @@ def test_one_line_forms_grows_shrinks_and_heals_a_cluster_as_the_manual_says(tmp
     line = drop_in.splitlines()[-1].removeprefix("ExecStart=").replace("/etc/raftnode/", "")
     certificates, _start, check = snippets_of("Use cloud-init or Ansible")
     add_certificate, added = snippets_of("Add a node by hand")
-    (own,) = re.findall(r"^ *(raft(?:ctl|node) .*/var/lib/raftnode.*)$", OPERATIONS["tls"], re.MULTILINE)
+    (own,) = blocks((ROOT / "docs" / "reference" / "tls.md").read_text(), "sh")
     session = LIFE.format(
         line=line.replace("%l", "$1").replace("/var/lib/raftnode", "$1"),
         certificates=certificates,

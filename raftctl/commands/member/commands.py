@@ -145,7 +145,12 @@ def remove(
     """Remove a member. Its id is never used again; its data stays on its disk.
 
     It shows the effect on quorum and fault tolerance, and needs confirmation. If fewer voters than a quorum would
-    answer afterward, the exit code is 6, even with --force.
+    answer afterward, the exit code is 6, even with --force. A voter counts as up only if it answers the leader within
+    raft.election_timeout_min, which is 1 second by default.
+
+    With --accept-quorum-loss, writes and membership changes stop until enough of the remaining voters are back. The
+    removal is committed only then, so the exit code is 7. Try it with --dry-run first. It does not repair a cluster
+    that has already lost its majority: see THE MAJORITY IS LOST in raft-operations(7).
 
     Example: raftctl member remove n4 --yes
     """

@@ -112,7 +112,10 @@ def update(
 
     See MOVE A NODE TO ANOTHER ADDRESS in raft-operations(7), which also explains --data-dir. If the node does not
     answer at its new address, the command says what to do next; in JSON, `answers` is false, and `next` has that
-    advice.
+    advice. To correct a wrong address, repeat the command.
+
+    The command refuses the address of another member. It also refuses a change that would cost the quorum if the new
+    address were wrong.
 
     Example: raftctl member update n3 --address 10.0.0.7:7001 --dry-run
     """

@@ -89,7 +89,7 @@ def gateway(
     names: Annotated[tuple[str, ...], Arg("NODE", "The nodes beside which the gateways run.")],
     *,
     host: Annotated[
-        tuple[str, ...], Opt("--host", "A further name or IP address that clients dial. May be repeated.", "HOST")
+        tuple[str, ...], Opt("--host", "Another name or IP address that clients use. May be repeated.", "HOST")
     ] = (),
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
