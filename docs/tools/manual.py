@@ -59,7 +59,7 @@ MANUALS: Final = (
         "raftctl",
         1,
         "operate a Raft cluster from the terminal and from scripts",
-        ("reference/raftctl", "reference/conventions", "reference/locks"),
+        ("reference/raftctl", "reference/conventions", "reference/errors", "reference/locks"),
     ),
     Manual(
         "node.toml",
@@ -73,7 +73,11 @@ MANUALS: Final = (
         "raft-operations",
         7,
         "install, change, back up and repair a Raft cluster",
-        (*(f"how-to/{task}" for task in TASKS), "reference/restore", "guarantees"),
+        (
+            *(f"how-to/{task}" for task in TASKS),
+            *(f"reference/{subject}" for subject in ("deploy", "backup.toml", "restore", "tls")),
+            "guarantees",
+        ),
     ),
     Manual(
         "raftnode-embedded", 7, "replicate an object of a Python program", ("how-to/embedded", "reference/embedded")
