@@ -293,7 +293,7 @@ class CommandContext:
     def note(self, *lines: str) -> None:
         """Print a message on standard error, unless the output is for programs."""
         if not self.output.structured:
-            note(*map(self.render, lines))
+            note(*(completed(line, self.complete) for line in lines))
 
     def changed(self, changes: bool, text: str = "", would: str = "", **fields: Any) -> tuple[dict[str, Any], str]:
         """Return the result of a change, or of its dry run, as JSON with these fields and as a line.

@@ -6,7 +6,6 @@ from typing import Final
 from raftctl.cli.command import Opt
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.interrupts import Interrupted
-from raftnode.cli_common.text import printable
 
 FOLLOW: Final = Opt("-f/--follow", "Keep running, and show new ones as they arrive.")
 CHECK: Final = Opt("--check", "Print one line, and use the exit codes of Nagios and Icinga plugins.")
@@ -29,7 +28,9 @@ def require_yes(yes: bool, what: str, what_next: str) -> None:
 
 def confirm(question: str) -> None:
     """Ask the person at the terminal. Raises UsageError unless the answer is yes, Interrupted."""
-    sys.stderr.write(f"{printable(question, keep=chr(10))} [y/N] ")
+    from raftctl.output.shell_commands import terminal_width, wrap_lines
+
+    sys.stderr.write(wrap_lines(f"{question} [y/N]", terminal_width(sys.stderr)) + " ")
     sys.stderr.flush()
     answer = ""
     try:

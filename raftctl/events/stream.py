@@ -21,7 +21,7 @@ from raftctl.events.clocks import clock_offsets, median_ahead
 from raftctl.events.fields import INF, node_id_of, seconds_of, sequence_of
 from raftctl.events.ordering import in_order
 from raftctl.offline.data_dir import storage_errors
-from raftctl.output.output import note_wrapped
+from raftctl.output.output import note
 from raftctl.output.text import human_duration, shown_time
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import Unreachable, UsageError
@@ -68,6 +68,8 @@ class Found:
     clock_offsets: Mapping[int, float] = field(default_factory=dict)
     future: float = INF
     """See `EventStream.future`."""
+    view: View | None = None
+    """The cluster just before its events were read; None for a data directory."""
 
 
 def read_range(
@@ -80,12 +82,13 @@ def read_range(
 ) -> Found:
     """Return the events whose type matches `types`. Raises CommandError."""
     offsets: Mapping[int, float] = {}
-    future = INF
+    future, view = INF, None
     if data_dir is None:
         with ctx.cluster() as cluster:
             stream = EventStream(cluster, types, node, range)
             with or_offline(ctx.command_line(node=None, data_dir="DIR", timeout=None)):
-                stream.find_members()
+                view = fetch_view(cluster, ROUND_S)
+                stream.find_members(view)
             found = stream.read_all()
         offsets, future = stream.clock_offsets, stream.future
     elif node is None:
@@ -97,7 +100,7 @@ def read_range(
             "use only one of them",
         )
     shown = [item for item in found if isinstance(item, StreamedEvent)]
-    return Found(shown, [item for item in found if isinstance(item, LostEvents)], offsets, future)
+    return Found(shown, [item for item in found if isinstance(item, LostEvents)], offsets, future, view)
 
 
 @contextmanager
@@ -121,10 +124,10 @@ def read_events(data_dir: str, types: str, range: Range) -> list[LostEvents | St
     else:
         with storage_errors():
             read_identity(data_dir)
-        note_wrapped(f"{data_dir} has no events: its node has never run, or its version does not record events")
+        note(f"{data_dir} has no events: its node has never run, or its version does not record events")
     files = EventFiles(directory, RealFilesystem())
     if files.problem:
-        note_wrapped(f"some events cannot be read: {files.problem}")
+        note(f"some events cannot be read: {files.problem}")
     begin = "" if range.since is None else rfc3339(range.since)
     end = "~" if range.until is None else rfc3339(range.until)
     found: list[LostEvents | StreamedEvent] = []
@@ -167,7 +170,7 @@ class EventStream:
         types: str,
         node: str | None,
         range: Range,
-        say: Callable[[str], None] = note_wrapped,
+        say: Callable[[str], None] = note,
     ) -> None:
         self._cluster = cluster
         self._types = types

@@ -9,7 +9,7 @@ from raftctl.events.fields import seconds_of
 from raftctl.events.routine import Routine
 from raftctl.events.sentences import fields_text, sentence
 from raftctl.events.stream import LostEvents, StreamedEvent
-from raftctl.output.output import Output, note_wrapped
+from raftctl.output.output import Output, note
 from raftctl.output.terminal import Row
 from raftctl.output.text import escape_text, local_time
 from raftnode.config.event_types import EVENT_LEVELS
@@ -76,7 +76,7 @@ class EventTable:
         self._output.emit_lines(self._table.lines(rows))
         if self._has_folded and not self._has_explained:
             self._has_explained = True
-            note_wrapped("routine events are folded; -o wide shows all")
+            note("routine events are folded; -o wide shows all")
 
     def _rows(self, items: Sequence[tuple[LostEvents | StreamedEvent, bool]]) -> Iterator[Row]:
         for item, is_routine in items:

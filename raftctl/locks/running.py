@@ -2,6 +2,7 @@
 
 import errno
 import signal
+import sys
 from collections.abc import Sequence
 from threading import Thread
 from typing import Final, NoReturn
@@ -17,7 +18,6 @@ from raftctl.locks.obstacles import Obstacles
 from raftctl.locks.signals import Signals
 from raftctl.locks.terms import Terms
 from raftctl.output.formats import json_text
-from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftnode.cli_common.errors import (
     EXIT_INTERRUPTED,
@@ -94,7 +94,7 @@ class Runner:
 
     def _report_loss(self, error: LockLostError) -> None:
         if self._ctx.output.structured:
-            note(json_text(error.record()))
+            print(json_text(error.record()), file=sys.stderr, flush=True)
         else:
             self._ctx.note(*error.lines())
 

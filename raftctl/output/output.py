@@ -189,10 +189,11 @@ class Output:
     def _table(self, report: "Report") -> None:
         if report.title:
             title = printable(report.title, keep="\n")
-            if report.columns and self.is_terminal_table:
-                from raftctl.output.terminal import wrapped_title
+            if self.is_terminal_table and not report.is_wrapped:
+                from raftctl.output.shell_commands import wrap_lines
+                from raftctl.output.table import terminal_columns
 
-                title = wrapped_title(title)
+                title = wrap_lines(title, terminal_columns())
             if self._wants_color():
                 from raftctl.output.table import painted_title
 
@@ -217,7 +218,7 @@ class Output:
             columns,
             wide=self.format == "wide",
             color=self._wants_color() and not is_stream,
-            local_times=sys.stdout.isatty(),
+            is_terminal=sys.stdout.isatty(),
             is_stream=is_stream,
         )
 
@@ -236,16 +237,13 @@ def _json(schema: str, data: "Json") -> str:
 
 
 def note(*lines: str) -> None:
-    """Print a message for people on standard error, one or more lines. Never data."""
+    """Print a message for people on standard error, one or more lines. Never data. A terminal gets them wrapped."""
     wipe_progress()
+    if sys.stderr.isatty():
+        from raftctl.output.shell_commands import terminal_width, wrap_message
+
+        lines = tuple(part for line in lines for part in wrap_message(line, terminal_width(sys.stderr)))
     print(*map(printable, lines), sep="\n", file=sys.stderr, flush=True)
-
-
-def note_wrapped(text: str) -> None:
-    """Print a message like `note()`; on a terminal, broken between words. Not for commands that users may paste."""
-    from raftctl.output.table import fold, terminal_columns
-
-    note(*fold(text, terminal_columns()) if sys.stderr.isatty() else [text])
 
 
 def draw_progress(line: str) -> None:

@@ -54,6 +54,8 @@ class Report(NamedTuple):
     names: Sequence[str] = ()
     highlights: Sequence[Highlight] = ()
     """In the order of the title."""
+    is_wrapped: bool = False
+    """Whether the title is already laid out for the terminal."""
 
     def after(self, text: str) -> "Report":
         """Return the report with `text` at the start of its title."""

@@ -17,6 +17,7 @@ from rich.table import Table
 from rich.text import Text
 
 from raftctl.output.report import Report
+from raftctl.output.shell_commands import wrap_lines
 from raftctl.output.table import GAP, TableWriter, column_widths, fit, most_important, painted_title, rich_table
 from raftctl.output.terminal import hanging
 from raftnode.cli_common.interrupts import Terminated
@@ -49,7 +50,7 @@ class Page(NamedTuple):
     importance: Sequence[str]
     """The report's columns, the most important first."""
     keys: str
-    """A line below the title that explains the keys."""
+    """A line below the title with the time and the keys."""
     notes: Sequence[str]
     """Texts below the table, which are wrapped if they are long."""
     log: Sequence[LogLine]
@@ -77,7 +78,7 @@ class Screen:
         if size != console.size:
             self._widths.clear()
         console.size = ConsoleDimensions(*size)
-        title = Text.from_ansi(painted_title(printable(page.report.title, keep="\n"), page.report.highlights))
+        title = Text.from_ansi(painted_title(wrap_lines(page.report.title, console.width), page.report.highlights))
         room = console.height - len(title.wrap(console, console.width))
         rows = len(page.report.rows)
         shown = rows if rows < room else max(1, room - 2)

@@ -2,16 +2,41 @@
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, TextIO
 
 from raftctl.output.table import cell_width, terminal_columns
-from raftnode.cli_common.advice import Advice, split_at_command
+from raftnode.cli_common.advice import split_at_command
 from raftnode.cli_common.errors import CommandError
 from raftnode.cli_common.text import printable
 
 _SHELL_WORD: Final = re.compile(r"""(?:\$'(?:[^'\\]|\\.)*'|'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+|['"\\]""")
 """A word of a shell command: blanks in quotes do not end it."""
+
+_PLAIN_COMMAND: Final = re.compile(
+    r"""
+    (?: \braft(?:ctl|node)[ ](?!cannot)
+      | (?: ^ | (?<=[:;][ ]) )  # a clause that begins with
+        (?: (?:chmod|chown|cp|export|find(?=[ ]\S*/)|jq|kill|mkdir|mv|pip|rm|ssh|sudo|unzip|\#)[ ]  # a program,
+          | (?:journal|system|timedate)ctl[ ]
+          | \S+[ ]-\w  # or has a short option,
+          | [^:;]*[ ](?:&&|\||>>?)[ ]  # or an operator of the shell
+        )
+    )
+    (?:\w'\w|[^;'"])* (?:['"].*)?  # up to a semicolon; after a quote, to the end
+    """,
+    re.VERBOSE,
+)
+"""Text that may be a command. Plain text, such as a node's advice, does not mark its commands.
+
+A wrong match only keeps some words on one line.
+"""
+
+_LABEL: Final = re.compile(r" +(?:\w+  +)?")
+"""The indentation of a line, with the label of a line such as "  size   651 B"."""
+
+_NO_BREAK: Final = "\N{NO-BREAK SPACE}"
+"""Stands for a blank while a text is wrapped. It occurs in no text, because `printable()` escapes it."""
 
 
 def terminal_width(stream: TextIO) -> int:
@@ -23,6 +48,11 @@ def terminal_width(stream: TextIO) -> int:
         return os.get_terminal_size(stream.fileno()).columns or terminal_columns()
     except OSError:
         return terminal_columns()
+
+
+def screen_lines(lines: Iterable[str], width: int) -> int:
+    """Return how many lines of a terminal these lines take. The terminal breaks those that are too long."""
+    return sum(1 + max(cell_width(line) - 1, 0) // width for line in lines)
 
 
 def wrap(first: str, text: str, width: int, rest: str = "", *, command: str = "") -> Iterator[str]:
@@ -57,10 +87,46 @@ def wrap_advice(first: str, advice: str, width: int, rest: str = "") -> Iterator
     return wrap(first, text, width, rest, command=command)
 
 
+def wrap_message(message: str, width: int) -> list[str]:
+    """Return one line of a message or title as printable lines of at most `width` columns; 0: as one line.
+
+    A command stays on one line, unless it is marked as advice and too long for any line. Fields that two blanks
+    separate stay whole, if two lines are then enough.
+    """
+    if not width or cell_width(printable(message)) <= width:
+        return [printable(message)]
+    text, command = map(printable, split_at_command(message))
+    first = label[0] if (label := _LABEL.match(text)) else ""
+    rest = " " * len(first) if first.strip() else f"{first}  "
+    text = text.removeprefix(first)
+    if not command:
+        text = _PLAIN_COMMAND.sub(lambda found: _unbroken(found[0]), text)
+        head, _, tail = text.rpartition("  ")
+        if head and max(cell_width(first + head), cell_width(rest + tail)) <= width:
+            return _with_blanks([first + head, rest + tail])
+    elif cell_width(rest + command) <= width:
+        text, command = text + _unbroken(command), ""
+    return _with_blanks(wrap(first, text, width, rest, command=command))
+
+
+def _unbroken(text: str) -> str:
+    return text.replace(" ", _NO_BREAK)
+
+
+def _with_blanks(lines: Iterable[str]) -> list[str]:
+    return [line.rstrip(" ").replace(_NO_BREAK, " ") for line in lines]
+
+
+def wrap_lines(text: str, width: int) -> str:
+    """Return a text of several lines, each wrapped like a message."""
+    return "\n".join(part for line in text.split("\n") for part in wrap_message(line, width))
+
+
 def wrap_error(error: CommandError, width: int) -> Iterator[str]:
     """Give the lines of an error, with the continuation lines indented further."""
-    yield from wrap("", error.lines()[0], width, "  ")
-    for line in filter(None, (error.why, *error.details, error.next_step)):
-        # Plain advice may come from a node and contain a command. Leave it to the terminal, so that it can be pasted.
-        is_wrapped = line is error.why or isinstance(line, Advice)
-        yield from wrap_advice("  ", line, width if is_wrapped else 0, "    ")
+    what, gap, code = error.lines()[0].rpartition("  ")
+    yield from _with_blanks(wrap("", what + gap + _unbroken(code), width, "  "))
+    if error.why:
+        yield from wrap_advice("  ", error.why, width, "    ")
+    for line in filter(None, (*error.details, error.next_step)):
+        yield from wrap_message("  " + line, width)

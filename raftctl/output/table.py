@@ -33,6 +33,9 @@ TERMINAL_COLUMNS: Final = 80
 GAP: Final = 2
 """The spaces after a column."""
 
+SEPARATORS: Final = ",/:-_"
+"""A word that is longer than a line is broken after one of these, the best first."""
+
 _STYLES: Final = {
     "healthy": "green",
     "leader": "bold",
@@ -64,8 +67,8 @@ _CODES: Final = {"bold": "1", "dim": "2", "red": "31", "green": "32", "yellow": 
 class TableWriter:
     """Writes a table, all at once or part by part.
 
-    The header is printed above the first part. Later parts may widen the columns. With `color`, long cells continue on
-    the next line if the terminal is too narrow. `is_stream`: each part is one row, so a long cell widens no column.
+    The header is printed above the first part. Later parts may widen the columns. On a terminal or with `color`, long
+    cells continue on the next line. `is_stream`: each part is one row, so a long cell widens no column and stays whole.
     """
 
     def __init__(
@@ -74,13 +77,15 @@ class TableWriter:
         *,
         wide: bool,
         color: bool = False,
-        local_times: bool = False,
+        is_terminal: bool = False,
         is_stream: bool = False,
     ) -> None:
         self._shown = [i for i, c in enumerate(columns) if wide or not c.wide]
-        self._times = [i for i, c in enumerate(columns) if c.is_time and local_times]
+        self._times = [i for i, c in enumerate(columns) if c.is_time and is_terminal]
         self.header = [columns[i].name for i in self._shown]
-        self._room = terminal_columns() if color else None
+        self._color = color
+        self._room = terminal_columns() if color or (is_terminal and not is_stream) else None
+        self._separators = SEPARATORS if is_terminal else ""
         self._width_max = CELL_ALIGNED if is_stream else None
         self._widths: list[int] = []
 
@@ -102,7 +107,7 @@ class TableWriter:
             return
         fitted = fit(self._widths, self._room)
         if is_first:
-            yield aligned(self.header, fitted, ["bold"] * len(fitted))
+            yield aligned(self.header, fitted, ["bold"] * len(fitted) if self._color else ())
         for cells in texts:
             yield from self._folded(cells, fitted)
 
@@ -114,9 +119,9 @@ class TableWriter:
 
     def _folded(self, cells: Sequence[str], fitted: Sequence[int]) -> Iterator[str]:
         """Give a row's lines. A cell that did not widen its column stays whole: the terminal breaks its line."""
-        styles = state_styles(cells)
+        styles = state_styles(cells) if self._color else ()
         parts = [
-            fold(cell, width) if width < whole and width < cell_width(cell) <= whole else [cell]
+            fold(cell, width, self._separators) if width < whole and width < cell_width(cell) <= whole else [cell]
             for cell, width, whole in zip(cells, fitted, self._widths, strict=True)
         ]
         for line in zip_longest(*parts, fillvalue=""):
@@ -180,7 +185,9 @@ def fold(text: str, width: int, separators: str = "") -> list[str]:
             begin = space + 1
         else:
             if end < len(text):
-                end = max((text.rfind(mark, begin + 1, end) + 1 for mark in separators), default=0) or end
+                # A separator in the first half would leave too short a line.
+                ends = [text.rfind(mark, begin + 1, end) + 1 for mark in separators]
+                end = next((at for at in ends if at > (begin + end) // 2), max(ends, default=0) or end)
             lines.append(text[begin:end])
             begin = end
     return lines or [""]

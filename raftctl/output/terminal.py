@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 from raftctl.output.table import (
     CELL_WHOLE,
     GAP,
+    SEPARATORS,
     aligned,
     cell_width,
     column_widths,
@@ -17,9 +18,6 @@ from raftctl.output.table import (
     terminal_columns,
 )
 from raftnode.cli_common.text import printable
-
-SEPARATORS: Final = "/-_,:"
-"""A word that is longer than a line is broken after one of these."""
 
 TEXT_MIN: Final = 20
 """The least width of a column with long texts."""
@@ -80,40 +78,48 @@ class FlowingTable:
                 yield painted(line, row.style) if self._color else line
 
 
-def wrapped_title(title: str) -> str:
-    """Return the title of a table, broken between words."""
-    room, lines = terminal_columns(), []
-    for line in title.split("\n"):
-        text = line.lstrip(" ")
-        lines += [line] if cell_width(line) <= room else hanging(line.removesuffix(text), text, room)
-    return "\n".join(lines)
-
-
 def whole_table(header: Sequence[str], rows: Sequence[Sequence[str]], *, color: bool) -> Iterator[str]:
     """Give the lines of a table.
 
-    If it is too wide, long texts continue on the next lines, and the columns move closer together. Columns that still
-    do not fit follow in another table, which repeats the first column.
+    If it is too wide, long texts continue on the next lines, and the columns move closer together. Cells that still do
+    not fit stand below their row, each after the name of its column.
     """
     room, widths = terminal_columns(), column_widths(header, rows)
     beside_first = room - widths[0] - GAP
     least = [_least(width, [row[at] for row in rows], beside_first) for at, width in enumerate(widths)]
-    for number, block in enumerate(_blocks(least, room)):
-        gaps = len(block) - 1
-        gap = GAP if sum(least[at] for at in block) + GAP * gaps <= room else 1
-        fitted = shrunk([widths[at] for at in block], [least[at] for at in block], room - gap * gaps)
-        if number:
-            yield ""
-        yield aligned([header[at] for at in block], fitted, ["bold"] * len(block) if color else (), gap)
-        for row in rows:
-            cells = [row[at] for at in block]
-            # A cell that did not widen its column may have megabytes. It stays whole, and the terminal breaks it.
-            parts = [
-                fold(cell, width, SEPARATORS) if cell_width(cell) <= widths[at] else [cell]
-                for cell, width, at in zip(cells, fitted, block, strict=True)
-            ]
-            for line in zip_longest(*parts, fillvalue=""):
-                yield aligned(line, fitted, state_styles(cells) if color else (), gap)
+    count, gap = _columns_that_fit(least, room)
+    fitted = shrunk(widths[:count], least[:count], room - gap * (count - 1))
+    labels = [f"{name}: " for name in header[count:]]
+    below = column_widths([""] * len(labels), [row[count:] for row in rows])
+    yield aligned(header[:count], fitted, ["bold"] * count if color else (), gap)
+    for row in rows:
+        cells = row[:count]
+        # A cell that did not widen its column may have megabytes. It stays whole, and the terminal breaks it.
+        parts = [
+            fold(cell, width, SEPARATORS) if cell_width(cell) <= whole else [cell]
+            for cell, width, whole in zip(cells, fitted, widths, strict=False)
+        ]
+        for line in zip_longest(*parts, fillvalue=""):
+            yield aligned(line, fitted, state_styles(cells) if color else (), gap)
+        if set(row[count:]) - {"-", ""}:
+            yield from _labeled(labels, row[count:], below, room)
+
+
+def _labeled(labels: Sequence[str], cells: Sequence[str], widths: Sequence[int], room: int) -> Iterator[str]:
+    """Give cells after their labels, as many in a line as fit. The `widths` align them with those of other rows."""
+    line = ""
+    for label, cell, width in zip(labels, cells, widths, strict=True):
+        if line and cell_width(line) + GAP + len(label) + width > room:
+            yield line.rstrip()
+            line = ""
+        line += " " * GAP + label
+        if cell_width(line) + width > room:
+            yield from hanging(line, cell, room)
+            line = ""
+        else:
+            line += cell + " " * (width - cell_width(cell))
+    if line:
+        yield line.rstrip()
 
 
 def _least(width: int, cells: Sequence[str], room: int) -> int:
@@ -124,12 +130,11 @@ def _least(width: int, cells: Sequence[str], room: int) -> int:
     return min(width, max([min(TEXT_MIN, max(room, CELL_WHOLE // 2)), *(word for word in words if word <= room)]))
 
 
-def _blocks(widths: Sequence[int], room: int) -> list[list[int]]:
-    """Return the positions of the columns in groups that fit into `room`. Each begins with the first column."""
-    gap = 1 if sum(widths) + len(widths) - 1 <= room else GAP
-    blocks = [[0]]
-    for at in range(1, len(widths)):
-        if len(blocks[-1]) > 1 and sum(widths[column] + gap for column in blocks[-1]) + widths[at] > room:
-            blocks.append([0])
-        blocks[-1].append(at)
-    return blocks
+def _columns_that_fit(widths: Sequence[int], room: int) -> tuple[int, int]:
+    """Return how many of the first columns fit into `room`, at least one, and the gap between them."""
+    count = len(widths)
+    if sum(widths) + count - 1 <= room < sum(widths) + GAP * (count - 1):
+        return count, 1
+    while count > 1 and sum(widths[:count]) + GAP * (count - 1) > room:
+        count -= 1
+    return count, GAP

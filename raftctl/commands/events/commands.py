@@ -15,7 +15,7 @@ from raftctl.cluster.connection import Cluster
 from raftctl.commands.events.format import COLUMNS, NODE, TYPE, check_type, event_record, event_row, gap_record
 from raftctl.events.stream import EventStream, LostEvents, StreamedEvent, or_offline, read_range
 from raftctl.events.table import EventTable
-from raftctl.output.output import note, note_wrapped
+from raftctl.output.output import note
 from raftctl.output.report import Report, StreamedList
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotFound, Unreachable
@@ -62,7 +62,7 @@ def list_events(
         StreamedList[StreamedEvent](around, event_record, event_row, lambda event: event.cursor), parts
     )
     for gap in gaps:
-        note_wrapped(gap.text)
+        note(gap.text)
 
 
 POLL_S: Final = 3.0

@@ -11,7 +11,7 @@ from raftctl.commands.log.rows import entry_columns, entry_row
 from raftctl.log.outcomes import APPLIED, UNKNOWN, RecentChanges, is_conditional, outcome
 from raftctl.log.source import LogSource
 from raftctl.offline.log_entries import OPERATIONS, SHORT_KINDS, command_of, left_out, operation
-from raftctl.output.output import Output, note_wrapped
+from raftctl.output.output import Output, note
 from raftctl.output.terminal import Row
 from raftctl.output.text import escape_key, local_time
 from raftnode.cli_common.text import printable
@@ -45,7 +45,7 @@ class EntryTable:
     def explain(self) -> None:
         """Explain unknown outcomes if any was shown."""
         if self._has_unknown:
-            note_wrapped(
+            note(
                 f"{UNKNOWN}: the log does not record whether a condition was true, "
                 "and a running leader remembers only its recent changes"
             )

@@ -145,7 +145,7 @@ def _explain(ctx: CommandContext, view: View, warning: Problem | None) -> None:
 
     remedies = find_remedies(is_embedded=view.is_embedded, deployment=ctx.deployment)
     for reason in view._replace(problems=tuple(map(remedies.adapt, view.problems))).reasons:
-        note(f"reason: {reason}")
+        note("reason: " + reason)
     start = remedies.start_all()
     if start is not None and any(member.state == DOWN for member in view.members):
         ctx.note(advise("see why", "doctor") + start.advice("; or start any stopped nodes"))

@@ -76,8 +76,9 @@ def test_a_wrapped_command_is_the_same_command(width: int, inside: bool) -> None
 
 
 def test_a_command_in_a_plain_next_step_stays_on_one_line() -> None:
-    step = "convert it back: iconv -f UTF-16 -t UTF-8 'my keys.json'"
-    assert list(wrap_error(NotFound("no", "", step), 40))[-1] == f"  {step}"
+    command = "iconv -f UTF-16 -t UTF-8 'my keys.json'"
+    lines = list(wrap_error(NotFound("no", "", f"convert it back: {command}"), 40))
+    assert lines[1:] == ["  convert it back:", f"    {command}"]
 
 
 def test_wrapping_keeps_the_blanks_in_a_key() -> None:

@@ -918,6 +918,7 @@ def test_doctor_says_only_on_a_terminal_that_all_is_well(cli: Cli, well: FakeClu
     unattended = cli("doctor")
     assert (unattended.code, unattended.out, unattended.err) == (0, "", "")
     monkeypatch.setattr("_pytest.capture.CaptureIO.isatty", lambda _: True, raising=False)
+    monkeypatch.setenv("COLUMNS", "120")
     done = cli("doctor")
     assert (done.code, done.out, done.err.count("\n")) == (0, "", 1)
     assert done.err.startswith("cluster demo  HEALTHY")

@@ -69,6 +69,7 @@ def test_a_node_that_follows_a_leader_is_well(cli: Cli, here: Here, monkeypatch)
     done = cli("doctor --data-dir", str(here.directory))
     assert (done.code, done.out, done.err) == (0, "", "")
     monkeypatch.setattr("_pytest.capture.CaptureIO.isatty", lambda _: True, raising=False)
+    monkeypatch.setenv("COLUMNS", "300")
     done = cli("doctor --data-dir", str(here.directory))
     assert (done.code, done.out, done.err) == (0, "", f"no problems found in {here.directory}\n")
     assert here.node.requests

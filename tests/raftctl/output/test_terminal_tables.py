@@ -271,16 +271,16 @@ def test_a_word_that_is_longer_than_a_line_is_broken_after_a_separator() -> None
     assert hanging("", "1234567/" * 4, 22) == ["", "    1234567/1234567/", "    1234567/1234567/"]
 
 
-@pytest.mark.parametrize(("count", "tables"), [(3, 1), (4, 1), (5, 2), (9, 3)])
+@pytest.mark.parametrize(("count", "below"), [(3, 0), (4, 0), (5, 2), (9, 6)])
 def test_long_indexes_cost_no_column(
-    terminal: None, capsys: pytest.CaptureFixture[str], count: int, tables: int
+    terminal: None, capsys: pytest.CaptureFixture[str], count: int, below: int
 ) -> None:
-    """The columns move closer together, or continue in another table. No number is broken, in the title neither."""
+    """The columns move closer together, or continue below their row. No number is broken, in the title neither."""
     header = ["NAME", "VERDICT", *(f"I{at}" for at in range(count))]
     row = ["n1", "equal", *(str(LONG + at) for at in range(count))]
     title = f"{'the members are equal ' * 3}up to {LONG - 1}"
     Output().emit(Report("x", {}, title, [Column(name) for name in header], [row]))
     out = capsys.readouterr().out
     assert max(map(len, out.splitlines())) <= 80
-    assert set(out.split()) == {*title.split(), *header, *row}
-    assert out.count("NAME") == tables
+    assert set(out.replace(":", "").split()) == {*title.split(), *header, *row}
+    assert (out.count("NAME"), out.count(":")) == (1, below)
