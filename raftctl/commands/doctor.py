@@ -5,6 +5,7 @@ connections, certificates, versions, settings, backups and etcd gateways.
 """
 
 import os
+import shutil
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -29,10 +30,9 @@ from raftctl.diagnosis.node_directory import read_node_directory
 from raftctl.local.cluster_files import load_compared_file
 from raftctl.local.deployment import is_deployment
 from raftctl.output.output import note
-from raftctl.output.shell_commands import terminal_width, wrap
-from raftnode.cli_common.advice import advise, completed
-from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachable, UsageError
-from raftnode.cli_common.text import printable
+from raftctl.output.shell_commands import screen_lines, terminal_width, wrap_error
+from raftnode.cli_common.advice import advise, advise_shell, completed
+from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable, UsageError
 
 DATA_DIRS: Final = Opt(
     "--data-dir",
@@ -59,7 +59,10 @@ def doctor(
     - warning: It works, but needs attention soon.
     - note: Worth knowing. Nothing is wrong. Without other findings, notes are on standard error.
 
-    Without findings, it prints one line on a terminal, and nothing elsewhere, so cron sends no mail.
+    On a terminal, notes are folded beside a critical finding. If the findings do not fit on the screen, notes and the
+    details of later warnings are folded. -o wide shows all.
+
+    Without findings, it says so on a terminal, and prints nothing elsewhere, so cron sends no mail.
 
     With --data-dir, it checks the local node's data, settings, certificate, disk and connections, and asks no other
     machine. For a stopped node, it says why it exited and what prevents a restart. It leaves a retained past of more
@@ -82,8 +85,7 @@ def doctor(
         running = {d.content.data_dir: node for d in directories if (node := ask_running_node(d)) is not None}
         occupants = {d.content.data_dir: node for d in directories if (node := ask_occupant(d)) is not None}
         found = diagnose_directories(directories, running=running, occupants=occupants)
-        _emit(ctx, None, found)
-        _end(ctx, found, f"in {', '.join(data_dir)}")
+        _report(ctx, None, found, f"in {', '.join(data_dir)}")
         return
 
     def ask(cluster: Cluster) -> Facts:
@@ -103,9 +105,7 @@ def doctor(
         place = "" if here else f", with its data directory in place of {UNKNOWN_DIR}"
         error.next_step = advise(f"see why, on the machine of a node{place}", "doctor", *where)
         raise
-    found, view = diagnose(facts), facts.view
-    _emit(ctx, view, found)
-    _end(ctx, found, headline(view), view)
+    _report(ctx, facts.view, diagnose(facts), headline(facts.view))
 
 
 def _unstopped(ctx: CommandContext, cluster_file: str | None) -> list[str]:
@@ -118,8 +118,8 @@ def _unstopped(ctx: CommandContext, cluster_file: str | None) -> list[str]:
         return []
 
 
-def _emit(ctx: CommandContext, view: View | None, findings: Sequence[Finding]) -> None:
-    """Print the findings, with commands that talk to the same cluster as this one.
+def _report(ctx: CommandContext, view: View | None, findings: Sequence[Finding], where: str) -> None:
+    """Print the findings, with commands that talk to the same cluster as this one. Raises the error for the worst.
 
     For people, notes alone go to standard error: nothing is wrong, and standard output stays silent.
     """
@@ -127,30 +127,37 @@ def _emit(ctx: CommandContext, view: View | None, findings: Sequence[Finding]) -
         f._replace(next=ctx.render(f.next), evidence=tuple(completed(line, ctx.complete) for line in f.evidence))
         for f in findings
     ]
-    if worst(ready) is Severity.NOTE and ctx.output.format in ("table", "wide"):
-        width = terminal_width(sys.stderr)
-        for found in ready:
-            text = f"{found.text}: " if found.next else found.text
-            note(*wrap("note: ", printable(text), width, "  ", command=printable(found.next)))
+    if worst(ready) not in (None, Severity.NOTE):
+        error, width = _error(ctx, view, findings, where), terminal_width(sys.stdout)
+        height = _lines_above(ctx, error, width) if width and ctx.output.format == "table" else None
+        ctx.output.emit(findings_report(view, ready, width, height))
+        raise error
+    if ctx.output.format not in ("table", "wide"):
+        ctx.output.emit(findings_report(view, ready))
         return
-    ctx.output.emit(findings_report(view, ready, terminal_width(sys.stdout)))
+    for found in ready:
+        note("note: " + (advise_shell(found.text, found.next) if found.next else found.text))
+    if sys.stderr.isatty():
+        note(f"no problems found {where}" if view is None else f"{where}; no problems found")
 
 
-def _end(ctx: CommandContext, findings: Sequence[Finding], where: str, view: View | None = None) -> None:
-    """Raise the error for the most severe finding. If there are only notes, tell people that nothing is wrong."""
-    if worst(findings) in (None, Severity.NOTE):
-        if ctx.output.format in ("table", "wide") and sys.stderr.isatty():
-            note(f"no problems found {where}" if view is None else f"{where}; no problems found")
-        return
+def _lines_above(ctx: CommandContext, error: CommandError, width: int) -> int:
+    """Return how many lines of the terminal stay visible above the error and the shell's next prompt."""
+    printed = type(error)(error.what, error.why, completed(error.next_step, ctx.complete))
+    return shutil.get_terminal_size().lines - screen_lines(wrap_error(printed, width), width) - 1
+
+
+def _error(ctx: CommandContext, view: View | None, findings: Sequence[Finding], where: str) -> CommandError:
+    """Return the error for the most severe finding."""
     what = f"the check did not pass: {count_findings(findings)}"
     advice = "follow the advice of the first finding, then check again: " + ctx.command_line()
     if view is None or (view.leader is not None and view.voters_up >= view.quorum):
         if view is not None and view.health == HEALTHY:
             where = "all members are up, but something else needs attention"
-        raise ConditionFalse(what, where, advice)
+        return ConditionFalse(what, where, advice)
     # The code is E_NO_LEADER also if a node leads.
     if view.leader is not None:
         what += f"; {view.leader.node_name} is the leader, but has no quorum"
     elif view.unreachable_leader:
         what += f"; {view.without_leader}"
-    raise NoLeaderError(what, where, advice)
+    return NoLeaderError(what, where, advice)

@@ -14,12 +14,13 @@ from raftctl.diagnosis.node_directory import NodeProcess
 from raftctl.diagnosis.remedies import LOST_DIRECTORY, Embedded, Manual, Step, Target
 from raftctl.local.cluster_files import data_dir_of
 from raftctl.output.report import Highlight, Report
-from raftctl.output.shell_commands import wrap, wrap_advice
+from raftctl.output.shell_commands import screen_lines, wrap, wrap_advice, wrap_message
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.text import printable, quote
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.client import EventRecord, Failed, NodeStatus
+from raftnode.wire.counted import counted
 from raftnode.wire.details import NodeDetails
 
 if TYPE_CHECKING:
@@ -266,23 +267,56 @@ def count_findings(findings: Sequence[Finding]) -> str:
     return ", ".join(f"{count} {word}{'s' * (count > 1)}" for count, word in counts if count)
 
 
-def findings_report(view: View | None, findings: Sequence[Finding], width: int = 0) -> Report:
-    """Return the findings below the headline of `view`; without findings, no text. `width`: see `Finding.lines()`."""
+def fold_findings(findings: Sequence[Finding], width: int, height: int) -> tuple[list[Finding], list[str]]:
+    """Return the findings to show in `height` lines of a terminal, and the lines that follow them.
+
+    Notes are folded beside a critical finding. If the findings are too long, notes and the details of later warnings
+    are folded. A critical finding is never shortened, so if the first finding still scrolls away, it is repeated.
+    """
+    if worst(findings) is not Severity.CRITICAL and _height(findings, width) <= height:
+        return list(findings), []
+    shown = [finding for finding in findings if finding.severity is not Severity.NOTE]
+    notes = len(findings) - len(shown)
+    folded = [counted(notes, "note")] if notes else []
+    warnings = [f for f in shown[1:] if f.severity is Severity.WARNING]
+    if warnings and _height(shown, width) + len(folded) > height:
+        shown = [Finding(f.severity, f.code, f.subject, f.text) if f in warnings else f for f in shown]
+        folded.append(f"the details of {counted(len(warnings), 'warning')}")
+    after = list(wrap("  ", f"{' and '.join(folded)} folded; -o wide shows all", width, "  ")) if folded else []
+    if _height(shown, width) + len(after) > height:
+        after += wrap("", "the first finding, in short:", width)
+        after += shown[0]._replace(evidence=(), table=()).lines(width)
+    return shown, after
+
+
+def _height(findings: Sequence[Finding], width: int) -> int:
+    return screen_lines(chain.from_iterable(finding.lines(width) for finding in findings), width)
+
+
+def findings_report(
+    view: View | None, findings: Sequence[Finding], width: int = 0, height: int | None = None
+) -> Report:
+    """Return the findings below the headline of `view`; without findings, no text.
+
+    `width`: see `Finding.lines()`. `height`: see `fold_findings()`; None: nothing is folded.
+    """
     severity = worst(findings)
     lines: list[str] = []
     highlights = []
     if view is not None and findings:
-        lines += wrap("", headline(view), width, "  ")
+        lines += wrap_message(headline(view), width)
         highlights.append(verdict(view))
-    for finding in findings:
+    shown, after = (findings, []) if height is None else fold_findings(findings, width, height)
+    for finding in shown:
         highlights.append(Highlight("\n".join([*lines, "  "]), finding.severity.value))
         lines += finding.lines(width)
     return Report(
         "doctor",
         {"worst": severity.value if severity else None, "findings": [f.record() for f in findings]},
-        title="\n".join(lines),
+        title="\n".join([*lines, *after]),
         items="findings",
         item_schema="doctor.finding",
         names=[f"{f.code} {f.subject}".rstrip() for f in findings],
         highlights=highlights,
+        is_wrapped=True,
     )
