@@ -160,11 +160,11 @@ def page(watcher: SamplingThread, order: str, now: float, clock: float) -> Page:
     notes += [f"warning: {each.fact}" for each in (*quota_problems(sample.view), *gateway_problems(sample.gateways))]
     notes += [watcher.events_missing] if watcher.events_missing else []
     report = top_report(sample, order).after(silent)
-    title = f"{report.title}  {today[11:19]}  answered {human_duration(sample.age)} ago"
+    keys = f"{today[11:19]}  answered {human_duration(sample.age)} ago  {keys}"
     log = event_lines(watcher.events, today[:10], wide=watcher.is_wide)
     if watcher.folded:
         log.insert(0, LogLine("", f"{counted(watcher.folded, 'routine event')} folded; -o wide shows all", "dim"))
-    return Page(report._replace(title=title, highlights=[alarm, *report.highlights]), IMPORTANCE, keys, notes, log)
+    return Page(report._replace(highlights=[alarm, *report.highlights]), IMPORTANCE, keys, notes, log)
 
 
 def event_lines(events: Sequence[StreamedEvent | Remark], today: str, *, wide: bool) -> list[LogLine]:

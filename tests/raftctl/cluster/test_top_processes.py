@@ -9,7 +9,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftctl.events.sentences import sentence
-from raftnode.wire.client import GetStatus, StatusResult, TriggerSnapshot
+from raftnode.wire.client import GetStatus, QuotaStatus, StatusResult, TriggerSnapshot
 from tests.raftctl.scripted import event
 from tests.support.fake_node import HANG_UP, FakeCluster
 from tests.support.processes import READY_SECONDS, python_module
@@ -38,6 +38,18 @@ def test_the_screen_fits_its_terminal(cluster: FakeCluster, columns: int, comman
         ]
         terminal.type("q")
         assert terminal.end() == 0
+
+
+def test_the_age_of_the_figures_is_not_wrapped(cluster: FakeCluster) -> None:
+    """It has no room beside the rates and the quota."""
+    quota = QuotaStatus(data_bytes=5, quota_bytes=1 << 29, member="n1", own_quota_bytes=0, memory_limit_bytes=0)
+    cluster.interfere = lambda node, request: (
+        StatusResult(0, replace(cluster.status(node), quota=quota)) if isinstance(request, GetStatus) else None
+    )
+    with Terminal("top") as terminal:
+        lines = terminal.wait_for("NAME").splitlines()
+    assert lines[1].endswith("quota 0% of 512.0 MiB")
+    assert re.match(r"\d\d:\d\d:\d\d  answered \S+ ago  q quit", lines[2])
 
 
 def test_long_indexes_cost_no_column(cluster: FakeCluster) -> None:
