@@ -65,6 +65,10 @@ class Incident:
     @property
     def text(self) -> str:
         """What happened, with the effects."""
+        return self.describe()
+
+    def describe(self, present: str = "") -> str:
+        """Return the text. If no event shows an end, `present` says what is known instead."""
         clauses = [self.summary]
         if len(self.winners) == 1:
             clauses.append(f"{self.winners[0]} became the leader")
@@ -73,7 +77,7 @@ class Incident:
         if self.outages:
             clauses.append(describe_outages(self.outages))
         if not self.is_over:
-            clauses.append("this may still be ongoing")
+            clauses.append(present or "this may still be ongoing")
         elif self.away_seconds and self.node:
             clauses.append(f"{self.node} was unavailable for {lasting(self.away_seconds)}")
         return "; ".join(clauses)
