@@ -110,7 +110,7 @@ def option(param: Param) -> str:
 
 def options(command: Command, earlier: Sequence[Command]) -> list[str]:
     """Return the list items of a command's arguments and options. Those of `earlier` commands become links."""
-    own = [param for param in command.own_params if not is_shared(param) and not is_obvious(param)]
+    own = [param for param in command.shown_params if not is_shared(param) and not is_obvious(param)]
     links = []
     for other in earlier:
         described = set(map(option, other.own_params))

@@ -40,7 +40,8 @@ Bounds = tuple[int, int]
 class Arg(NamedTuple):
     """A positional argument. `is_program`: it is the second and last one, a program to run that follows `--`.
 
-    `default_text` is as in `Opt`.
+    `default_text` is as in `Opt`. The `internal` choices are for our own scripts: they are accepted, but never shown.
+    An argument without `help` is not shown either.
     """
 
     metavar: str
@@ -49,6 +50,7 @@ class Arg(NamedTuple):
     bounds: Bounds = (0, WHOLE_MAX)
     is_program: bool = False
     default_text: str = ""
+    internal: tuple[str, ...] = ()
 
 
 class Opt(NamedTuple):
@@ -121,7 +123,8 @@ class Param(NamedTuple):
     def _convert_one(self, text: str) -> Any:
         declaration = self.declaration
         label = declaration.metavar if isinstance(declaration, Arg) else declaration.names[-1]
-        if declaration.choices and text not in declaration.choices:
+        is_internal = isinstance(declaration, Arg) and text in declaration.internal
+        if declaration.choices and text not in declaration.choices and not is_internal:
             raise UsageError(
                 f"{label} cannot be {text!r}",
                 "it is not one of the choices",
@@ -177,6 +180,11 @@ class Command:
     def own_params(self) -> tuple[Param, ...]:
         """The function's own parameters."""
         return tuple(_read_params(self.function))
+
+    @property
+    def shown_params(self) -> tuple[Param, ...]:
+        """The function's own parameters that the help and the manual describe."""
+        return tuple(param for param in self.own_params if param.declaration.help)
 
     @cached_property
     def common_params(self) -> tuple[Param, ...]:

@@ -73,7 +73,7 @@ def command_help(command: Command) -> str:
     for named in ((), common, (*minor, *common)):
         names = ", ".join((spellings(param) + _default(command, param)).replace(" ", NO_BREAK) for param in named)
         others = textwrap.wrap(names, WIDTH, initial_indent=INDENT, subsequent_indent=INDENT, break_on_hyphens=False)
-        table = _table(_rows(command, [param for param in (*command.own_params, *common) if param not in named]))
+        table = _table(_rows(command, [param for param in (*command.shown_params, *common) if param not in named]))
         lines = [*head, *table, *(line.replace(NO_BREAK, " ") for line in others), MANUAL]
         if len(lines) <= HEIGHT:
             break
@@ -82,7 +82,7 @@ def command_help(command: Command) -> str:
 
 def usage(command: Command) -> str:
     """Return a command with its arguments and its required options."""
-    return " ".join([f"raftctl {command.path}", *filter(None, map(_place, command.own_params)), "[OPTIONS]"])
+    return " ".join([f"raftctl {command.path}", *filter(None, map(_place, command.shown_params)), "[OPTIONS]"])
 
 
 def docstring(command: Command) -> str:

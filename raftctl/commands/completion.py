@@ -16,15 +16,9 @@ from raftctl.completion.shells import SCRIPTS, read_line
 @command("completion", prints=False)
 def completion(
     ctx: CommandContext,
-    shell: Annotated[
-        str,
-        Arg(
-            "SHELL",
-            "The shell. Only the scripts use `offer` and `words`.",
-            (*SCRIPTS, "offer", "words"),
-        ),
-    ],
-    words: Annotated[tuple[str, ...], Arg("WORDS", "The command line so far, as the scripts pass it.")] = (),
+    shell: Annotated[str, Arg("SHELL", "The shell.", tuple(SCRIPTS), internal=("offer", "words"))],
+    # The scripts pass the command line so far after `offer`; those of 0.1.0, after `words`.
+    words: Annotated[tuple[str, ...], Arg("WORDS", "")] = (),
 ) -> None:
     """Print the script that completes command lines in your shell.
 

@@ -41,7 +41,7 @@ def test_the_help_of_every_command_fits_on_one_screen(path: str) -> None:
     pasted = shlex.split(rest.partition("\n\n")[0].replace("\\\n", ""))
     assert pasted == shlex.split(" ".join(help_screen.examples(command)))
     assert f"raftctl {path}" in " ".join(pasted)
-    for param in command.params:
+    for param in (*command.shown_params, *command.common_params):
         names = param.declaration.names if isinstance(param.declaration, Opt) else [param.declaration.metavar]
         assert all(re.search(rf"(?<!\S){re.escape(name)}(?![\w-])", shown) for name in names), names
         if not isinstance(param.default, bool) and param.default not in (None, (), ""):

@@ -46,7 +46,7 @@ def test_each_section_names_every_option_of_its_command() -> None:
     common = reference("raftctl", "Common options")
     for path in registry.COMMANDS:
         links = re.findall(r"- (`[^:]*`): As in \[`(.*?)`\]", section(path))
-        for param in registry.load(path).own_params:
+        for param in registry.load(path).shown_params:
             if commands.is_shared(param):
                 assert f"[{commands.long_name(param)}" in section(path)
                 assert spellings(param) in commands.SHARED or commands.option(param) in common
