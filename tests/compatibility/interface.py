@@ -120,7 +120,8 @@ def commands() -> dict[str, Any]:
     for path in registry.COMMANDS:
         arguments, options = [], {}
         for param in registry.load(path).params:
-            told = {"choices": list(param.declaration.choices), "many": param.many, "default": shown(param.default)}
+            choices = [*param.declaration.choices, *getattr(param.declaration, "internal", ())]
+            told = {"choices": choices, "many": param.many, "default": shown(param.default)}
             if hasattr(param.declaration, "flags"):
                 told |= {"kind": param.kind.__name__, "bare": param.declaration.bare}
                 negative = (param.declaration.negative,) if param.declaration.negative else ()
