@@ -164,7 +164,10 @@ def issued_files(pki: "Pki", lost_authorities: Collection[str] = ()) -> dict[str
 
 
 def check_authority(pki: "Pki", file: ClusterFile, reports: Mapping[str, MachineReport]) -> None:
-    """Raise UsageError unless this is the CA of the machines' nodes. Files of another CA would lock them out."""
+    """Raise CommandError unless this is the CA of the machines' nodes, or a first CA can be made.
+
+    Files of another CA would lock the nodes out.
+    """
     own = _authorities(pki)
     trusted = {host: _blocks(report.authorities) for host, report in reports.items() if report.identity}
     advice = "name the cluster file that has the cluster's pki/ beside it"
@@ -174,6 +177,8 @@ def check_authority(pki: "Pki", file: ClusterFile, reports: Mapping[str, Machine
         why = "the nodes trust another CA" if pki.exists else "the cluster exists, and that directory has no CA"
         advice += advise("; if that is lost", "deploy", file.path, "--adopt", next(iter(trusted)))
     else:
+        if not pki.exists:
+            pki.check_can_create()
         return
     raise UsageError(f"{pki.directory} does not belong to cluster {file.name}", why, advice, code="E_TLS_FILES")
 

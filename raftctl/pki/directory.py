@@ -273,8 +273,19 @@ class Pki:
             if self.access.digest:
                 self.update_copies(self.access_file, f"{NODE}.crt", self.gateways)
 
+    def check_can_create(self) -> None:
+        """Raise RefusedError if a new CA would replace a key, which may be the only copy of an earlier CA's."""
+        if os.path.lexists(self.key_file):
+            raise RefusedError(
+                f"{self.directory} has a {KEY_FILE}, but no {CA_FILE}",
+                "a new CA would replace that key",
+                f"to keep that CA, copy its {CA_FILE} there from any client or node; for a new CA, move the key away",
+                code="E_EXISTS",
+            )
+
     def create(self, cluster: str) -> None:
         """Make the authority. The key is written first, so that a ca.crt can always be used."""
+        self.check_can_create()
         pair = certificates.make_authority(cluster)
         self.write(self.key_file, pair.key)
         self.write(self.authorities_file, pair.certificate, replace=False)

@@ -62,7 +62,9 @@ def init(
                 "give another directory: --pki DIR",
                 code="E_EXISTS",
             )
-        if is_new and not dry_run:
+        if is_new and dry_run:
+            authority.check_can_create()
+        elif is_new:
             authority.create(cluster)
     _emit(ctx, authority, changes=is_new)
     if is_new and not dry_run:

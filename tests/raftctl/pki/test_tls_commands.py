@@ -145,6 +145,17 @@ def test_without_an_authority_nothing_is_made(cli: Cli, tmp_path: Path, words: s
     assert not (tmp_path / "pki").exists()
 
 
+@pytest.mark.parametrize("option", ["", "--dry-run"])
+def test_a_new_ca_never_replaces_a_key(cli: Cli, pki: Path, option: str) -> None:
+    """It may be the only copy, which an operator has put back without its ca.crt."""
+    (pki / "ca.crt").unlink()
+    key = (pki / "ca.key").read_bytes()
+    got = cli(f"tls init --name demo {option} --pki", str(pki))
+    assert (got.code, got.error) == (6, "E_EXISTS")
+    assert (pki / "ca.key").read_bytes() == key
+    assert not (pki / "ca.crt").exists()
+
+
 @pytest.mark.parametrize("words", ["status", "renew --all", "renew web", "client web --role reader"])
 def test_a_certificate_of_another_program_among_them_is_named(cli: Cli, pki: Path, words: str) -> None:
     """It may have been made by hand, without the URI that says whose it is."""
