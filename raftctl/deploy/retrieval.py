@@ -22,8 +22,9 @@ from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.report import Column, list_report
 from raftctl.output.text import format_bytes
 from raftctl.snapshots.files import sha256_of
-from raftnode.cli_common.advice import advise
+from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import CommandError, NotFound, Unreachable
+from raftnode.cli_common.text import quote
 from raftnode.config.settings import SettingsError
 
 COLUMNS: Final = (
@@ -85,7 +86,15 @@ def _remote_notes(path: Path, state: State) -> list[str]:
         return [f"warning: the remote is unknown: {error}"]
     if not schedule.remote:
         return []
-    return [f"the backups are copied to {schedule.in_folder(state.backup_folder).in_folder('NODE').remote}"]
+    folder = schedule.in_folder(state.backup_folder).in_folder("NODE").remote
+    if state.cluster_id:
+        return [f"the backups are copied to {folder}"]
+    # Only the deployment's state knows whether a restore has moved the copies.
+    moved = schedule.in_folder("CLUSTER_ID/NODE").remote
+    return [
+        f"earlier backups are in {folder}, or in {moved} if the cluster was ever restored on other machines",
+        advise_shell("look for the newest", f"rclone lsl {quote(schedule.remote)}"),
+    ]
 
 
 @contextmanager

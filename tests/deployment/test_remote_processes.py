@@ -65,6 +65,31 @@ def test_a_drill_copies_into_its_own_folder_which_a_later_restore_inherits(
         site.power_off(2)
 
 
+def test_after_the_loss_of_everything_the_key_is_kept_and_no_folder_is_guessed(
+    site: Loopback, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The operator has only the remote, an offline copy of the CA's key, and the clients' files."""
+    copy = form_with_remote(site)
+    site.power_off(1)
+    Path("new/pki").mkdir(parents=True)
+    site.write_file(2, directory="new")
+    for name in ("backup.toml", "rclone.conf", "pki/ca.key"):
+        shutil.copy(f"prod/{name}", f"new/{name}")
+
+    capsys.readouterr()
+    assert run(["deploy", "new/cluster.toml", "--list-backups"]) == 0
+    assert "offsite/CLUSTER_ID/NODE" in capsys.readouterr().err
+
+    before = files("new")
+    site.deploy(f"--restore {copy} --yes", 6, "new")
+    assert files("new") == before
+
+    shutil.copy("prod/pki/admin/ca.crt", "new/pki")
+    site.deploy(f"--restore {copy} --yes --package {FIRST}", directory="new")
+    assert Path("new/pki/ca.key").read_bytes() == Path("prod/pki/ca.key").read_bytes()
+    assert (site.data(2) / "tls/ca.crt").read_bytes() == Path("prod/pki/ca.crt").read_bytes()
+
+
 def test_the_newest_record_beside_a_backup_is_taken_over_only_after_the_confirmation(site: Loopback) -> None:
     """The remote has kept the first deployment.json, so the revocation is only under a name with a serial."""
     copy = form_with_remote(site)
