@@ -158,9 +158,10 @@ class Cluster:
             if not wait_limit.pause():
                 return
 
-    def leader_status(self, within_s: float) -> NodeStatus:
-        """Return the leader's status. It may take `within_s` seconds, or until the deadline, to find a leader."""
-        return _run(self._dispatcher.leader_status(self.deadline.capped(within_s)))
+    def leader_status(self, within_s: float | None) -> NodeStatus:
+        """Return the leader's status. It may take until the deadline, or `within_s` seconds, to find a leader."""
+        deadline = self.deadline if within_s is None else self.deadline.capped(within_s)
+        return _run(self._dispatcher.leader_status(deadline))
 
     def call_leader(self, request: Request[T], within_s: float | None = None) -> T:
         """Send a request to the leader, even if the leader changes, and return the answer.

@@ -166,7 +166,7 @@ def view_with_leader(cluster: Cluster) -> View:
     return view
 
 
-def as_leader_sees(cluster: Cluster, within_s: float = LEADER_S) -> View:
+def as_leader_sees(cluster: Cluster, within_s: float | None = LEADER_S) -> View:
     """Return the view from the leader alone. This usually takes only one request, so it can be called often.
 
     Raises NoLeaderError if none leads within `within_s` seconds or the deadline, Unreachable.

@@ -54,7 +54,7 @@ def wait_for_leader(ctx: CommandContext, cluster: Cluster) -> View:
     is_first = True
     while True:
         try:
-            return as_leader_sees(cluster, LEADER_S if is_first else ctx.timeout)
+            return as_leader_sees(cluster, LEADER_S if is_first else None)
         except (NoLeaderError, Unreachable) as error:
             # With less time, another try could not tell why it fails.
             if _is_permanent(error) or cluster.deadline.remaining() < TRY_S_MIN:

@@ -75,11 +75,26 @@ def test_a_new_member_waits_for_the_nodes_until_its_timeout(cli: Cli, command: s
     assert "connection refused" in got.err.partition("error:")[2]
 
 
+def test_add_without_a_leader_reports_its_whole_wait(cluster: FakeCluster, cli: Cli) -> None:
+    cluster.leader = 0
+    got = cli("member add n4 --timeout 12s --address", ADDRESS)
+    assert got.error == "E_NO_LEADER"
+    assert "within 12 s" in got.err.partition("error:")[2]
+
+
 def test_add_does_not_wait_for_a_node_of_another_protocol(cluster: FakeCluster, cli: Cli) -> None:
     cluster.nodes[1].refuse(Rejected(REJECT_VERSION, "protocol 1 is too old"))
     got = cli("member add n4 -e", cluster.nodes[1].address, "--address", ADDRESS)
     assert got.code == 4
     assert "waiting" not in got.err
+
+
+def test_add_waits_if_one_of_the_endpoints_may_still_start(cluster: FakeCluster, cli: Cli) -> None:
+    cluster.nodes[1].refuse(Rejected(REJECT_VERSION, "protocol 1 is too old"))
+    (port,) = free_ports(1)
+    got = cli(f"member add n4 -e {cluster.nodes[1].address},127.0.0.1:{port} --timeout 8s --address", ADDRESS)
+    assert got.code == 4
+    assert "waiting up to 8 s" in got.err
 
 
 def test_add_does_not_wait_for_a_gateway(cli: Cli) -> None:
