@@ -69,7 +69,7 @@ class Found:
     future: float = INF
     """See `EventStream.future`."""
     view: View | None = None
-    """The cluster just before its events were read; None for a data directory."""
+    """The cluster just before its events were read; None for a data directory or a bundle."""
 
 
 def read_range(
@@ -90,6 +90,8 @@ def read_range(
                 view = fetch_view(cluster, ROUND_S)
                 stream.find_members(view)
             found = stream.read_all()
+            if cluster.is_recorded:
+                view = None
         offsets, future = stream.clock_offsets, stream.future
     elif node is None:
         found = read_events(data_dir, types, range)

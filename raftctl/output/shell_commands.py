@@ -20,7 +20,7 @@ _PLAIN_COMMAND: Final = re.compile(
         (?: (?:chmod|chown|cp|export|find(?=[ ]\S*/)|jq|kill|mkdir|mv|pip|rm|ssh|sudo|unzip|\#)[ ]  # a program,
           | (?:journal|system|timedate)ctl[ ]
           | \S+[ ]-\w  # or has a short option,
-          | [^:;]*[ ](?:&&|\||>>?)[ ]  # or an operator of the shell
+          | [^:;]*[ ](?:&&[ ]|\|[ ]|>)  # or an operator of the shell
         )
     )
     (?:\w'\w|[^;'"])* (?:['"].*)?  # up to a semicolon; after a quote, to the end
@@ -31,6 +31,9 @@ _PLAIN_COMMAND: Final = re.compile(
 
 A wrong match only keeps some words on one line.
 """
+
+_QUOTED: Final = re.compile(r"(?<!\w)'[^']*'(?!\w)")
+"""A key or a path in quotes."""
 
 _LABEL: Final = re.compile(r" +(?:\w+  +)?")
 """The indentation of a line, with the label of a line such as "  size   651 B"."""
@@ -99,8 +102,9 @@ def wrap_message(message: str, width: int) -> list[str]:
     first = label[0] if (label := _LABEL.match(text)) else ""
     rest = " " * len(first) if first.strip() else f"{first}  "
     text = text.removeprefix(first)
+    for pattern in (_QUOTED,) if command else (_PLAIN_COMMAND, _QUOTED):
+        text = pattern.sub(lambda found: _unbroken(found[0]), text)
     if not command:
-        text = _PLAIN_COMMAND.sub(lambda found: _unbroken(found[0]), text)
         head, _, tail = text.rpartition("  ")
         if head and max(cell_width(first + head), cell_width(rest + tail)) <= width:
             return _with_blanks([first + head, rest + tail])

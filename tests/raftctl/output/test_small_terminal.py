@@ -85,6 +85,19 @@ def test_a_first_finding_that_scrolls_away_is_repeated(cluster: FakeCluster, cli
     assert done.out.count("a leader was lost") == 20
 
 
+def test_the_first_warning_keeps_its_details(cluster: FakeCluster, cli: Cli, terminal, monkeypatch) -> None:
+    """The error says to follow its advice."""
+    first = DOWN._replace(severity=Severity.WARNING)
+    find(monkeypatch, [first, ELECTIONS])
+    assert "\n".join(first.lines(80)) in visible(cli("doctor"))
+
+
+def test_the_command_of_a_note_can_be_pasted(cluster: FakeCluster, cli: Cli, terminal, monkeypatch) -> None:
+    """Also if nothing in its words shows that it is a command."""
+    find(monkeypatch, [NO_BACKUP._replace(text=PROSE[:67], next="man raft-operations")])
+    assert "man raft-operations\n" in cli("doctor").err
+
+
 def test_status_breaks_its_reasons_between_words(cluster: FakeCluster, cli: Cli, monkeypatch) -> None:
     cluster.stop(2)
     cluster.stop(3)
@@ -113,6 +126,15 @@ def test_a_command_in_a_plain_message_can_be_pasted(terminal, capsys, before: st
     Output().emit(Report("x", {}, before + command))
     for text in capsys.readouterr():
         assert text.endswith(f"{command}\n")
+
+
+@pytest.mark.parametrize(
+    "command", ["systemctl restart raftnode", r"LC_ALL=C sed 's/\r$//' a.snap >b.snap", "'/srv/my backups/a b.snap'"]
+)
+def test_a_command_or_a_quoted_name_stays_whole_wherever_the_line_ends(terminal, capsys, command: str) -> None:
+    for length in range(50, 80):
+        note(f"{PROSE[:length]}: {command}")
+        assert capsys.readouterr().err.endswith(f"{command}\n")
 
 
 @pytest.mark.parametrize("key", ["k", "a long key " * 5])
@@ -163,6 +185,13 @@ def test_a_row_that_is_too_wide_continues_below_itself(terminal, capsys) -> None
     ]
 
 
+def test_an_empty_cell_does_not_hide_the_others_below_a_row(terminal, capsys) -> None:
+    file = f"snapshot-{9:020}-{1:020}.snap"
+    columns = [Column(name) for name in ("NODE", "INDEX", "CREATED", "FILE", "ERROR")]
+    Output().emit(Report("x", {}, "", columns, [["n1", "9", "2026-11-23 03:10:12", file, None]]))
+    assert f"FILE: {file}" in capsys.readouterr().out
+
+
 def test_a_long_key_in_a_list_is_broken_after_a_separator(cluster: FakeCluster, cli: Cli, terminal) -> None:
     cli("kv put services/production/eu-west-1/payments/instances/7f3c9a52/address", PROSE[:60])
     lines = visible(cli("kv list")).splitlines()
@@ -175,7 +204,7 @@ def test_a_long_key_in_a_list_is_broken_after_a_separator(cluster: FakeCluster, 
 
 @pytest.mark.parametrize(
     ("stopped", "end"),
-    [((3,), "the cluster works now, but n3 is down"), ((2, 3), "this may still be ongoing")],
+    [((3,), "the cluster has a leader and a quorum now, but n3 is down"), ((2, 3), "this may still be ongoing")],
 )
 def test_an_open_incident_says_what_the_nodes_answer(
     cluster: FakeCluster, cli: Cli, monkeypatch, stopped: tuple[int, ...], end: str
@@ -189,6 +218,16 @@ def test_an_open_incident_says_what_the_nodes_answer(
     use_terminal(monkeypatch)
     assert " ".join(cli("events explain").out.split()).endswith(f"n3 does not answer; {end}")
     assert cli("events explain -o jsonl").json["text"].endswith("; this may still be ongoing")
+
+
+def test_a_bundle_says_nothing_about_the_present(cluster: FakeCluster, cli: Cli, monkeypatch, tmp_path) -> None:
+    report = {"member": "n3", "state": "down", "reason": "n3 does not answer"}
+    cluster.events = [EventRecord("1:1", rfc3339(time.time() - 9), "n1", "member.impaired", 1, report)]
+    cluster.stop(3)
+    cli("bundle create", str(tmp_path / "old.zip"))
+    use_terminal(monkeypatch)
+    shown = cli("events explain --bundle", str(tmp_path / "old.zip")).out
+    assert " ".join(shown.split()).endswith("this may still be ongoing")
 
 
 def test_the_words_of_the_completion_scripts_are_not_offered(cli: Cli) -> None:
