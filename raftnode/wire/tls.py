@@ -486,11 +486,11 @@ class Credentials:
         if not isinstance(cause, ssl.SSLCertVerificationError):
             return f"{self._certificate} cannot be used: {error.reason}"
         why = error.reason.partition(": ")[2]
-        if cause.verify_code not in _UNKNOWN_ISSUER:
+        # Newer versions of OpenSSL also report an unknown issuer for a malformed certificate, which has no `issuer`.
+        if cause.verify_code not in _UNKNOWN_ISSUER or not self.issuer:
             return f"{self._certificate} cannot be used: {why}"
-        issuer = self.issuer or "a CA"
         return (
-            f"{self._certificate} was issued by {issuer}, which {self._authorities} does not trust: {why}"
+            f"{self._certificate} was issued by {self.issuer}, which {self._authorities} does not trust: {why}"
             f"{self.missing_link}"
         )
 
