@@ -4,6 +4,7 @@ import json
 from pathlib import Path
 
 import pytest
+from packaging.version import Version
 
 from tests.compatibility.installed import MixedCluster
 from tests.support.scale import DEEP
@@ -47,7 +48,9 @@ def test_a_release_ignores_the_time_of_a_change_of_members(release: Path, tmp_pa
         cluster.must(None, "member demote n3 --yes")
         cluster.must(None, "cluster verify")
         found = cluster.raftctl_of(None, "log range --since 1h --where kind=config --node n1")
-        assert [bool(entry["ts"]) for entry in json.loads(found.stdout)["entries"]] == [True, True, False]
+        # The release has led during the last change.
+        has_time = Version(release.parent.name.partition("-")[0]) >= Version("0.6.0")
+        assert [bool(entry["ts"]) for entry in json.loads(found.stdout)["entries"]] == [True, True, has_time]
         shown = cluster.raftctl_of(release, "log tail --from 1 --node n1")
         assert shown.stdout.count('"configuration"') == 3
     finally:
