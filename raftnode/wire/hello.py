@@ -44,6 +44,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """Whether the sender accepts `Receiving` frames."""
     tls_dir: str = ""
     """The directory from which a node reads its TLS files; empty: unknown."""
+    cluster_name: str = ""
+    """For a node without data, which knows its cluster only by name; empty: a client, or a node before 0.8.0."""
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):

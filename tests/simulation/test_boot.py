@@ -4,6 +4,7 @@
 | --- | --- |
 | No node forms a cluster while a node of its file has data | `Rules.may_form` |
 | No node agrees to a new cluster while a member dials it | `Rules.answered` |
+| No process agrees to a new cluster after it has seen data | `Rules.answered` |
 | No write is acknowledged before each awaited voter has had its vote | `History.answers` |
 | The gate never closes again | `History.acted` |
 | The line removes only its own former member, and only with --rejoin | `Rules.asks`, `History._committed` |
@@ -31,7 +32,7 @@ OFTEN = (
     *("frame blocked", "frame blocked one way", "objects while dialed", "request failed", "meets only one member"),
     *("forms", "joins as voter", "joins as learner", "joins as observer", "resumes", "replaced"),
     *("removed by the operator", "exits as removed", "demoted", "write held back", "write acknowledged"),
-    *("ends with a quorum", "operator starts afresh"),
+    *("ends with a quorum", "operator starts afresh", "operator restarts a waiting node", "objects after seeing data"),
 )
 SOMETIMES = ("awaited voter unlisted", "forms beside a cluster", "operator wipes a stray node")
 

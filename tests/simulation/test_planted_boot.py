@@ -31,7 +31,11 @@ def silence_counts_as_consent(patch: Patch) -> None:
 
 
 def a_call_of_a_member_is_no_objection(patch: Patch) -> None:
-    patch.setattr(Witness, "note_hello", lambda self, hello, now: None)
+    patch.setattr(Witness, "note_hello", lambda self, file, hello, now: None)
+
+
+def a_waiting_node_forgets_the_data_that_it_saw(patch: Patch) -> None:
+    patch.setattr(Witness, "_note_data", lambda self, file, cluster_name, cluster_id: None)
 
 
 def a_node_agrees_without_listening(patch: Patch) -> None:
@@ -117,6 +121,7 @@ BUGS: list[tuple[Callable[[Patch], None], str, int]] = [
     (silence_counts_as_consent, "forms a cluster while .* has data", 0),
     (a_call_of_a_member_is_no_objection, "while a member dials it", 1),
     (a_node_agrees_without_listening, "while a member dials it", 0),
+    (a_waiting_node_forgets_the_data_that_it_saw, "after it has seen data", 0),
     (the_gate_is_open, "a write is acknowledged before", 0),
     (a_learner_opens_the_gate, "a write is acknowledged before", 2),
     (the_gate_closes_for_each_voter_that_joins, "is closed again", 3),

@@ -8,7 +8,7 @@ only the leader of another cluster answers                    Refuse
 anything else                                                 Wait
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -16,7 +16,7 @@ from raftnode.cli_common.text import name_list, quote
 from raftnode.client.dispatch.leader_search import settled_leader
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.core.membership import Configuration, make_configuration
-from raftnode.daemon.boot.witness import JUST_STARTED
+from raftnode.daemon.boot.witness import JUST_STARTED, SAW_DATA
 from raftnode.daemon.join import has_had_data
 from raftnode.wire.address import same_address
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, MemberStatus, NodeStatus
@@ -116,7 +116,7 @@ def _form(file: ClusterFile, node: ClusterNode, me: Waiting, survey: Survey) -> 
     if any(doubts):
         return Wait(
             "no leader answers, and a new cluster needs the consent of every node: " + "; ".join(filter(None, doubts)),
-            "start all nodes of the file with the same, current file; if a node had data, mount its volume",
+            _advice_on_doubts(answers.values()),
         )
     if any(answer is None or answer.objection for answer in answers.values()):
         return Wait("no node has data; they listen for a running cluster before they form one", "wait a few seconds")
@@ -141,6 +141,17 @@ def _doubt(other: ClusterNode, answer: Waiting | None, me: Waiting, survey: Surv
     if answer.nodes_sha256 != me.nodes_sha256:
         return f"{other.name} has a file with other nodes, or with another order"
     return "" if answer.objection in ("", JUST_STARTED) else f"{other.name} {answer.objection}"
+
+
+def _advice_on_doubts(answers: Iterable[Waiting | None]) -> str:
+    witnesses = {answer.node_name for answer in answers if answer and answer.objection.startswith(SAW_DATA)}
+    if not witnesses:
+        return "start all nodes of the file with the same, current file; if a node had data, mount its volume"
+    return (
+        f"start the nodes that have data, or mount their volumes; {_IF_LOST}; a restart of "
+        f"{name_list(sorted(witnesses))} ends the objection, and gives up that data: nodes without their volumes then "
+        "form an empty cluster"
+    )
 
 
 def _silence(other: ClusterNode, survey: Survey) -> str:

@@ -1,6 +1,7 @@
 """Gets a node its data directory: asks the other nodes, decides, and acts, until the directory has data.
 
-Nothing is remembered between two rounds, so a node that crashes at any step continues from what the others answer.
+No step depends on an earlier round, so a node that crashes at any step continues from what the others answer. Only
+the objections of the witness outlast a round.
 """
 
 import asyncio
@@ -88,14 +89,13 @@ class _Setup(NamedTuple):
 
 
 class WaitingNode:
-    """A node without data. The port's thread calls `_reject()` and `_explain()`, which only read the attributes."""
-
-    _witness: Witness
+    """A node without data. The port's thread calls `_reject()` and `_explain()`, which assign no attribute."""
 
     def __init__(self, line: BootLine, log: LogWriter) -> None:
         """Raises CommandError if the cluster file cannot be used."""
         self._line, self._log = line, log
         self._file = ClusterFile.load_for_boot(line.cluster_file)
+        self._witness = Witness(line.name, os.urandom(8).hex(), BOOT_CLOCK())
         self._wait = Wait("", "")
         self._obstacle = ""
         """An objection to a new cluster that the witness does not know; empty: there is none."""
@@ -124,6 +124,7 @@ class WaitingNode:
                     continue
                 self._obstacle = ""
                 survey = take_survey(self._file, trust)
+                self._witness.note_statuses(self._file, survey.statuses.values())
                 me = self._witness.answer(self._file, BOOT_CLOCK())
                 self._take(decide(self._file, me, survey, rejoin=self._line.rejoin), trust)
 
@@ -148,7 +149,7 @@ class WaitingNode:
             trust = None if security.mode == OFF else load_tls_config(files.directory)
         except CredentialsError as error:
             raise files.unusable(str(error)) from None
-        self._witness = Witness(self._line.name, os.urandom(8).hex(), BOOT_CLOCK())
+        self._witness.note_reopened_port(BOOT_CLOCK())
         rejector = Rejector(settings, security, self._log, self._reject)
         port.enter_context(
             waiting_port(setup.listen, self._line.data_dir, settings, rejector, self._log, self._explain)
@@ -157,7 +158,7 @@ class WaitingNode:
 
     def _reject(self, hello: Hello) -> Rejected:
         now, wait = BOOT_CLOCK(), self._wait
-        self._witness.note_hello(hello, now)
+        self._witness.note_hello(self._file, hello, now)
         rejected = Rejected(REJECT_WAITING, f"{self._line.name} has no data, and waits to join or form its cluster")
         if hello.node_id:
             # A member accepts only a short answer.

@@ -105,17 +105,39 @@ def test_the_ids_of_nodes_and_the_spelling_of_addresses_do_not_count():
     assert isinstance(step_of(1, Survey(waiting=empty(n3=answer(3, changed(FILE, nodes=nodes))))), Form)
 
 
+@pytest.mark.parametrize("name", ["test", ""])
 @pytest.mark.parametrize("dialed", [1, 2])
-def test_no_cluster_is_formed_while_a_member_outside_the_file_dials_a_node(dialed):
+def test_no_cluster_is_formed_while_a_member_outside_the_file_dials_a_node(dialed, name):
     witness = Witness(f"n{dialed}", "run", 0.0)
-    witness.note_hello(Hello(1, "living", node_id=5), 10.0)
-    witness.note_hello(Hello(1, "living"), 10.0 + CALL_SECONDS)
+    witness.note_hello(FILE, Hello(1, "living", node_id=5, cluster_name=name), 10.0)
+    witness.note_hello(FILE, Hello(1, "living", cluster_name="prod"), 10.0 + CALL_SECONDS)
 
     def step_at(now):
         return step_of(1, Survey(waiting=empty(**{f"n{dialed}": witness.answer(FILE, now)})))
 
     assert_waits(step_at(10.0 + CALL_SECONDS / 2), f"n{dialed} is being dialed", "living")
     assert isinstance(step_at(10.0 + CALL_SECONDS), Form)
+
+
+@pytest.mark.parametrize("later", [FILE, file_of(3, 1, 2), file_of(1, 2, 3, name="typo")])
+@pytest.mark.parametrize("first", [FILE, file_of(1, 2, 3, given_id="typo")])
+@pytest.mark.parametrize("is_dialed", [False, True])
+def test_a_process_that_has_seen_data_of_its_cluster_objects_whatever_its_file_says_later(is_dialed, first, later):
+    witness = Witness("n2", "run", 0.0)
+    if is_dialed:
+        witness.note_hello(first, Hello(1, "id", node_id=5, cluster_name="prod"), 1.0)
+    else:
+        witness.note_statuses(first, [status(1, [member(1)])])
+    witness.note_statuses(later, [])
+    survey = Survey(waiting=empty(later, n2=witness.answer(later, 1e9)))
+    for number in (1, 2, 3):
+        assert_waits(step_of(number, survey, later), "prod with the id id", "restart of n2 ends", "gives up that data")
+
+
+def test_data_of_a_cluster_with_another_name_leaves_no_objection():
+    witness = Witness("n2", "run", 0.0)
+    witness.note_statuses(FILE, [status(1, [member(1)], cluster_name="test")])
+    assert witness.answer(FILE, LISTEN_SECONDS).objection == ""
 
 
 @pytest.mark.parametrize("file", [file_of(1, 2, 3, given_id="x"), file_of(1), file_of(1, 2, observers=[2])])

@@ -10,9 +10,9 @@ import tomli_w
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.daemon.boot import survey, waiting
-from raftnode.daemon.boot.decision import Add
+from raftnode.daemon.boot.decision import Add, Survey
 from raftnode.daemon.boot.waiting import BootLine, WaitingNode
-from raftnode.daemon.boot.witness import Witness
+from raftnode.daemon.boot.witness import SAW_DATA, Witness
 from raftnode.daemon.log import LogWriter
 from raftnode.provisioning.format import has_data
 from raftnode.wire import client as wire
@@ -64,6 +64,34 @@ def test_a_node_objects_to_a_new_cluster_after_a_member_has_dialed_it(node):
     assert node._reject(CLIENT).waiting.objection == ""
     assert node._reject(Hello(PROTOCOL_VERSION, "living", node_id=5)).waiting is None
     assert "running cluster with the id living" in node._reject(CLIENT).waiting.objection
+
+
+class Paused(Exception):
+    """Ends `get_data()`."""
+
+
+def run_rounds(node, *between):
+    """Let the node wait. Call one function after each round, and end after one more round."""
+    steps, pause = iter(between), node._pause
+
+    def after_a_round(wait, seconds=0.0):
+        pause(wait, 0.0)
+        if (step := next(steps, None)) is None:
+            raise Paused
+        step()
+
+    node._pause = after_a_round
+    with pytest.raises(Paused):
+        node.get_data()
+
+
+def test_a_node_remembers_the_data_that_it_saw_when_it_reopens_its_port(node, cluster, address, tmp_path, monkeypatch):
+    surveys = iter([Survey({"m2:7001": cluster.status(2)}), Survey()])
+    monkeypatch.setattr(waiting, "take_survey", lambda file, trust: next(surveys))
+    moved = {"n1": cluster.nodes[1].address, "n4": f"127.0.0.1:{free_ports(1)[0]}"}
+    run_rounds(node, lambda: write_file(tmp_path, moved))
+    monkeypatch.setattr(waiting, "BOOT_CLOCK", lambda: 1e9)
+    assert node._reject(CLIENT).waiting.objection.startswith(SAW_DATA)
 
 
 def test_a_node_does_not_take_the_id_that_another_process_got_since_the_survey(node, cluster, address, tmp_path):

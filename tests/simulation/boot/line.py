@@ -55,7 +55,7 @@ class Line(Process):
         self._site, self._rules, self._supervisor, self._machine = site, rules, supervisor, machine
         self._rejoin = rejoin
         self._tasks = machine.tasks = Tasks(site.clock)
-        self._file = machine.file
+        self._file, machine.has_seen_data = machine.file, False
         self._witness = Witness(machine.name, f"{site.rng.getrandbits(64):x}", site.clock.now)
         self._obstacle = ""
         self._wait: Wait | None = None
@@ -110,7 +110,7 @@ class Line(Process):
 
     def _reject(self, hello: Hello) -> Waiting:
         now = self._site.clock.now
-        self._witness.note_hello(hello, now)
+        self._witness.note_hello(self._file, hello, now)
         answer = self._witness.answer(self._file, now)
         answer = replace(answer, objection="has data now" if self._has_data() else self._obstacle or answer.objection)
         self._rules.answered(self._machine, answer)
@@ -120,6 +120,8 @@ class Line(Process):
         site, machine = self._site, self._machine
         self._file, self._obstacle, began = machine.file, "", site.clock.now
         survey = await self._survey(self._file)
+        self._witness.note_statuses(self._file, survey.statuses.values())
+        machine.has_seen_data |= bool(survey.statuses)
         me = self._witness.answer(self._file, site.clock.now)
         self._rules.answered(machine, me)
         step = decision.decide(self._file, me, survey, rejoin=self._rejoin)

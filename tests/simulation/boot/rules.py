@@ -123,10 +123,13 @@ class Rules:
         self.histories: dict[str, History] = {}
 
     def answered(self, machine: Machine, answer: Waiting) -> None:
-        """A node that a member dials must object, even if it has restarted since then."""
+        """A node that a member dials must object, even if it has restarted since then. So must one that saw data."""
         if self._site.clock.now - machine.dialed_at < RECONNECT_MAX:
             assert answer.objection, f"{machine.name} agrees to a new cluster while a member dials it"
             self._site.happened["objects while dialed"] += 1
+        elif machine.has_seen_data:
+            assert answer.objection, f"{machine.name} agrees to a new cluster after it has seen data"
+            self._site.happened["objects after seeing data"] += 1
 
     def may_form(
         self, machine: Machine, file: ClusterFile, began: float, cluster_id: str, configuration: Configuration

@@ -57,6 +57,8 @@ class Machine:
         self.identity: NodeIdentity | None = None
         """That of its data directory; None: it has no data."""
         self.formatted_at = self.dialed_at = -math.inf
+        self.has_seen_data = False
+        """Whether a node with data has answered or dialed its last process while that waited."""
         self.tasks: Tasks | None = None
         """Those of its process; None: none runs."""
         self.node: Node | None = None
@@ -206,7 +208,9 @@ class FormedCluster(Cluster):
         target.dialed_at = self.clock.now
         if target.reject is not None:
             me = replica.address_book.identity
-            target.reject(Hello(PROTOCOL_VERSION, me.cluster_id, me.node_id, me.instance_id, peer))
+            hello = Hello(PROTOCOL_VERSION, me.cluster_id, me.node_id, me.instance_id, peer, cluster_name=CLUSTER_NAME)
+            target.has_seen_data = True
+            target.reject(hello)
         return target.node is not None and target.node is self.nodes.get(peer)
 
     def _is_blocked(self, frame: Frame) -> bool:

@@ -3,7 +3,8 @@
     python -m tests.simulation.boot --seed 7    prints the trace of a seed
 
 A cluster with a quorum must then become healthy: with --rejoin by itself, and otherwise after `member remove` for each
-lost disk. If no cluster has a quorum, the nodes must wait until the operator has wiped the rest, and then form one.
+lost disk. If no cluster has a quorum, the nodes must form one after the operator has wiped the rest, and restarted
+the waiting nodes that have seen data.
 """
 
 import itertools
@@ -258,6 +259,10 @@ class World:
         if chosen is not None:
             self.site.note("ends with a quorum", chosen.cluster_id)
             return chosen
+        for machine in self._machines.values():
+            if machine.reject is not None and machine.has_seen_data:
+                self.site.note("operator restarts a waiting node", machine.name)
+                self._kill(machine)
         deadline = self._clock.now + HEALING_SECONDS
         while not (formed := [history for history in histories if history.has_quorum()]):
             assert self._clock.now < deadline, "no node has data, but none forms a cluster"
