@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftctl.cluster.health import view_of
-from raftctl.cluster.split import SPLIT_ADVICE, describe_side, rival_leaders, split_headline
+from raftctl.cluster.split import SPLIT_ADVICE, describe_side, find_sides, rival_leaders, split_headline, split_problem
 from raftctl.cluster.waiting import advice_of, forming_problems, reason_of
 from raftctl.output.text import escape_text
 from raftnode import __version__
@@ -169,12 +169,19 @@ def _no_leader(error: client.NoLeader) -> NoLeaderError:
     )
 
 
+def sides_among_endpoints(error: BaseException | None) -> tuple[NodeStatus, ...]:
+    """Return a node of each cluster with the expected one's name, if an error says that the endpoints show several."""
+    if not isinstance(error, client.WrongCluster):
+        return ()
+    name = next((status.cluster_name for status in error.statuses if status.cluster_id == error.expected), None)
+    return () if name is None else find_sides(error.statuses, name)
+
+
 def rivals_among_endpoints(error: BaseException | None) -> tuple[NodeStatus, ...]:
     """Return the leaders of clusters with one name, if an error says that the endpoints belong to these."""
-    if not isinstance(error, client.WrongCluster) or not error.is_mixed:
-        return ()
-    name = next(name for name, cluster_id in error.found if cluster_id == error.expected)
-    return rival_leaders(error.statuses, name)
+    sides = sides_among_endpoints(error)
+    is_mixed = isinstance(error, client.WrongCluster) and error.is_mixed
+    return rival_leaders(sides, sides[0].cluster_name) if sides and is_mixed else ()
 
 
 def _wrong_cluster(error: client.WrongCluster) -> UsageError:
@@ -183,6 +190,8 @@ def _wrong_cluster(error: client.WrongCluster) -> UsageError:
         choose = f"unless that is intended, {SPLIT_ADVICE}; to ask one of them, pass --cluster-id"
         return UsageError(what, "; ".join(map(describe_side, rivals)), choose)
     told = "; ".join(f"{name} ({id_}) at {', '.join(addresses)}" for (name, id_), addresses in error.found.items())
+    if sides := sides_among_endpoints(error):
+        told += f"; {split_problem(sides).fact}"
     advice = advise("use the endpoints of only one cluster; see where they come from", "config explain")
     if error.is_mixed:
         # A node of another cluster may use a member's address. The doctor finds it if it knows the right cluster.

@@ -15,7 +15,7 @@ from raftctl.cluster.problems import (
     replaced_problems,
     snapshot_problem,
 )
-from raftctl.cluster.split import rival_leaders, split_problem
+from raftctl.cluster.split import find_sides, rival_leaders, split_problem
 from raftctl.cluster.view import (
     CUT_OFF,
     DOWN,
@@ -139,9 +139,12 @@ def build_view(
         health, problems = "no-quorum", tuple(_cut_off_problems(alone, members, quorum, silent, found))
     else:
         health, problems = _judge(leader, members, up, quorum, silent, found)
-    if rivals := rival_leaders([*statuses, *others], source.cluster_name):
+    sides = find_sides([*statuses, *others], source.cluster_name)
+    if rivals := rival_leaders(sides, source.cluster_name):
         # The other problems are effects of this one, and their advice would give up one of the clusters.
-        health, problems = "degraded" if health == HEALTHY else health, (split_problem(rivals),)
+        health, problems = "degraded" if health == HEALTHY else health, (split_problem(sides),)
+    elif sides and health != HEALTHY:
+        problems = (split_problem(sides), *problems)
     return View(
         source.cluster_id,
         source.cluster_name,
@@ -156,6 +159,7 @@ def build_view(
         problems,
         rivals,
         _waiting_outside(members, silent.waiting),
+        sides,
     )
 
 

@@ -61,7 +61,7 @@ def status_report(view: View, failures: Mapping[str, str]) -> Report:
             **view.record(),
             "unanswered": [{"endpoint": a, "reason": r} for a, r in sorted(failures.items())],
             "waiting": [{"endpoint": address, **waiting_record(node)} for address, node in view.waiting.items()],
-            "clusters": [side_record(leader) for leader in view.rivals],
+            "clusters": [side_record(side) for side in view.sides],
         },
         title=headline(view),
         columns=STATUS_COLUMNS,

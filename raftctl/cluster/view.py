@@ -7,6 +7,7 @@ from raftctl.cluster.certificates import tls_record
 from raftctl.cluster.problems import (
     Problem,
 )
+from raftctl.cluster.split import SPLIT
 from raftctl.cluster.waiting import waiting_record
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NotFound, UsageError
@@ -160,6 +161,8 @@ class View(NamedTuple):
     """The leaders of the clusters that have this name, if there are several. That is then the only problem."""
     waiting: Mapping[str, Waiting] = {}
     """The nodes without data that wait at other addresses than the members', by address."""
+    sides: tuple[NodeStatus, ...] = ()
+    """One node of each cluster that has this name, if there are several. Without `rivals`, this one may be healthy."""
 
     @property
     def is_embedded(self) -> bool:
@@ -191,7 +194,8 @@ class View(NamedTuple):
         missing = " or ".join(m.name for m in voters if not m.up and m.state != FOREIGN)
         silent = [problem.text for problem in self.problems if problem.code == "election.silent"]
         begins = f"a new cluster elects its first leader when {self.quorum} of its {self.voters} voters are running"
-        return (f"{begins}{': start ' * bool(missing)}{missing}", *(["; ".join(silent)] if silent else []))
+        split = [problem.text for problem in self.problems if problem.code == SPLIT]
+        return (f"{begins}{': start ' * bool(missing)}{missing}", *(["; ".join(silent)] if silent else []), *split)
 
     @property
     def is_new(self) -> bool:

@@ -5,14 +5,16 @@ Each kind of finding is one function in `CHECKS`, which derives it from the fact
 
 import time
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from itertools import chain
 from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.errors import rivals_among_endpoints
+from raftctl.cluster.errors import rivals_among_endpoints, sides_among_endpoints
 from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
 from raftctl.cluster.health import build_view
+from raftctl.cluster.split import find_sides
 from raftctl.cluster.view import HEALTHY, View
 from raftctl.diagnosis import backups, damage, event_checks, gateways, members, nodes, settings, votes
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, worst
@@ -28,11 +30,13 @@ from raftnode.cli_common.errors import (
 )
 from raftnode.cli_common.text import printable
 from raftnode.client.errors import ConnectionDenied, NotAllowed, WrongCluster
+from raftnode.wire.client import NodeStatus
 from raftnode.wire.counted import counted
 
 Check = Callable[[Facts], Iterator[Finding]]
 
 HEALTH: Final[tuple[Check, ...]] = (
+    votes.find_two_clusters,
     members.member_findings,
     members.cluster_findings,
     members.find_awaited_voters,
@@ -45,7 +49,6 @@ HEALTH: Final[tuple[Check, ...]] = (
 
 CHECKS: Final[tuple[Check, ...]] = (
     votes.find_replaced_cluster,
-    votes.find_two_clusters,
     votes.find_twins,
     members.find_moved_members,
     nodes.find_slow_disks,
@@ -80,7 +83,7 @@ CHECKS: Final[tuple[Check, ...]] = (
 """All checks. Equally urgent findings are shown in this order, so that causes come before their effects."""
 
 SPLIT_CHECKS: Final[tuple[Check, ...]] = (votes.find_replaced_cluster, votes.find_two_clusters)
-"""The only checks if two clusters have one name. The others would advise giving up the nodes of one of them."""
+"""The only checks if two clusters with one name have leaders. The other findings are only effects of that."""
 
 
 def diagnose(facts: Facts, checks: Sequence[Check] = CHECKS) -> list[Finding]:
@@ -156,13 +159,18 @@ def ask_cluster(ctx: CommandContext, examine: Callable[["Cluster"], Facts]) -> F
     Other commands refuse such endpoints, because they could ask the wrong cluster. Here, that is a finding.
     """
     endpoints: Sequence[str] = ()
+    sides: tuple[NodeStatus, ...] = ()
     while True:
         try:
             with ctx.cluster(endpoints) as cluster:
-                return examine(cluster)
+                facts = examine(cluster)
+            # The endpoints that were left out may be the only ones of the other side.
+            sides = find_sides([*facts.view.sides, *sides], facts.view.name)
+            return replace(facts, view=facts.view._replace(sides=sides))
         except CommandError as error:
+            sides = sides_among_endpoints(error.__cause__) or sides
             if rivals := rivals_among_endpoints(error.__cause__):
-                return Facts(time.time(), build_view(rivals[:1], others=rivals[1:]))
+                return Facts(time.time(), build_view(rivals[:1], others=sides))
             asked = endpoints or ctx.source.endpoints
             own = _own_endpoints(asked, error.__cause__)
             if not own or len(own) == len(asked):

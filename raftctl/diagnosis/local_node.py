@@ -16,6 +16,7 @@ from typing import Final
 from raftctl.cluster.fetch import NodeReport
 from raftctl.cluster.health import build_view
 from raftctl.cluster.problems import COPIED, COPY_ADVICE, HEARD_MS, describe_copies, hosts_of
+from raftctl.cluster.split import describe_side, find_sides, split_headline
 from raftctl.diagnosis import nodes, settings
 from raftctl.diagnosis.damage import find_damaged_files
 from raftctl.diagnosis.findings import (
@@ -30,6 +31,7 @@ from raftctl.diagnosis.findings import (
 from raftctl.diagnosis.members import member_findings
 from raftctl.diagnosis.node_directory import NodeDirectory, NodeProcess, read_settings
 from raftctl.diagnosis.remedies import Manual, Target, find_remedies
+from raftctl.diagnosis.votes import two_clusters
 from raftctl.local.cluster_files import is_of_this_machine
 from raftctl.local.credentials import load_credentials
 from raftctl.recovery.survivors import voters_of
@@ -52,6 +54,7 @@ from raftnode.wire.details import NodeDetails, decode_details
 from raftnode.wire.frame import FrameError
 from raftnode.wire.hello import (
     DISTRUST,
+    REJECT_CLUSTER,
     REJECT_DENIED,
     REJECT_INSTANCE,
     REJECT_REMOVED,
@@ -100,6 +103,8 @@ class RunningNode:
     """The hosts of two processes that run as this node because its data directory was copied; empty: only one runs."""
     leader: NodeStatus | None = None
     """The leader's status, which shows whether the node stores entries; None: this node leads, or none answered."""
+    foreign: Sequence[NodeStatus] = ()
+    """The statuses of the other clusters' nodes that refuse it at its members' addresses."""
 
     @property
     def is_in_touch(self) -> bool:
@@ -154,6 +159,9 @@ def ask_running_node(directory: NodeDirectory) -> RunningNode | None:
         found = RunningNode(address, known, status, details, credentials=credentials, others=others)
         if found.is_in_touch or not wait_limit.pause(POLL_S):
             break
+    refusing = [m.address for m in others if dial_refusal(status, m.id) == REJECT_CLUSTER]
+    foreign = ask_all(refusing, GetStatus(0), Deadline(ASK_S), trust=trust).answers
+    found = replace(found, foreign=[answer.status for answer in foreign.values()])
     if found.is_in_touch and status.role != "leader":
         there = ask_all([status.leader_address], GetStatus(0, probe=True), Deadline(ASK_S), trust=trust)
         answer = there.answers.get(status.leader_address)
@@ -288,6 +296,8 @@ def diagnose_running(directory: NodeDirectory, node: RunningNode) -> Iterator[Fi
         yield Finding(
             Severity.CRITICAL, COPIED, status.node_name, text, _ask_all_command(node), evidence=(COPY_ADVICE,)
         )
+    if sides := find_sides([node.leader or status, *node.foreign], status.cluster_name):
+        yield two_clusters(Severity.CRITICAL, sides)
     refused = list(_refusals(process, node, status))
     yield from refused
     if refused:
@@ -316,10 +326,13 @@ def address_taken(directory: NodeDirectory, occupant: RunningNode) -> Finding:
     if status.cluster_id != content.cluster_id:
         whose = f"another cluster ({status.cluster_name}, {status.cluster_id})"
     text = f"{name} cannot start: {status.node_name} of {whose} runs at {occupant.address}"
-    evidence = (
+    evidence: tuple[str, ...] = (
         f"if that node has replaced this one, as after a recovery, never start a node on {content.data_dir} again",
         f"otherwise stop that node, or set node.listen in {data_files.SETTINGS}",
     )
+    if status.cluster_id != content.cluster_id and status.cluster_name == content.cluster_name:
+        here = f"{content.data_dir} has the data of cluster id {content.cluster_id}"
+        evidence = (f"{split_headline([status])}: {describe_side(status)}; {here}", *evidence)
     look = raftctl("status -e", occupant.address, *_with(occupant))
     return Finding(Severity.CRITICAL, "address.taken", name, text, look, evidence=evidence)
 

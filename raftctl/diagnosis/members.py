@@ -30,6 +30,7 @@ from raftnode.cli_common.advice import advise, advise_shell, raftctl
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.values import rfc3339
+from raftnode.wire import legacy
 from raftnode.wire.address import parse_address, parse_member_address, same_address
 from raftnode.wire.client import NodeStatus
 
@@ -302,6 +303,11 @@ def _foreign_node(facts: Facts, member: Member) -> Iterator[str]:
     elif facts.view.voters_up >= facts.view.quorum:
         if other != own:
             yield f"if it is not running on {own}, just stop it, and start {name}: its data may be intact"
+        if _is_namesake(facts, member):
+            choice = f"only if you choose this one of the two clusters ({facts.view.cluster_id})"
+            yield f"{choice}, save that node's data, and give it up: " + _rebuild(facts, member).command
+            yield from _join_again(facts, member)
+            return
         away = move_away(Path(own))
         yield advise_shell(f"to bring {name} back, first stop that node and move its data away, on its machine", away)
         yield from _join_again(facts, member)[1:]
@@ -370,6 +376,14 @@ def _is_displaced(facts: Facts, member: Member) -> bool:
     return facts.view.voters_up >= facts.view.quorum and own != UNKNOWN_DIR and other not in ("", own)
 
 
+def _is_namesake(facts: Facts, member: Member) -> bool:
+    """Return whether the other cluster at the member's address has this one's name, and so may have the real data."""
+    if member.foreign_id:
+        return any(side.cluster_id == member.foreign_id for side in facts.view.sides)
+    # Without that node's status, as in a bundle, only its refusal has the name.
+    return legacy.refusing_cluster(facts.failures.get(member.address, "")) == facts.view.name
+
+
 def _is_taken(facts: Facts, member: Member) -> bool:
     """Return whether another program listens at the member's address, so that the node itself does not run."""
     process, address = facts.processes.get(member.name), member.address
@@ -436,14 +450,16 @@ def _save_the_rest(facts: Facts) -> Step:
 
 
 def _replace_foreign(facts: Facts, member: Member) -> Step:
-    """Without a majority, the node that was asked may itself be of the wrong cluster, so no data may be moved away."""
+    """Give up the other node only if this cluster has a majority and another name. Otherwise either may be wrong."""
     if _is_displaced(facts, member):
         return _find_listener(facts, member)
-    return (_replace if facts.view.voters_up >= facts.view.quorum else _ask_who_is_there)(facts, member)
+    if facts.view.voters_up < facts.view.quorum or _is_namesake(facts, member):
+        return _ask_who_is_there(facts, member)
+    return _replace(facts, member)
 
 
-def _ask_the_others(facts: Facts, member: Member) -> Step:
-    """Ask the cluster of the other machines how to bring this member back."""
+def ask_other_cluster(facts: Facts) -> Step:
+    """Ask the cluster of the other machines how to bring this cluster's nodes back."""
     return Step(raftctl("doctor", *foreign_options([m for m in facts.view.members if m.state == FOREIGN])))
 
 
@@ -556,7 +572,7 @@ def _look_at_events(facts: Facts, member: Member) -> Step:
 
 _WAYS: Final[Mapping[str, Callable[[Facts, Member], Step]]] = {
     "cut-off": _check_network,
-    "other-cluster": _ask_the_others,
+    "other-cluster": lambda facts, _: ask_other_cluster(facts),
     "foreign": _replace_foreign,
     "rejected": _replace,
     "lost-log": _replace,

@@ -1,14 +1,17 @@
 """Checks the number of voters, how many failures the cluster tolerates, and whether voters share a machine."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from raftctl.cluster.problems import COPIED, COPY_ADVICE
-from raftctl.cluster.split import SPLIT, SPLIT_ADVICE, describe_side, split_headline
+from raftctl.cluster.split import SPLIT, describe_side, split_advice, split_headline
+from raftctl.cluster.view import HEALTHY, OTHER_CLUSTER
 from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, renew_before_joining
+from raftctl.diagnosis.members import ask_other_cluster
 from raftctl.diagnosis.remedies import Target
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.config.cluster_file import join_command, move_away
+from raftnode.wire.client import NodeStatus
 
 
 def find_missing_votes(facts: Facts) -> Iterator[Finding]:
@@ -100,10 +103,21 @@ def find_twins(facts: Facts) -> Iterator[Finding]:
 
 
 def find_two_clusters(facts: Facts) -> Iterator[Finding]:
-    """Clusters with one name that each have a leader. Only their operator knows which data matters."""
-    if rivals := facts.view.rivals:
-        evidence = (*map(describe_side, rivals), SPLIT_ADVICE)
-        yield Finding(Severity.CRITICAL, SPLIT, "", split_headline(rivals), MANUAL, evidence=evidence)
+    """Clusters with one name. This is only a warning if the other cluster has no effect on this one."""
+    view = facts.view
+    if not view.sides:
+        return
+    finding = two_clusters(Severity.WARNING if view.health == HEALTHY else Severity.CRITICAL, view.sides)
+    if any(problem.code == OTHER_CLUSTER for problem in view.problems):
+        # The other side has most of the machines, and so more to report.
+        finding = finding.with_step(ask_other_cluster(facts))
+    yield finding
+
+
+def two_clusters(severity: Severity, sides: Sequence[NodeStatus]) -> Finding:
+    """Return the finding that shows each of the clusters with one name."""
+    evidence = (*map(describe_side, sides), split_advice(sides))
+    return Finding(severity, SPLIT, "", split_headline(sides), MANUAL, evidence=evidence)
 
 
 def find_replaced_cluster(facts: Facts) -> Iterator[Finding]:

@@ -57,6 +57,12 @@ def dial_code(reason: str) -> str:
     return reason.partition(": ")[0]
 
 
+def refusing_cluster(reason: str) -> str:
+    """Return the name of the cluster that refuses a connection for another one; empty for other reasons."""
+    found = re.search(r"this is cluster \S+ \((.*)\), not cluster ", reason)
+    return found[1] if found else ""
+
+
 def wanted_id(reason: str) -> int:
     """Return `wanted_id` of a node.refused event; 0 if the right node answered."""
     found = re.search(r"(?:, not|answers at the address of) node (\d+)$", reason)

@@ -329,10 +329,10 @@ class FakeCluster:
         if self.leader == node_id:
             self.leader = 0
 
-    def format_wrongly(self, node_id: int, cluster_id: str = "beef") -> FakeNode:
+    def format_wrongly(self, node_id: int, cluster_id: str = "beef", name: str = "demo") -> FakeNode:
         """Replace a node by one that was formatted with another cluster id and the same members. Nobody leads there."""
         self.stop(node_id)
-        status = make_status(node_id, self.members, cluster_id=cluster_id, role="candidate")
+        status = make_status(node_id, self.members, cluster_id=cluster_id, cluster_name=name, role="candidate")
 
         def answer(request: Any) -> Reply:
             if isinstance(request, wire.GetStatus):

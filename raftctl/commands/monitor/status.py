@@ -14,8 +14,9 @@ from raftctl.cluster.gateway_summary import gateways_of, with_gateways
 from raftctl.cluster.health import view_of
 from raftctl.cluster.problems import Problem
 from raftctl.cluster.quota import quota_problems
+from raftctl.cluster.split import split_problem
 from raftctl.cluster.status_report import status_report
-from raftctl.cluster.view import DOWN, View
+from raftctl.cluster.view import DOWN, HEALTHY, View
 from raftctl.cluster.waiting import outsider_problems
 from raftctl.output.output import note
 from raftctl.output.report import Report
@@ -87,7 +88,8 @@ def status(
     string. See STATUS REQUESTS in raftnode-protocol(7).
 
     `waiting` lists the nodes without data that are not members, with their `reason` and `advice`. `clusters` is empty
-    unless several clusters have this name; it then has the `members` and the `last_log_index` of each.
+    unless several clusters have this name; it then has the `members` and the `last_log_index` of each, from the node at
+    `address`. `leader` is null if that node does not lead.
 
     Example: raftctl status --watch=5s
     """
@@ -125,6 +127,8 @@ def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emi
         differing = access_problem(statuses, present_access(ctx.authority))
         if view.reasons or differing:
             _explain(ctx, view, differing)
+        if view.sides and view.health == HEALTHY:
+            note("warning: " + split_problem(view.sides).text)
         for problem in (*outsider_problems(view.waiting), *quota_problems(view)):
             ctx.note("warning: " + problem.text)
         if warning := inherited_problem(statuses):

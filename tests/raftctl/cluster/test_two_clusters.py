@@ -8,8 +8,10 @@ import pytest
 from msgspec.structs import replace
 
 from raftctl.cluster.health import build_view
+from raftctl.diagnosis.diagnose import HEALTH, diagnose
+from raftctl.diagnosis.findings import Facts
 from raftnode.wire.client import GetStatus, MemberStatus, NodeStatus, StatusResult
-from tests.raftctl.conftest import Cli
+from tests.raftctl.conftest import Cli, Outcome
 from tests.support.fake_node import CLUSTER_ID, FakeCluster, Reply, make_status
 
 
@@ -96,3 +98,65 @@ def test_a_deposed_leader_is_not_a_second_cluster(old: NodeStatus) -> None:
 def test_a_cluster_with_another_name_is_not_a_second_one() -> None:
     other = leading(2, 1, {2: "up"}, cluster_id="beef", cluster_name="test")
     assert "two clusters" not in " ".join(build_view([leading(1, 4, {1: "up"}), other]).reasons)
+
+
+def ask(cli: Cli, nodes: FakeCluster, command: str, *asked: int) -> Outcome:
+    return cli(command, "-e", ",".join(nodes.nodes[node].address for node in asked))
+
+
+def shows_both(got: Outcome) -> bool:
+    said = " ".join((got.out + got.err).split())
+    return all(text in said for text in ("two clusters have the name", "(cluster id beef)", f"id {CLUSTER_ID})"))
+
+
+@pytest.mark.parametrize("leader", [3, 0])
+@pytest.mark.parametrize("command", ["status", "doctor", "cluster health", "cluster health --check"])
+def test_both_sides_are_shown_without_two_leaders(cli: Cli, command: str, leader: int) -> None:
+    with FakeCluster(leader=leader) as nodes:
+        nodes.format_wrongly(1)
+        for option, *asked in (("", 1, 2, 3), ("", 1), ("", 2), ("beef", 1, 2, 3), (CLUSTER_ID, 1, 2, 3)):
+            got = ask(cli, nodes, f"{command} --cluster-id {option}" if option else command, *asked)
+            assert "two clusters have the name demo" in got.out + got.err, (option, asked)
+            assert "--check" in command or shows_both(got), (option, asked)
+
+
+def test_giving_up_a_node_of_the_other_side_depends_on_the_operators_choice(cli: Cli, nodes: FakeCluster) -> None:
+    """It may have the real data. The steps stay, because it may also be an old node that returns after a restore."""
+    address = nodes.format_wrongly(1).address
+    two, member, *_ = cli("doctor -o json -e", nodes.endpoints).json["findings"]
+    assert [(each["code"], each["severity"]) for each in (two, member)] == [
+        ("cluster.split", "critical"),
+        ("voter.foreign", "critical"),
+    ]
+    assert member["next"] == f"raftctl status -e {address} --cluster-id beef"
+    before, _, steps = " ".join(member["evidence"]).partition("only if you choose")
+    for command in ("member remove n1", "mv -t", "raftnode join"):
+        assert (command in before, command in steps) == (False, True)
+
+
+def test_a_bundle_does_not_give_up_that_node_either() -> None:
+    """A bundle has only the refusal of the other cluster's node."""
+    leader = leading(1, 4, {1: "up", 2: "up", 3: "down"})
+    refusals = {"10.0.0.3:1": f"another cluster answers there: this is cluster beef (demo), not cluster {CLUSTER_ID}"}
+    found = diagnose(Facts(0, build_view([leader], foreign=refusals), failures=refusals), HEALTH)[0]
+    assert (found.code, found.next) == ("voter.foreign", "raftctl status -e 10.0.0.3:1")
+
+
+def test_programs_get_a_side_without_a_leader(cli: Cli, nodes: FakeCluster) -> None:
+    nodes.format_wrongly(1)
+    got = cli("status -o json -e", nodes.endpoints).json
+    assert {side["id"]: side["leader"] for side in got["clusters"]} == {"beef": None, CLUSTER_ID: "n3"}
+    assert (got["health"], got["voters_up"]) == ("degraded", 2)
+
+
+def test_an_old_node_outside_the_members_leaves_the_cluster_healthy(cli: Cli, nodes: FakeCluster) -> None:
+    """After a restore on other machines, the endpoints may still have its address."""
+    with FakeCluster(1, leader=0, cluster_id="beef") as old:
+        old.name = nodes.name
+        both = f"-e {nodes.endpoints},{old.endpoints}"
+        assert cli(f"cluster health {both} --cluster-id {CLUSTER_ID}").code == 0
+        for command, code in ((f"status --cluster-id {CLUSTER_ID}", 0), ("status", 2), ("doctor", 3)):
+            got = cli(f"{command} {both}")
+            assert (got.code, shows_both(got)) == (code, True), command
+        first = cli(f"doctor -o json {both}").json["findings"][0]
+        assert (first["code"], first["severity"]) == ("cluster.split", "warning")

@@ -1009,7 +1009,7 @@ def test_the_command_for_another_cluster_has_its_id(cli: Cli, well: FakeCluster)
 
 def test_a_member_with_data_of_another_cluster_comes_back_without_it(cli: Cli, well: FakeCluster) -> None:
     """To start the same data again would change nothing."""
-    address = well.format_wrongly(3).address
+    address = well.format_wrongly(3, name="test").address
     out = cli("doctor").out
     data_dir = "/var/lib/raftnode"
     steps = (

@@ -17,11 +17,11 @@ from raftctl.diagnosis.node_directory import read_node_directory
 from raftnode.config import data_files
 from raftnode.storage.data_dir import read_identity
 from raftnode.wire import client as wire
-from raftnode.wire.hello import REJECT_DENIED, REJECT_INSTANCE, REJECT_TLS_CA
+from raftnode.wire.hello import REJECT_CLUSTER, REJECT_DENIED, REJECT_INSTANCE, REJECT_TLS_CA
 from tests.raftctl.conftest import Cli, Outcome
 from tests.raftctl.data_dirs import flip, make_data_dir
 from tests.support.certificates import authority
-from tests.support.fake_node import CLUSTER_ID, FakeNode, make_status
+from tests.support.fake_node import CLUSTER_ID, FakeCluster, FakeNode, make_status
 
 GONE = "127.0.0.1:1"
 """Nothing listens there."""
@@ -255,6 +255,17 @@ def test_a_node_that_has_the_address_of_an_old_directory_is_not_to_be_stopped(cl
     assert (found["code"], found["next"]) == ("address.taken", f"raftctl status -e {old.node.address}")
     assert "n1 of another cluster (demo, beef) runs at " in found["text"]
     assert not any("raftnode run" in line for line in found["evidence"])
+    assert found["evidence"][0].startswith("two clusters have the name demo")
+
+
+@pytest.mark.parametrize(("name", "code"), [("demo", "cluster.split"), ("test", "node.refused")])
+def test_a_node_that_a_cluster_of_its_name_refuses_shows_both(cli: Cli, here: Here, name: str, code: str) -> None:
+    with FakeCluster(1, cluster_id="beef") as other:
+        other.name = name
+        here.others[0] = other.endpoints
+        here.fields = {"cannot_dial": {2: "this is cluster beef"}, "cannot_dial_codes": {2: REJECT_CLUSTER}}
+        done, found = examine(cli, here)
+    assert (found["code"], done.json["findings"][-1]["code"]) == (code, "node.refused")
 
 
 def test_a_node_whose_disk_is_full_says_so(cli: Cli, here: Here) -> None:
