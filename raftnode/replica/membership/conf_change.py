@@ -14,7 +14,7 @@ from raftnode.core.membership import ConfChange, Configuration, apply_changes
 from raftnode.core.status import PeerStatus, RaftStatus
 from raftnode.core.types import NodeId
 from raftnode.replica.membership.address_book import address_reason, drain_reason, member_context
-from raftnode.replica.membership.write_gate import awaited_voters, with_awaited_voters
+from raftnode.replica.membership.write_gate import awaited_voters, recorded_voters, with_awaited_voters
 from raftnode.wire.address import normal_address, parse_member_address, parse_node_name
 from raftnode.wire.client import MemberAction, MemberOperation, MemberStatus
 from raftnode.wire.codes import Refusal
@@ -118,8 +118,8 @@ def plan_change(
         for operation in operations
         if (change := _change(operation, configuration, status, up, roll, force=force or caught_up)) is not None
     ]
-    if changes and (awaited := awaited_voters(configuration)):
-        changes = with_awaited_voters(configuration, changes, awaited)
+    if changes and recorded_voters(configuration):
+        changes = with_awaited_voters(configuration, changes, awaited_voters(configuration))
     target = apply_changes(configuration, changes) if changes else configuration
     if not accept_quorum_loss and (
         reason := drain_reason(configuration, target, up) or address_reason(configuration, target, up, status.node_id)

@@ -24,10 +24,20 @@ REVIEW_SECONDS: Final = 1.0
 """How often a leader with a closed gate reads its cluster file."""
 
 
-def awaited_voters(configuration: Configuration) -> tuple[str, ...]:
-    """Return the names of the nodes that must get a vote before the first write."""
+def recorded_voters(configuration: Configuration) -> tuple[str, ...]:
+    """Return the list in the members' contexts. A leader of 0.6.0 gives a node its vote, but leaves its name there."""
     lists = (member_context(configuration, voter).awaited_voters for voter in configuration.voters)
     return max(lists, key=len, default=())
+
+
+def awaited_voters(configuration: Configuration) -> tuple[str, ...]:
+    """Return the names of the nodes that must get a vote before the first write."""
+    return _without_vote(configuration, recorded_voters(configuration))
+
+
+def _without_vote(configuration: Configuration, names: Iterable[str]) -> tuple[str, ...]:
+    voters = {member_context(configuration, voter).name for voter in configuration.voters}
+    return tuple(name for name in names if name not in voters)
 
 
 def with_awaited_voters(
@@ -38,8 +48,7 @@ def with_awaited_voters(
     Raises ProposalRejected if the changes are invalid.
     """
     target = apply_changes(configuration, changes) if changes else configuration
-    voters = {member_context(target, voter).name for voter in target.voters}
-    remaining = tuple(name for name in awaited if name not in voters)
+    remaining = _without_vote(target, awaited)
     by_member = {change.peer: change for change in changes}
     for member in (*target.voters, *target.learners, *target.learners_next, *target.observers):
         known = member_context(target, member)
@@ -69,17 +78,20 @@ class WriteGate(Component):
     def members_changed(self) -> None:
         """Follow the core's configuration."""
         self.awaited = awaited_voters(self._node.configuration)
-        if self.awaited:
+        if recorded_voters(self._node.configuration):
             self._timer.set(self._clock() + REVIEW_SECONDS)
 
     def _review(self, now: float) -> None:
         configuration = self._node.configuration
-        if not (awaited := awaited_voters(configuration)):
+        if not (awaited := recorded_voters(configuration)):
             return
         self._timer.set(now + REVIEW_SECONDS)
-        if self._node.role is not NodeRole.LEADER or (listed := self._process.listed_voters()) is None:
+        if self._node.role is not NodeRole.LEADER:
             return
-        if changes := with_awaited_voters(configuration, (), (name for name in awaited if name in listed)):
+        if (listed := self._process.listed_voters()) is not None:
+            awaited = tuple(name for name in awaited if name in listed)
+        # This also drops the names of voters. Otherwise their removal would close the gate again.
+        if changes := with_awaited_voters(configuration, (), awaited):
             try:
                 self._node.propose_conf_change(changes, time_ms=self._time_ms())
             except ProposalRejected as error:
