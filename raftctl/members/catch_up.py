@@ -152,14 +152,23 @@ def check_foreign_node(view: View, address: str, trust: "TlsConfig | None", memb
 
 
 def change_when_caught_up(
-    change: MemberChange, view: View, member: Member, again: str, *, added: bool, data_dir: Path | None = None
-) -> bool:
-    """Make a change that gives a learner a vote, once it has caught up. Return whether this changed anything.
+    change_for: Callable[[Member], MemberChange],
+    view: View,
+    member: Member,
+    again: str,
+    *,
+    added: bool,
+    data_dir: Path | None = None,
+) -> tuple[Member, bool]:
+    """Make the change that gives a learner a vote, once it has caught up. Return the member, and whether it changed.
+
+    The member may have a new id by then, because the boot line can replace a learner that has never had data.
 
     The leader itself waits, for SLICE_S at a time. In between, this checks the member's progress, and that it is still
     a member. A node of 0.1.0 refuses at once, so this polls it. `added`: this command made it a member, so raftnode
     join has not run yet. `again` is the command to continue, for errors and interruptions. `data_dir` is the member's.
     """
+    change, first_id = change_for(member), member.id
     ctx, cluster, name = change.ctx, change.cluster, member.name
     report = ctx.progress()
     lost: UnknownOutcomeError | None = None
@@ -184,7 +193,8 @@ def change_when_caught_up(
             slice_ = Deadline(max(0.0, min(SLICE_S, cluster.deadline.remaining() - ANSWER_MARGIN_S)))
             try:
                 if member.promotable or slice_.seconds:
-                    return change.propose(slice_.seconds).changed or lost is not None
+                    changed = change.propose(slice_.seconds).changed
+                    return member, changed or lost is not None or member.id != first_id
             except UnknownOutcomeError as error:
                 lost = error
             except (NotCaughtUpError, NotFound, NoLeaderError, Unreachable):
@@ -199,12 +209,13 @@ def change_when_caught_up(
             if found is None:
                 continue
             view, member = found
+            change = change_for(member)
             if not member.up and not hinted:
                 # Not before the first status: the node may have been started a moment ago.
                 ctx.note(*start_hint(ctx, view, name, member.address, data_dir, added=False))
                 hinted = True
             if lost is not None and change.was_made(view):
-                return True
+                return member, True
         if lost is not None:
             change.fail_unknown(lost)
         why = f"last known: {known}"
@@ -249,16 +260,16 @@ def access_explained(
 
 
 def _look_again(cluster: Cluster, member: Member) -> tuple[View, Member] | None:
-    """Return the leader's view, and the member in it; None if no leader answers.
+    """Return the leader's view, and in it the member or its successor; None if no leader answers.
 
-    Raises ConflictError if it is no longer a member.
+    Raises ConflictError if there is neither. A successor has the same name and address.
     """
     try:
         view = as_leader_sees(cluster)
     except (NoLeaderError, Unreachable):
         return None
     for found in view.members:
-        if found.id == member.id:
+        if found.id == member.id or (found.name == member.name and same_address(found.address, member.address)):
             return view, found
     raise _removed(f"{member.name} was removed while it was catching up")
 

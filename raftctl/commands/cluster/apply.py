@@ -4,6 +4,7 @@ A step begins when every member that is up has seen the previous one.
 """
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Annotated, Any
 
 from raftctl.cli.command import Opt, command
@@ -298,15 +299,16 @@ def _take(ctx: CommandContext, cluster: Cluster, file: ClusterFile, view: View, 
         wait_for_new_leader(ctx, cluster, leader_id, term, member.name)
     elif step.action is Action.UPDATE:
         _move(ctx, cluster, view, member, step.address)
+    elif step.action is Action.PROMOTE:
+        promotion = partial(change_of, ctx, cluster, action=MemberAction.PROMOTE)
+        directory = data_dir_of(file, by_member_name(file.nodes, view)[member.name])
+        member, _ = change_when_caught_up(promotion, view, member, ctx.command_line(), added=False, data_dir=directory)
+        promotion(member).wait_everywhere()
     else:
         change = change_of(ctx, cluster, member, MemberAction(step.action.value))
         if step.action is Action.REMOVE:
             change.is_wanted(removal_question(view, member), yes=yes, dry_run=False)
-        if step.action is Action.PROMOTE:
-            directory = data_dir_of(file, by_member_name(file.nodes, view)[member.name])
-            change_when_caught_up(change, view, member, ctx.command_line(), added=False, data_dir=directory)
-        else:
-            change.make(view)
+        change.make(view)
         change.wait_everywhere()
 
 

@@ -86,6 +86,9 @@ def add(
             what = f"the addition of {name} as {with_article(kind)}"
             return MemberChange(ctx, cluster, "member.add", name, what, [operation], is_made, waits=votes)
 
+        def promotion(new: Member) -> MemberChange:
+            return change(MemberOperation(MemberAction.PROMOTE, node_id=new.id))
+
         if dry_run:
             if member is not None and member.kind == "learner" and votes:
                 operation = MemberOperation(MemberAction.PROMOTE, node_id=member.id)
@@ -100,10 +103,11 @@ def add(
         if member is None:
             view, member, added = add_newcomer(ctx, cluster, view, name, address, observer=observer)
         changed = added
-        last = change(MemberOperation(MemberAction.PROMOTE, node_id=member.id))
         if votes and member.kind == "learner":
             again = raftctl("member add", name, "--address", address)
-            changed = change_when_caught_up(last, view, member, again, added=added) or added
+            member, promoted = change_when_caught_up(promotion, view, member, again, added=added)
+            changed = promoted or added
+        last = promotion(member)
         if wait:
             view = last.wait_everywhere()
     text = f"{name} at {member.address} is {with_article(kind)}"
@@ -142,9 +146,9 @@ def replace(
 ) -> None:
     """Replace a voter with a new member: add it as a learner, let it catch up, then swap the two.
 
-    The swap is one change (joint consensus), and needs confirmation. Start the new node with raftnode join, before or
-    after this command. If the cluster is still starting, the command waits for it. After a timeout, repeat the command
-    to continue.
+    The swap is one change (joint consensus), and needs confirmation. Start the new node with the boot line or with
+    raftnode join, before or after this command. If the cluster is still starting, the command waits for it. After a
+    timeout, repeat the command to continue.
 
     In JSON, `done` says whether the swap was made; if it was not, `next` is the command that continues.
 
@@ -168,11 +172,11 @@ def replace(
             is_done = partial(_done, new=new, leaver=leaver)
             return MemberChange(ctx, cluster, "member.replace", new, what, [joins, *leaves], is_done, waits=True)
 
-        asked = exchange(
-            MemberOperation(MemberAction.ADD_VOTER, name=new, address=address)
-            if member is None
-            else MemberOperation(MemberAction.PROMOTE, node_id=member.id)
-        )
+        def swap(learner: Member) -> MemberChange:
+            return exchange(MemberOperation(MemberAction.PROMOTE, node_id=learner.id))
+
+        addition = MemberOperation(MemberAction.ADD_VOTER, name=new, address=address)
+        asked = exchange(addition) if member is None else swap(member)
         who = "" if leaver is None else f"{leaver.name} (id {leaver.id}, {leaver.role})"
         question = f"replace {who} of cluster {view.name} with {new}"
         if not asked.is_wanted(question, yes=yes, dry_run=dry_run):
@@ -182,19 +186,19 @@ def replace(
         added = False
         if member is None:
             view, member, added = add_newcomer(ctx, cluster, view, new, address)
-        last = exchange(MemberOperation(MemberAction.PROMOTE, node_id=member.id))
         if member.kind == "voter":
-            _, changed = last.make(view)
+            _, changed = swap(member).make(view)
         elif wait:
-            changed = change_when_caught_up(last, view, member, again, added=added)
+            member, changed = change_when_caught_up(swap, view, member, again, added=added)
         else:
             with access_explained(new, again, added=added):
                 view = view_with_leader(cluster)
                 member = added_member(view, new, address)
                 if member.kind != "voter" and not member.promotable:
-                    _emit_begun(last, view, member, leaver, again, added=added)
+                    _emit_begun(swap(member), view, member, leaver, again, added=added)
                     return
-                _, changed = last.make(view)
+                _, changed = swap(member).make(view)
+        last = swap(member)
         if wait:
             view = last.wait_everywhere()
     text = f"{new} at {member.address} is a voter" + (f" in place of {leaver.name}" if leaver is not None else "")

@@ -1,7 +1,8 @@
 """Decides what a node without data does next. It concludes nothing from silence: in any doubt, the node waits.
 
 a leader answers, and has no member of this name              Add
-it has one that no member has ever met                        Resume: a join was interrupted
+it has one that no member has ever met                        Resume: `member add`, or an interrupted join
+the same, but a member is silent                              Add, in place of that member, which has no vote
 it has one that has lost its data, and --rejoin is given      Add, in place of that member
 this is the first voter, and all other nodes have no data     Form
 only the leader of another cluster answers                    Refuse
@@ -19,7 +20,7 @@ from raftnode.core.membership import Configuration, make_configuration
 from raftnode.daemon.boot.witness import JUST_STARTED, SAW_DATA
 from raftnode.daemon.join import has_had_data
 from raftnode.wire.address import same_address
-from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, MemberStatus, NodeStatus
+from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, NodeStatus
 from raftnode.wire.hello import Waiting
 from raftnode.wire.peer import MemberContext
 from raftnode.wire.tolerance import MemberState
@@ -205,17 +206,11 @@ def _join(node: ClusterNode, me: Waiting, statuses: Sequence[NodeStatus], survey
             f"{node.name} is already a member (id {former.id}), and the leader does not report it as down",
             "if another process runs under this name, stop one of the two",
         )
-    silent = _silent_members(leader, statuses, survey)
-    if is_unused and not silent:
+    # A silent member may know an earlier directory of this id, and would then refuse the node for good.
+    if is_unused and not _has_silent_member(leader, statuses, survey):
         return Resume(leader)
-    if rejoin:
-        # One entry makes both changes, so a crash cannot leave the member only removed.
-        return Add(leader, ChangeMembers(0, [MemberOperation(MemberAction.REMOVE, former.id), _addition(node)]))
-    return Wait(
-        f"{node.name} is already a member (id {former.id}); without an answer from {name_list(silent)}, it is not "
-        "known whether it had data",
-        f"start {name_list(silent)}, or let {node.name} join as a new member: {remove}",
-    )
+    # One entry makes both changes, so a crash cannot leave the member only removed.
+    return Add(leader, ChangeMembers(0, [MemberOperation(MemberAction.REMOVE, former.id), _addition(node)]))
 
 
 def _find_leader(statuses: Sequence[NodeStatus]) -> NodeStatus | Wait:
@@ -249,11 +244,6 @@ def _reaches(address: str, me: Waiting, survey: Survey) -> bool:
     return answer is not None and answer.run == me.run
 
 
-def _silent_members(leader: NodeStatus, statuses: Sequence[NodeStatus], survey: Survey) -> list[str]:
-    """Return the names of the members that may know data directories of which no answer says anything."""
+def _has_silent_member(leader: NodeStatus, statuses: Sequence[NodeStatus], survey: Survey) -> bool:
     answered = {status.node_id for status in statuses}
-
-    def is_silent(member: MemberStatus) -> bool:
-        return member.id not in answered and member.address not in survey.waiting
-
-    return [member.name for member in leader.members if is_silent(member)]
+    return any(member.id not in answered and member.address not in survey.waiting for member in leader.members)

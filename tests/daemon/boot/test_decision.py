@@ -215,5 +215,6 @@ def test_an_interrupted_join_is_resumed_only_if_every_member_denies_having_met_t
     met = status(2, [member(1), member(2), member(3, "learner", instance_id="old")])
     assert_waits(step_of(3, changed(survey, statuses={**survey.statuses, at(2): met})), "mount")
     without_n2 = changed(survey, statuses={at(1): survey.statuses[at(1)]})
-    assert_waits(step_of(3, without_n2), "without an answer from n2")
-    assert actions(step_of(3, without_n2, rejoin=True))[0] == (MemberAction.REMOVE, 3)
+    for rejoin in (False, True):
+        replacement = actions(step_of(3, without_n2, rejoin=rejoin))
+        assert replacement == [(MemberAction.REMOVE, 3), (MemberAction.ADD_LEARNER, 0)]

@@ -192,6 +192,24 @@ def test_a_removal_while_the_leader_waits_is_noticed(cluster: FakeCluster, cli: 
     assert "n4 was removed while it was catching up" in got.err
 
 
+@pytest.mark.parametrize("kind", ["learner", "voter"])
+@pytest.mark.parametrize(
+    ("command", "names"),
+    [(REPLACE, ["n1", "n2", "n4"]), (f"member add n4 --address {ADDRESS}", ["n1", "n2", "n3", "n4"])],
+)
+def test_a_learner_that_the_boot_line_replaces_is_followed_to_its_new_id(cluster, cli, command, names, kind):
+    """The node may also have got its vote before the command looks again."""
+
+    def replace_the_learner(node, request):
+        if isinstance(request, wire.ChangeMembers) and request.wait_ms and cluster.highest_id == 4:
+            cluster.members[3], cluster.highest_id = wire.MemberStatus(5, "n4", ADDRESS, kind), 5
+
+    cluster.interfere = replace_the_learner
+    got = cli(command + " -o json")
+    assert (got.code, got.json["id"], got.json["changed"]) == (0, 5, True)
+    assert [(m.name, m.kind) for m in cluster.members] == [(name, "voter") for name in names]
+
+
 def test_without_waiting_only_what_can_be_done_now_is_done(cluster: FakeCluster, cli: Cli) -> None:
     """With --no-wait: the addition, then what the repeated command can do; each says how to follow and go on."""
     cluster.interfere = never_promotable(cluster)
