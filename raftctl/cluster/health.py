@@ -31,7 +31,7 @@ from raftctl.cluster.view import (
     has_taken_part,
     may_work_unseen,
 )
-from raftctl.cluster.waiting import forming_problems, waiting_member_problem
+from raftctl.cluster.waiting import forming_problems, joining_problems, waiting_member_problem
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise
 from raftnode.client.connections.membership import find_leader
@@ -134,7 +134,7 @@ def build_view(
     causes = replaced or connections
     found = [*forming_problems(leader), *copy_problems(statuses), *causes, *damage_problems(reporting)]
     found += [snapshot_problem(s.node_name, s.snapshot_failure) for s in reporting if s.snapshot_failure]
-    found += [*certificate_problems(statuses, now), *reload_problems(statuses)]
+    found += [*certificate_problems(statuses, now), *reload_problems(statuses), *joining_problems(reporting)]
     if alone:
         health, problems = "no-quorum", tuple(_cut_off_problems(alone, members, quorum, silent, found))
     else:

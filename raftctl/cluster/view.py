@@ -12,7 +12,7 @@ from raftctl.cluster.waiting import waiting_record
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
-from raftnode.wire.client import NodeStatus, QuotaStatus
+from raftnode.wire.client import Joining, NodeStatus, QuotaStatus
 from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import MemberState
 
@@ -89,8 +89,18 @@ class Member(NamedTuple):
         return self.status is not None and bool(self.status.damaged_files)
 
     @property
+    def joining(self) -> Joining | None:
+        """Why it has not finished its join, or None if it has, or does not say."""
+        return None if self.status is None else self.status.joining
+
+    @property
+    def awaits_vote(self) -> bool:
+        """Whether it is a learner that the boot line is to make a voter."""
+        return self.kind == "learner" and self.joining is not None
+
+    @property
     def state_text(self) -> str:
-        """Its state for people, which says if a healthy member has storage faults, has no leader or is drained."""
+        """Its state for people, which says more about a healthy member: that it is damaged or drained, for example."""
         if self.waiting is not None:
             return "waiting"
         if self.state != HEALTHY:
@@ -99,7 +109,11 @@ class Member(NamedTuple):
             return "damaged"
         if self.status is not None and self.status.snapshot_failure:
             return "snapshot-failed"
-        return "no-leader" if self.is_leaderless else "drained" if self.drained else HEALTHY
+        if self.is_leaderless:
+            return "no-leader"
+        if self.joining is not None:
+            return "joining"
+        return "drained" if self.drained else HEALTHY
 
     @property
     def absence(self) -> str:
@@ -140,6 +154,7 @@ class Member(NamedTuple):
             "priority": status.priority if status else None,
             "level": status.level if status else None,
             "waiting": waiting_record(self.waiting) if self.waiting else None,
+            "joining": {"state": self.joining.state, "reason": self.joining.reason} if self.joining else None,
         }
 
 

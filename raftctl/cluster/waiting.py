@@ -1,6 +1,6 @@
-"""Describes the waits of the boot line: a node without data, and a new cluster whose voters have not all joined."""
+"""Describes the waits of the boot line: a node without data, a node without its vote, and a new cluster."""
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from raftctl.cluster.problems import Problem
@@ -8,10 +8,14 @@ from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.text import name_list
 from raftnode.wire.client import NodeStatus
+from raftnode.wire.codes import JoinState
 from raftnode.wire.hello import Waiting
 
 FORMING: Final = "cluster.forming"
 """A new cluster has a leader, but accepts no writes yet."""
+
+JOINING: Final = "member.joining"
+"""A member runs, but has not finished its join. It is still up, so that an operator can promote it."""
 
 WAITING: Final = "node.waiting"
 """A node without data answers at an address that no member has."""
@@ -59,6 +63,23 @@ def outsider_problems(nodes: Mapping[str, Waiting]) -> list[Problem]:
         fact = f"{escape_text(node.node_name)} at {address} is not a member, and is waiting without data"
         problems.append(Problem(WAITING, node.node_name, f"{fact}: {reason_of(node)}", advice_of(node)))
     return problems
+
+
+def joining_problems(statuses: Iterable[NodeStatus]) -> Iterator[Problem]:
+    """Give a problem for each of these members that has not finished its join."""
+    for status in statuses:
+        name, joining = status.node_name, status.joining
+        if joining is None:
+            continue
+        fact = f"{name} is joining: {escape_text(joining.reason)}"
+        if joining.state == JoinState.REFUSED:
+            advice = "promote it; a refusal says what to correct"
+            yield Problem(JOINING, name, fact, advice, raftctl("member promote", name))
+        elif joining.state == JoinState.UNLISTED:
+            advice = "correct that file on its machine; or, if the node is no longer wanted"
+            yield Problem(JOINING, name, fact, advice, raftctl("member remove", name))
+        else:
+            yield Problem(JOINING, name, fact)
 
 
 def forming_problems(leader: NodeStatus | None) -> list[Problem]:

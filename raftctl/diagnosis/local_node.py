@@ -70,8 +70,8 @@ ELECTION_S: Final = 4.0
 
 POLL_S: Final = 0.2
 
-TOLD: Final = (MemberState.LOST_LOG, MemberState.STUCK, MemberState.CATCHING_UP)
-"""The states of a running node that only its leader knows."""
+TOLD: Final = (MemberState.LOST_LOG, MemberState.STUCK, MemberState.CATCHING_UP, "joining")
+"""The states of a running node that are judged with its leader's status."""
 
 
 @dataclass(frozen=True)

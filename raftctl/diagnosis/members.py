@@ -22,7 +22,7 @@ from raftctl.cluster.problems import (
     replaced_data,
 )
 from raftctl.cluster.view import CUT_OFF, DOWN, FOREIGN, FULL, Member
-from raftctl.cluster.waiting import forming_problems, outsider_problems
+from raftctl.cluster.waiting import JOINING, forming_problems, outsider_problems
 from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.diagnosis.remedies import Step
 from raftctl.output.text import human_duration
@@ -33,6 +33,7 @@ from raftnode.config.values import rfc3339
 from raftnode.wire import legacy
 from raftnode.wire.address import parse_address, parse_member_address, same_address
 from raftnode.wire.client import NodeStatus
+from raftnode.wire.codes import JoinState
 
 CAUSES: Final = (
     "cut-off",
@@ -216,6 +217,8 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
         advice = main.advice + ": " + main.command if main.command else main.advice
         finding = Finding(_severity(facts, member, word), main.code, name, main.fact, evidence=(advice,))
         return finding.with_step(_way_out(facts, member, word))
+    if main.code == JOINING:
+        return _joining_finding(member, problems)
     known = _known_state(facts, member)
     text, *evidence = (known if known and p.code.endswith(f".{DOWN}") else p.text for p in problems)
     is_awaited = not member.has_run and name not in facts.processes
@@ -231,6 +234,17 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     evidence += _local_process(facts, member, word)
     finding = Finding(_severity(facts, member, word), main.code, name, text, evidence=tuple(evidence))
     return finding.with_step(_way_out(facts, member, word))
+
+
+def _joining_finding(member: Member, problems: Sequence[Problem]) -> Finding:
+    """Return the finding for a member whose main problem is its unfinished join. Its removal is never the next step."""
+    main, *others = problems
+    finding = Finding(Severity.WARNING, JOINING, member.name, main.fact, evidence=tuple(p.text for p in others))
+    if member.joining is not None and member.joining.state == JoinState.REFUSED:
+        return finding._replace(evidence=(main.advice, *finding.evidence)).with_step(Step(main.command))
+    if main.command:
+        finding = finding._replace(evidence=(main.advice + ": " + main.command, *finding.evidence))
+    return finding.with_step(_WAIT_FOR_HEALTH)
 
 
 def _severity(facts: Facts, member: Member, word: str) -> Severity:

@@ -123,6 +123,11 @@ def find_unused_files(facts: Facts) -> Iterator[Finding]:
     told = {problem.subject for problem in facts.view.problems if problem.code == "reload.failed"}
     for name, node in facts.nodes.items():
         details, on = node.details, facts.machine_of(name)
+        if details.cluster_file_problem:
+            text = f"{name} would not start again: {details.cluster_file_problem}"
+            advice = "correct that file before the node stops, then check again"
+            again = raftctl("doctor --data-dir", facts.data_dir(name))
+            yield Finding(Severity.WARNING, "settings.refused", name, text, again, on, (advice,))
         if name in told:
             continue
         if details.settings_problem:

@@ -20,7 +20,7 @@ def find_missing_votes(facts: Facts) -> Iterator[Finding]:
     Nothing is reported while another voter is expected: a learner catches up, or a removed node must join again.
     """
     view = facts.view
-    if view.leader is not None and view.leader.awaited_voters:
+    if (view.leader is not None and view.leader.awaited_voters) or any(m.awaits_vote for m in view.members):
         return
     if view.voters < 3:
         severity = Severity.NOTE if facts.is_on_one_machine else Severity.WARNING
@@ -64,6 +64,9 @@ def find_forgotten_learners(facts: Facts) -> Iterator[Finding]:
 
     One more would be the useless voter that `find_missing_votes()` reports.
     """
+    if any(m.awaits_vote for m in facts.view.members):
+        # The number of voters is about to change.
+        return
     ready = [m for m in facts.view.members if m.kind == "learner" and m.promotable and m.up]
     if facts.cluster_file is not None:
         # The cluster file decides which members get a vote, and `cluster plan` shows how.

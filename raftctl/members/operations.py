@@ -15,6 +15,7 @@ from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import tell_if_interrupted
+from raftnode.cli_common.text import name_list
 from raftnode.wire.address import same_address
 from raftnode.wire.client import (
     LAGGING_ENTRIES,
@@ -211,7 +212,9 @@ class Stop(NamedTuple):
     """Why the remaining voters do not count."""
     joint: bool
     refused_files: tuple[str, ...] = ()
-    """Why the member refuses its settings or TLS files."""
+    """Why the member refuses its settings, its TLS files or its cluster file."""
+    joining: tuple[str, ...] = ()
+    """The other members that wait for their votes."""
 
     @property
     def votes(self) -> bool:
@@ -255,6 +258,8 @@ class Stop(NamedTuple):
             return advise("correct its files, reload the node, and repeat this; for details, see", "doctor")
         if self.member.is_damaged:
             return advise("repeat this when it has healed itself; if that does not happen, see", "doctor")
+        if self.joining:
+            return advise(f"repeat this after the promotion of {name_list(self.joining)}; see", "status")
         if self.voters - 1 < self.quorum:
             return advise("the cluster is too small to spare a voter; add one", "member add NAME --address HOST:PORT")
         return advise("repeat this when the other voters are back; check them", "status")
@@ -279,7 +284,9 @@ def evaluate_stop(view: View, member: Member) -> Stop:
     """
     others = [m for m in view.members if m.kind == "voter" and m.id != member.id]
     missing = [reason for m in others if (reason := _missing(view, m))]
-    return Stop(member, view.voters, view.quorum, len(others) - len(missing), tuple(missing), view.joint)
+    joining = tuple(m.name for m in view.members if m.awaits_vote and m.id != member.id)
+    left = len(others) - len(missing)
+    return Stop(member, view.voters, view.quorum, left, tuple(missing), view.joint, joining=joining)
 
 
 def _missing(view: View, other: Member) -> str:

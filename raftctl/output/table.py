@@ -40,6 +40,7 @@ _STYLES: Final = {
     "healthy": "green",
     "leader": "bold",
     "lagging": "yellow",
+    "joining": "yellow",
     "no-leader": "yellow",
     "damaged": "red",
     "isolated": "red",

@@ -94,6 +94,7 @@ class SelfDescription:
             deployed_from=encodable(deployed_from(self._data_dir)),
             scheduled_backup=backup_status(self._data_dir),
             past_bytes=self._replica.snapshots.retention.size_bytes,
+            cluster_file_problem=printable(self._host.cluster_file_problem()),
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:

@@ -9,6 +9,7 @@ from raftnode.daemon.loop import Runtime
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.replica import Replica
 from raftnode.wire.calls import MachineId
+from raftnode.wire.client import Joining
 
 
 class SettingsSource(Protocol):
@@ -43,6 +44,12 @@ class Host(Protocol):
 
     def listed_voters(self) -> Set[str] | None:
         """Return the names of the voters that the node's cluster file lists now; None: it has no usable file."""
+
+    def unfinished_join(self) -> Joining | None:
+        """Return what the join of a node of the boot line still lacks; None: nothing."""
+
+    def cluster_file_problem(self) -> str:
+        """Return why the node's cluster file would stop its next start; empty: it would not, or there is none."""
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         """Called once when the node's files and its port are open. `on_settings` takes settings that changed."""

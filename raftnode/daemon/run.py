@@ -34,6 +34,7 @@ from raftnode.storage.data_dir import DataDir
 from raftnode.storage.data_dir_check import DataDirLost
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire.calls import MachineId
+from raftnode.wire.client import Joining
 
 MakeDaemon = Callable[[DataDir, Path, NodeSettings, LogWriter, PauseMonitor], "Daemon"]
 
@@ -121,6 +122,12 @@ class Daemon:
 
     def listed_voters(self) -> Set[str] | None:
         return None
+
+    def unfinished_join(self) -> Joining | None:
+        return None
+
+    def cluster_file_problem(self) -> str:
+        return ""
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         self._controls = Controls(

@@ -46,7 +46,7 @@ from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.data_dir_check import DataDirCheck, DataDirLost
 from raftnode.storage.wal import Wal
 from raftnode.wire.address import parse_address
-from raftnode.wire.client import TlsStatus
+from raftnode.wire.client import Joining, TlsStatus
 from raftnode.wire.details import NodeDetails
 from raftnode.wire.frame import HELLO_BYTES_MAX
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello
@@ -298,6 +298,9 @@ class Server(Process):
 
     def listed_voters(self) -> Set[str] | None:
         return self._host.listed_voters()
+
+    def unfinished_join(self) -> Joining | None:
+        return self._host.unfinished_join()
 
     def tls_status(self) -> TlsStatus:
         return self._runtime.tls_status()

@@ -230,6 +230,12 @@ class NodeThread:
     def listed_voters(self) -> None:
         return None
 
+    def unfinished_join(self) -> None:
+        return None
+
+    def cluster_file_problem(self) -> str:
+        return ""
+
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         assert isinstance(runtime, LocalRuntime)
         self._runtime, self._replica = runtime, replica

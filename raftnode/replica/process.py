@@ -2,7 +2,7 @@
 
 from collections.abc import Set
 
-from raftnode.wire.client import TlsStatus
+from raftnode.wire.client import Joining, TlsStatus
 from raftnode.wire.details import NodeDetails
 
 
@@ -26,6 +26,10 @@ class Process:
 
     def listed_voters(self) -> Set[str] | None:
         """Return the names of the voters that the node's cluster file lists now; None: it has no usable file."""
+        return None
+
+    def unfinished_join(self) -> Joining | None:
+        """Return what the join of a node of the boot line still lacks; None: nothing."""
         return None
 
     def tls_status(self) -> TlsStatus | None:

@@ -216,6 +216,7 @@ class Replica:
         budget = memory_budget(self.settings, process.memory_limit())
         self._quotas = MemberQuotas(context, process=process, own_bytes=budget.quota_bytes)
         quota = Quota(context, machine=self.machine, members=self._quotas, budget=budget)
+        self.unfinished_join = process.unfinished_join
         self.write_gate = WriteGate(context, process=process)
         self.status = StatusReport(
             context,

@@ -648,6 +648,14 @@ class QuotaStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return self.data_bytes >= self.quota_bytes
 
 
+class Joining(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """Why a node of the boot line has not finished its join."""
+
+    state: str
+    """A `JoinState`. Later versions may add more."""
+    reason: str
+
+
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The state of one node at one moment, for an operator. Indexes are log indexes."""
 
@@ -717,6 +725,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """Why the past is much shorter than `snapshot.retain`, as a `PastLimit`; empty: it is not."""
     awaited_voters: tuple[str, ...] = ()
     """The nodes that must get their votes before a newly formed cluster accepts its first write."""
+    joining: Joining | None = None
+    """None: the node has finished its join, or does not run from the boot line."""
 
     @property
     def is_first_release(self) -> bool:

@@ -1,6 +1,7 @@
 """Codes for the texts that nodes send to people. Programs decide by the code, never by the words.
 
     why a request was refused     `Refusal`      in `Failed.reason_code`            read it with `refusal_of()`
+    why a join is unfinished      `JoinState`    in `Joining.state`
     why a node's role changed     `RoleCause`    in the event's data, as `code`     `role_cause()`, `electors()`
     who refuses a connection      the REJECT_    in `NodeStatus.cannot_dial_codes`  `dial_refusal()`
                                   constants
@@ -23,6 +24,17 @@ from raftnode.wire.hello import (
     REJECT_REMOVED,
     REJECT_VERSION,
 )
+
+
+class JoinState(StrEnum):
+    """Why a node of the boot line has not finished its join."""
+
+    CATCHING_UP = "catching-up"
+    """This ends without an operator."""
+    REFUSED = "refused"
+    """Its request for a vote has failed. It repeats the request."""
+    UNLISTED = "unlisted"
+    """Its cluster file is unusable, or does not list it, so it asks for no vote."""
 
 
 class Refusal(StrEnum):

@@ -132,6 +132,8 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """None: its machine has no backup job."""
     past_bytes: int = 0
     """How much of `log_bytes` and `snapshot_bytes` is the retained past, which yields to a low disk."""
+    cluster_file_problem: str = ""
+    """Why the cluster file of its boot line would stop its next start."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

@@ -302,7 +302,8 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     """Check whether the cluster keeps working while a member is stopped. The exit code is the verdict.
 
     It counts only voters that have answered since the command began, have caught up and are not drained. A member with
-    damaged files, or with invalid settings or TLS files, cannot be stopped, because it would not start again.
+    damaged files, invalid settings or TLS files, or a cluster file that its boot line would refuse, cannot be stopped,
+    because it would not start again.
 
     - 0: It can be stopped now.
     - 3: There is no such member.
@@ -329,7 +330,7 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
 
 
 def _refused_files(ctx: CommandContext, cluster: Cluster, member: Member) -> tuple[str, ...]:
-    """Return why a member rejected its settings or TLS files at the last reload, or would reject its settings now."""
+    """Return why a member rejected its settings or TLS files at the last reload, or would reject its files now."""
     if member.status is None:
         return ()
     if member.status.reload_failures:
@@ -337,7 +338,10 @@ def _refused_files(ctx: CommandContext, cluster: Cluster, member: Member) -> tup
     reports, failures, _ = ask_details(cluster, [member.address], cluster.deadline.capped(ROUND_S))
     for reason in failures.values():
         ctx.note(f"warning: the settings of {member.name} were not checked: {printable(reason)}")
-    return tuple(problem for report in reports.values() if (problem := report.details.settings_problem))
+    found = []
+    for report in reports.values():
+        found += [report.details.settings_problem, report.details.cluster_file_problem]
+    return tuple(filter(None, found))
 
 
 def _check_can_lead(member: Member, leader: NodeStatus) -> None:

@@ -60,8 +60,9 @@ def status(
     - electing: It is looking for a leader.
     - unreachable: It answers the other members, but not this command.
 
-    For a member that is `healthy` in JSON, the table may show drained, no-leader, snapshot-failed or damaged. Do not
-    restart a damaged member until it has healed its files.
+    For a member that is `healthy` in JSON, the table may show drained, joining, no-leader, snapshot-failed or damaged.
+    Do not restart a damaged member until it has healed its files. A joining member runs the boot line, and has not had
+    its vote yet, or is an observer without the data. In JSON, it has `joining`, with a `state` and a `reason`.
 
     A member does not count as up in these states:
 
@@ -76,10 +77,10 @@ def status(
     - foreign: Another cluster answers at its address.
     - waiting: A node without data answers at its address. In JSON, it is down or rejected, and has `waiting`.
 
-    Problems go to standard error. The cluster is also degraded if a node has damaged files, cannot take snapshots, has
-    rejected new settings or TLS files, or has a certificate that expires within 14 days (30 for its CA). There is only
-    a warning for an expiring client certificate, for data that takes 80% of the quota, and for an etcd gateway that
-    does not serve.
+    Problems go to standard error. The cluster is also degraded if a node is joining, has damaged files, cannot take
+    snapshots, has rejected new settings or TLS files, or has a certificate that expires within 14 days (30 for its CA).
+    There is only a warning for an expiring client certificate, for data that takes 80% of the quota, and for an etcd
+    gateway that does not serve.
 
     In JSON, `quota` has `data_bytes`, `quota_bytes`, `exceeded`, and the `member` with the smallest quota. Each of
     `gateways` has a `state`: healthy, unhealthy, down, unreachable or unknown (not asked). A member has `drained`, and

@@ -3,12 +3,11 @@
 from functools import partial
 from pathlib import Path
 
-from raftnode.cli_common.errors import ConflictError, UsageError
+from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.streams import occupy_standard_descriptors
 from raftnode.config import data_files
-from raftnode.config.cluster_file import read_outline
-from raftnode.config.settings import SettingsError
 from raftnode.daemon.boot.member import BootedDaemon, removed_error
+from raftnode.daemon.boot.outline import listed_data_dir, other_cluster
 from raftnode.daemon.boot.waiting import BootLine, WaitingNode
 from raftnode.daemon.network.connection_limit import prepare_open_files
 from raftnode.daemon.run import node_log, run_node
@@ -28,7 +27,8 @@ def boot_node(
 ) -> int:
     """Run the node `name` until a signal ends it; return the process's exit code. Raises CommandError."""
     occupy_standard_descriptors()
-    data_dir = data_dir or _listed_data_dir(cluster_file, name)
+    is_listed = data_dir is None
+    data_dir = data_dir or listed_data_dir(cluster_file, name)
     config = config or data_dir / data_files.SETTINGS
     line = BootLine(cluster_file, name, data_dir, config, credentials and credentials.absolute(), rejoin)
     with denials_explained(str(data_dir)):
@@ -38,14 +38,8 @@ def boot_node(
             with node_log(name, line.read_settings()) as log:
                 WaitingNode(line, log).get_data()
         _check_identity(line)
-    return run_node(data_dir, config, partial(BootedDaemon, cluster_file=cluster_file, credentials=line.credentials))
-
-
-def _listed_data_dir(cluster_file: Path, name: str) -> Path:
-    if (found := read_outline(cluster_file).data_dirs.get(name)) is None:
-        why = f"{cluster_file} has no [[node]] with this name and a data_dir"
-        raise UsageError(f"there is no data directory for {name}", why, "give --data-dir, or correct --name")
-    return found
+    daemon = partial(BootedDaemon, cluster_file=cluster_file, credentials=line.credentials, is_listed=is_listed)
+    return run_node(data_dir, config, daemon)
 
 
 def _check_identity(line: BootLine) -> None:
@@ -54,25 +48,14 @@ def _check_identity(line: BootLine) -> None:
     if identity is None:
         # The directory has just vanished, which the start explains.
         return
-    try:
-        outline = read_outline(line.cluster_file)
-    except SettingsError:
-        # The node logs this when it starts.
-        outline = None
-    if identity.node_name != line.name:
-        found = f"--name is {line.name}"
-    elif outline is not None and outline.name not in ("", identity.cluster_name):
-        found = f"{line.cluster_file} has the name {outline.name}"
-    elif outline is not None and outline.given_id not in ("", identity.cluster_id):
-        found = f"{line.cluster_file} has the id {outline.given_id}"
-    elif has_recorded_removal(str(line.data_dir)):
+    found = other_cluster(line.cluster_file, identity) if identity.node_name == line.name else f"--name is {line.name}"
+    if found:
+        raise ConflictError(
+            f"{line.data_dir} has the data of another node or cluster",
+            f"it belongs to {identity.node_name} of the cluster {identity.cluster_name} with the id "
+            f"{identity.cluster_id}, but {found}",
+            "correct the file or the options, or mount the right volume; this command never moves or deletes data",
+            code="E_DATA_DIR",
+        )
+    if has_recorded_removal(str(line.data_dir)):
         raise removed_error(identity, line.data_dir)
-    else:
-        return
-    raise ConflictError(
-        f"{line.data_dir} has the data of another node or cluster",
-        f"it belongs to {identity.node_name} of the cluster {identity.cluster_name} with the id {identity.cluster_id}, "
-        f"but {found}",
-        "correct the file or the options, or mount the right volume; this command never moves or deletes data",
-        code="E_DATA_DIR",
-    )

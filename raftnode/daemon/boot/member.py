@@ -7,10 +7,12 @@ from typing import Final
 
 from raftnode.cli_common.errors import RefusedError
 from raftnode.client.async_client import AsyncClient
-from raftnode.client.errors import ClientError
+from raftnode.client.errors import ClientError, Refused
 from raftnode.config.cluster_file import ClusterFile, move_away
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.core.errors import StorageError
+from raftnode.daemon.boot.joining import Join
+from raftnode.daemon.boot.outline import start_problem
 from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime
@@ -19,7 +21,7 @@ from raftnode.daemon.run import Daemon
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir, NodeIdentity
 from raftnode.storage.filesystem import NoSpaceError
-from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation, NodeStatus
+from raftnode.wire.client import GetStatus, Joining
 from raftnode.wire.tls import CredentialsError
 
 CHECK_SECONDS: Final = 0.25
@@ -27,23 +29,6 @@ CHECK_SECONDS: Final = 0.25
 
 RETRY_SECONDS: Final = 2.0
 """The pause after a failed request for the vote, because the leader records each attempt."""
-
-CATCH_UP_MS: Final = 2000
-"""How long the leader holds that request for a learner that is still behind."""
-
-
-def vote_request(replica: Replica, leader: NodeStatus) -> ChangeMembers | None:
-    """Return the request that finishes a node's join; None: it must not ask now. `leader` is a fresh status.
-
-    A learner in the leader's members may have been promoted and demoted since it last heard from the leader. It knows
-    that only after it has applied the leader's last change. The condition in the request covers a demotion while the
-    request is under way, but a leader before 0.7.0 ignores it.
-    """
-    is_current = leader.role == "leader" and replica.node.last_applied >= leader.configuration_index
-    if not is_current or replica.members.has_had_vote:
-        return None
-    promotion = MemberOperation(MemberAction.PROMOTE, replica.node.node_id, unless_demoted=True)
-    return ChangeMembers(0, [promotion], wait_ms=CATCH_UP_MS)
 
 
 def removed_error(identity: NodeIdentity, path: Path) -> RefusedError:
@@ -62,6 +47,7 @@ class BootedDaemon(Daemon):
 
     _runtime: Runtime
     _replica: Replica
+    _join: Join
 
     def __init__(
         self,
@@ -73,11 +59,14 @@ class BootedDaemon(Daemon):
         *,
         cluster_file: Path,
         credentials: Path | None,
+        is_listed: bool = False,
     ) -> None:
+        """`is_listed`: the line has no --data-dir, so the node has taken its directory from the file."""
         super().__init__(data_dir, config, settings, log, pause_monitor)
         self.tls_directory = credentials or self.tls_directory
         self._directory, self._cluster_file = data_dir, cluster_file
-        self._last_failure: type[Exception] | None = None
+        self._listed_dir = Path(data_dir.path) if is_listed else None
+        self._last_failure: tuple[type[Exception], str] | None = None
         try:
             ClusterFile.load_for_boot(cluster_file)
         except SettingsError as error:
@@ -95,8 +84,15 @@ class BootedDaemon(Daemon):
             return None
         return {voter.name for voter in file.voters}
 
+    def unfinished_join(self) -> Joining | None:
+        return self._join.unfinished
+
+    def cluster_file_problem(self) -> str:
+        return start_problem(self._cluster_file, self._directory.identity, self._listed_dir)
+
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
-        self._runtime, self._replica = runtime, replica
+        self._runtime, self._replica, self._join = runtime, replica, Join(replica)
+        self._read_file()
         return super().attach(runtime, replica, on_settings)
 
     async def serving(self, replica: Replica) -> None:
@@ -112,35 +108,44 @@ class BootedDaemon(Daemon):
         if not self._replica.is_stopping:
             self._runtime.stop()
 
+    def _read_file(self) -> None:
+        try:
+            self._join.note_file(ClusterFile.load_for_boot(self._cluster_file))
+        except SettingsError as error:
+            self._join.note_unusable_file(str(error))
+
     async def _finish_join(self) -> None:
         """Ask for a vote until the node has had one. Its identity remembers that this remains to be done."""
         while self._directory.identity.wants_vote:
             await asyncio.sleep(CHECK_SECONDS)
+            self._read_file()
             try:
                 if self._replica.members.has_had_vote:
                     self._directory.finish_join()
-                else:
+                elif self._join.may_ask:
                     await self._ask_for_vote()
             except (ClientError, CredentialsError, NoSpaceError) as error:
-                if type(error) is not self._last_failure:
-                    self._last_failure = type(error)
-                    self._log.line("warn", "node.vote_pending", reason=str(error), advice="the node keeps trying")
+                self._note_failure(error)
                 await asyncio.sleep(RETRY_SECONDS)
             except StorageError as error:
                 self._runtime.on_fatal(error)
                 return
 
+    def _note_failure(self, error: Exception) -> None:
+        """Log each kind of failure once in a row, because its text has changing numbers."""
+        refusal = error.reason_code if isinstance(error, Refused) else ""
+        self._join.note_failure(str(error), refusal)
+        if (type(error), refusal) != self._last_failure:
+            self._last_failure = type(error), refusal
+            self._log.line("warn", "node.vote_pending", reason=str(error), advice="the node keeps trying")
+
     async def _ask_for_vote(self) -> None:
-        identity, book = self._directory.identity, self._replica.address_book
-        address = book.address_of(book.leader_id)
-        # A node that has not applied its own addition is still catching up.
-        if not address or identity.node_id not in self._replica.members.configuration.learners:
-            return
-        if identity.node_name not in (self.listed_voters() or ()):
+        book = self._replica.address_book
+        if not (address := book.address_of(book.leader_id)):
             return
         own = self._runtime.security.credentials
         credentials = None if own is None else own.directory
-        async with AsyncClient([address], cluster_id=identity.cluster_id, credentials=credentials) as client:
+        async with AsyncClient([address], cluster_id=book.identity.cluster_id, credentials=credentials) as client:
             leader = (await client.call(GetStatus(0))).status
-            if request := vote_request(self._replica, leader):
+            if request := self._join.vote_request(leader):
                 await client.call(request)

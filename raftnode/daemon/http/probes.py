@@ -74,6 +74,8 @@ class Probes:
             return _answer(503, reason)
         if node.leader_id is None:
             return _answer(503, "the node knows no leader")
+        if joining := self._replica.unfinished_join():
+            return _answer(503, f"the node is joining: {joining.reason}")
         if reason := self._replica.write_gate.reason:
             return _answer(503, reason)
         if self._replica.durability.cannot_store:

@@ -28,8 +28,9 @@ class AppliedMembers:
         """The last log entry whose changes were already recorded as events."""
         self.has_had_vote = False
         """Whether a configuration that was applied in this run shows that this node is or was a voter."""
-        self._is_known = identity.capacity == "voter"
-        if not self._is_known:
+        self.is_added = identity.capacity == "voter"
+        """Whether this node is one of the first voters, or has applied its own addition."""
+        if not self.is_added:
             # A joining node got this list of members from the cluster. The list may include a change that is rolled
             # back, so it proves no removal. It includes the node itself, although its addition is not applied yet.
             first, me = identity.configuration, identity.node_id
@@ -59,7 +60,7 @@ class AppliedMembers:
         if removed := {node for node in gone if node <= configuration.highest_id}:
             self._on_removed(removed)
         me = self._identity.node_id
-        self._is_known = self._is_known or me in configuration.members()
+        self.is_added = self.is_added or me in configuration.members()
         if me in configuration.voter_union() or member_context(configuration, me).demoted:
             self.has_had_vote = True
 
@@ -71,7 +72,7 @@ class AppliedMembers:
         before, after = self.configuration, decode_configuration(entry.data)
         self.load(after)
         # Changes from before a joining node's own addition are not reported.
-        news = describe_changes(before, after) if self._is_known and entry.index > self._reported_to else []
+        news = describe_changes(before, after) if self.is_added and entry.index > self._reported_to else []
         for event, node, kind in news:
             known = member_context(after if event != "member.removed" else before, node)
             self._events.emit(

@@ -118,6 +118,7 @@ class StatusReport(Component):
             retains_past=self._snapshots.survives_next,
             past_limit="" if limit is None else limit.value,
             awaited_voters=self._write_gate.awaited,
+            joining=self._process.unfinished_join(),
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

@@ -45,8 +45,10 @@ class Site:
         self.addresses = {f"n{n}": f"127.0.0.1:{port}" for n, port in enumerate(free_ports(3), 1)}
         self.write_file()
 
-    def write_file(self, names=("n1", "n2", "n3"), **cluster):
+    def write_file(self, names=("n1", "n2", "n3"), learner="", **cluster):
         nodes = [{"name": name, "address": self.addresses[name], "data_dir": name} for name in names]
+        if learner:
+            nodes[names.index(learner)]["kind"] = "learner"
         part = self.path / "part"
         part.write_text(tomli_w.dumps({"cluster": {"name": "prod", **cluster}, "node": nodes}))
         part.replace(self.file)

@@ -39,6 +39,14 @@ def test_a_member_with_invalid_settings_cannot_be_stopped(cluster: FakeCluster, 
         assert (got.code, got.error, "typo" in got.err) == (6, "E_REFUSED", True)
 
 
+def test_a_cluster_file_that_would_stop_a_member_is_reported_like_its_settings(cluster: FakeCluster, cli: Cli) -> None:
+    cluster.details[2] = NodeDetails(cluster_file_problem="cluster.toml has the id other")
+    got = cli("member can-stop n2")
+    assert (got.code, got.error, "has the id other" in got.err) == (6, "E_REFUSED", True)
+    (finding,) = (f for f in cli("doctor -o json").json["findings"] if f["code"] == "settings.refused")
+    assert finding["text"] == "n2 would not start again: cluster.toml has the id other"
+
+
 def test_can_stop_does_not_count_who_is_drained_or_behind(cluster: FakeCluster, cli: Cli) -> None:
     """A drained voter may be stopped at the same time; one that lacks entries cannot take over at once."""
     assert cli("member drain n3").code == 0
