@@ -7,11 +7,13 @@
 | No process agrees to a new cluster after it has seen data | `Rules.answered` |
 | No write is acknowledged before each awaited voter has had its vote | `History.answers` |
 | The gate never closes again | `History.acted` |
-| The line removes only its own former member, and only with --rejoin | `Rules.asks`, `History._committed` |
+| The line removes only its own former member, if unused or with --rejoin | `Rules.asks`, `History._committed` |
 | A demoted member asks for no vote | `Rules.asks` |
+| A node asks for no vote that its file does not give it | `Line._ask_for_vote` |
 | No id is taken again while a member knows its directory | `Rules.takes_id` |
 | A cluster with a quorum becomes healthy when the faults stop | `World._await_health` |
-| It has every write that it has acknowledged | `World._check_data` |
+| A rollout that follows a signal never loses the quorum | `Rollout.run` |
+| The cluster has every write that it has acknowledged | `World._check_data` |
 
 `test_planted_boot.py` breaks them.
 """
@@ -21,6 +23,7 @@ from collections import Counter
 import pytest
 
 from tests.simulation.boot.line import STEPS
+from tests.simulation.boot.rollout import SIGNALS
 from tests.simulation.boot.story import FAULTS
 from tests.simulation.boot.world import World
 from tests.support.scale import BOOT_STORIES, DEEP, SECONDS_MAX
@@ -33,6 +36,9 @@ OFTEN = (
     *("forms", "joins as voter", "joins as learner", "joins as observer", "resumes", "replaced"),
     *("removed by the operator", "exits as removed", "demoted", "write held back", "write acknowledged"),
     *("ends with a quorum", "operator starts afresh", "operator restarts a waiting node", "objects after seeing data"),
+    *(f"rollout by {signal}" for signal in SIGNALS),
+    *("rollout replaces", "rollout restarts", "rollout stalls at a refused promotion", "snapshot held up"),
+    "replaces an unused member",
 )
 SOMETIMES = ("awaited voter unlisted", "forms beside a cluster", "operator wipes a stray node")
 

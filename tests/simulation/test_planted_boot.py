@@ -7,12 +7,16 @@ from dataclasses import replace as replace_fields
 import pytest
 from msgspec.structs import replace
 
+from raftctl.cluster import health
 from raftnode.daemon.boot import decision
+from raftnode.daemon.boot.joining import Join
 from raftnode.daemon.boot.witness import Witness
+from raftnode.daemon.http.probes import Probes
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.replica.membership import applied_config, conf_change, write_gate
 from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.storage.data_dir import DataDir
+from tests.simulation.boot import rollout
 from tests.simulation.boot.world import World
 from tests.support.planted import Patch
 from tests.support.scale import SECONDS_MAX
@@ -75,7 +79,7 @@ def an_id_is_resumed_though_a_member_knows_its_directory(patch: Patch) -> None:
 
 
 def an_id_is_resumed_though_a_member_is_silent(patch: Patch) -> None:
-    patch.setattr(decision, "_silent_members", lambda leader, statuses, survey: [])
+    patch.setattr(decision, "_has_silent_member", lambda leader, statuses, survey: False)
 
 
 def rejoining_removes_any_member_that_is_down(patch: Patch) -> None:
@@ -113,6 +117,34 @@ def a_restart_ends_the_join(patch: Patch) -> None:
     patch.setattr(DataDir, "next_boot", next_boot)
 
 
+def a_node_asks_for_a_vote_whatever_its_file_says(patch: Patch) -> None:
+    patch.setattr(Join, "note_file", lambda self, file: None)
+
+
+def a_node_without_its_vote_is_ready(patch: Patch) -> None:
+    real = Probes._ready
+
+    def ready(self, query):
+        self._replica.unfinished_join = lambda: None
+        return real(self, query)
+
+    patch.setattr(Probes, "_ready", ready)
+
+
+def a_cluster_that_waits_for_a_voter_is_healthy(patch: Patch) -> None:
+    patch.setattr(health, "joining_problems", lambda statuses: ())
+
+
+def can_stop_counts_a_joining_node_as_a_voter(patch: Patch) -> None:
+    real = rollout.evaluate_stop
+
+    def evaluate_stop(view, member):
+        stop = real(view, member)
+        return stop._replace(left=stop.left + len(stop.joining))
+
+    patch.setattr(rollout, "evaluate_stop", evaluate_stop)
+
+
 def a_new_member_gets_no_keys_with_its_snapshot(patch: Patch) -> None:
     patch.setattr(KvMachine, "_install", lambda self, loaded: None)
 
@@ -132,6 +164,10 @@ BUGS: list[tuple[Callable[[Patch], None], str, int]] = [
     (every_node_rejoins, "without --rejoin", 2),
     (no_node_rejoins, "does not become healthy: .* no running member", 3),
     (a_restart_ends_the_join, "does not become healthy: .* no voter", 2),
+    (a_node_asks_for_a_vote_whatever_its_file_says, "a vote that its file does not give it", 2),
+    (a_node_without_its_vote_is_ready, "/readyz loses the quorum", 9),
+    (a_cluster_that_waits_for_a_voter_is_healthy, "healthy loses the quorum", 19),
+    (can_stop_counts_a_joining_node_as_a_voter, "can-stop loses the quorum", 4),
     (a_new_member_gets_no_keys_with_its_snapshot, "lacks acknowledged writes", 1),
 ]
 """Each bug, what its check says, and the seed to begin with: one that noticed it, which saves time."""

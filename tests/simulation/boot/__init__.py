@@ -5,5 +5,6 @@ tasks.py   coroutines on the simulated clock
 site.py    the machines, their network, and the clusters that they form
 line.py    the steps of `raftnode run --cluster-file`, around the product's own decisions
 rules.py   what must hold
-world.py   plays a story, with an operator and a client, and then lets the faults stop
+rollout.py automation that replaces machines as soon as a signal allows it
+world.py   plays a story, with an operator and a client, lets the faults stop, and ends with a rollout
 """

@@ -13,16 +13,26 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.daemon.boot import decision, member
 from raftnode.daemon.boot.decision import FOUNDER_ID, Add, Form, Resume, Survey, Wait
+from raftnode.daemon.boot.joining import Join
 from raftnode.daemon.boot.survey import SURVEY_SECONDS
 from raftnode.daemon.boot.waiting import REFUSAL_PAUSE_S, ROUND_PAUSE_S
 from raftnode.daemon.boot.witness import Witness
 from raftnode.daemon.join import CHANGE_TIMEOUT_S, members_configuration
 from raftnode.replica.process import Process
 from raftnode.storage.data_dir import format_data_dir, read_identity
-from raftnode.wire.client import ErrorCode, Failed, GetStatus, MembersChanged, MemberStatus, NodeStatus, StatusResult
+from raftnode.wire.client import (
+    ErrorCode,
+    Failed,
+    GetStatus,
+    Joining,
+    MembersChanged,
+    MemberStatus,
+    NodeStatus,
+    StatusResult,
+)
 from raftnode.wire.hello import Hello, Waiting
 from tests.simulation.boot.rules import Rules
-from tests.simulation.boot.site import SETTINGS, Machine, Site
+from tests.simulation.boot.site import REFUSED, SETTINGS, Machine, Site
 from tests.simulation.boot.tasks import Future, Tasks
 from tests.support.filesystem import SimulatedCrash
 from tests.support.replicas import DATA, Node
@@ -66,6 +76,9 @@ class Line(Process):
     def listed_voters(self) -> Set[str]:
         return {voter.name for voter in self._machine.file.voters}
 
+    def unfinished_join(self) -> Joining | None:
+        return self._joining.unfinished
+
     async def _boot(self) -> None:
         machine = self._machine
         machine.reject = self._reject
@@ -78,7 +91,10 @@ class Line(Process):
             cluster.nodes[node_id] = Node(cluster, node_id, machine.fs, SETTINGS)
         node = machine.node = cluster.nodes[node_id]
         node.fs, node.process, cluster.names[node_id] = machine.fs, self, machine.name
+        node.settings = machine.settings
         node.start()
+        self._joining = Join(node.running)
+        self._joining.note_file(machine.file)
         self._tasks.start(self._finish_join(node))
         while not node.running.is_removed:
             await self._tasks.sleep(member.CHECK_SECONDS)
@@ -229,26 +245,31 @@ class Line(Process):
     async def _finish_join(self, node: Node) -> None:
         while node.data_dir.identity.wants_vote:
             await self._tasks.sleep(member.CHECK_SECONDS)
+            self._joining.note_file(self._machine.file)
             if node.running.members.has_had_vote:
                 await self._step("vote received")
                 await self._write("vote recorded", node.data_dir.finish_join)
-            elif not await self._ask_for_vote(node):
+            elif self._joining.may_ask and (failure := await self._ask_for_vote(node)):
+                if isinstance(failure, Failed):
+                    self._joining.note_failure(failure.message, failure.reason_code)
+                else:
+                    self._joining.note_failure(failure)
                 await self._tasks.sleep(member.RETRY_SECONDS)
 
-    async def _ask_for_vote(self, node: Node) -> bool:
-        """Return False if a call has failed."""
+    async def _ask_for_vote(self, node: Node) -> Failed | str:
+        """Return the result of a call that has failed; empty: none has."""
         site, name, book = self._site, self._machine.name, node.running.address_book
-        address, cluster_id = book.address_of(book.leader_id), book.identity.cluster_id
-        if not address or node.id not in node.running.members.configuration.learners:
-            return True
-        if name not in self.listed_voters():
-            return True
+        address, cluster_id, file = book.address_of(book.leader_id), book.identity.cluster_id, self._machine.file
+        if not address:
+            return ""
         answer = await site.call(name, address, GetStatus(0), VOTE_TIMEOUT_S, cluster_id)
         if not isinstance(answer, StatusResult):
-            return False
-        if (request := member.vote_request(node.running, answer.status)) is None:
-            return True
+            return REFUSED if isinstance(answer, Waiting) else answer
+        if (request := self._joining.vote_request(answer.status)) is None:
+            return ""
         site.note("asks for its vote", name)
+        assert file.node(name) in file.voters, f"{name} asks for a vote that its file does not give it"
         self._rules.asks(self._machine, answer.status, request)
         self._tasks.start(self._step("vote asked"))
-        return isinstance(await site.call_leader(name, address, request, VOTE_TIMEOUT_S, cluster_id), MembersChanged)
+        answer = await site.call_leader(name, address, request, VOTE_TIMEOUT_S, cluster_id)
+        return "" if isinstance(answer, MembersChanged) else answer

@@ -157,7 +157,11 @@ class Rules:
             name = operation.name or history.names[operation.node_id]
             assert name == machine.name, f"{machine.name} asks to {operation.action.value} another member, {name}"
             if operation.action is MemberAction.REMOVE:
-                assert self._rejoin, f"{machine.name} removes a member without --rejoin"
+                (former,) = (each for each in leader.members if each.id == operation.node_id)
+                is_unused = former.kind in ("learner", "observer") and not former.instance_id
+                assert self._rejoin or is_unused, f"{machine.name} removes a member with data without --rejoin"
+                if not self._rejoin:
+                    self._site.note("replaces an unused member", machine.name)
                 history.removed_by_line.add(operation.node_id)
             if operation.action is MemberAction.PROMOTE:
                 demoted_at = history.demoted.get(operation.node_id, math.inf)

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.settings import NodeSettings
+from raftnode.core.messages import InstallSnapshotRequest
 from raftnode.daemon.network.links import RECONNECT_FIRST, RECONNECT_MAX, REMOVED_PAUSE
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import NodeIdentity
@@ -57,6 +58,9 @@ class Machine:
         self.identity: NodeIdentity | None = None
         """That of its data directory; None: it has no data."""
         self.formatted_at = self.dialed_at = -math.inf
+        self.settings = SETTINGS
+        self.no_snapshot_before = -math.inf
+        """Until then, the snapshots that are sent to it do not arrive."""
         self.has_seen_data = False
         """Whether a node with data has answered or dialed its last process while that waited."""
         self.tasks: Tasks | None = None
@@ -215,6 +219,10 @@ class FormedCluster(Cluster):
 
     def _is_blocked(self, frame: Frame) -> bool:
         way = (self.names[frame.source], self.names[frame.target])
+        is_slow = self.clock.now < self._site.machines[way[1]].no_snapshot_before
+        if is_slow and isinstance(frame.message, InstallSnapshotRequest):
+            self._site.happened["snapshot held up"] += 1
+            return True
         if way not in self._site.blocked:
             return False
         self._site.happened["frame blocked" if way[::-1] in self._site.blocked else "frame blocked one way"] += 1

@@ -4,7 +4,7 @@
 
 A cluster with a quorum must then become healthy: with --rejoin by itself, and otherwise after `member remove` for each
 lost disk. If no cluster has a quorum, the nodes must form one after the operator has wiped the rest, and restarted
-the waiting nodes that have seen data.
+the waiting nodes that have seen data. A rollout then goes through the healthy cluster.
 """
 
 import itertools
@@ -17,6 +17,7 @@ from raftnode.storage.data_dir import read_identity
 from raftnode.wire.client import ChangeMembers, Failed, MemberAction, MemberOperation, Write, Written
 from raftnode.wire.kv import Put, encode
 from tests.simulation.boot.line import Line
+from tests.simulation.boot.rollout import SIGNALS, Rollout
 from tests.simulation.boot.rules import History, Rules
 from tests.simulation.boot.site import OUTSIDE, STALL_SECONDS, Machine, Site
 from tests.simulation.boot.story import Fault, draw_story
@@ -64,6 +65,8 @@ class World:
         self._stop_faults()
         history = self._choose_cluster()
         self._await_health(history)
+        self._remove_the_lost(history)
+        self._roll_out(history)
         self._check_data(history)
 
     # The processes.
@@ -72,7 +75,7 @@ class World:
         if machine.tasks is None and machine.name in self._in_service:
             Line(self.site, self._rules, self, machine, rejoin=self._story.rejoin).start()
 
-    def _kill(self, machine: Machine, seconds: float | None = None) -> None:
+    def kill(self, machine: Machine, seconds: float | None = None) -> None:
         """End the process, or let the machine lose power. It starts again after `seconds`, or soon."""
         if machine.tasks is not None:
             machine.tasks.are_ended = True
@@ -87,15 +90,15 @@ class World:
         machine.identity = read_identity(DATA, machine.fs) if has_data else None
         self._clock.after(seconds or self._rng.choice((0.05, 0.5, 3.0)), self._start, machine)
 
-    def _wipe(self, machine: Machine) -> None:
+    def wipe(self, machine: Machine) -> None:
         self.site.note("disk lost" if machine.identity else "empty disk lost", machine.name)
-        self._kill(machine)
+        self.kill(machine)
         machine.fs, machine.identity = self.site.new_disk(), None
 
     def _wipe_if_spare(self, machine: Machine) -> None:
         """Wipe a disk unless that costs a quorum. Otherwise few stories would have a cluster for long."""
         if all(each.has_quorum({machine.name}) for each in self._rules.histories.values() if each.has_quorum()):
-            self._wipe(machine)
+            self.wipe(machine)
 
     def strikes(self, machine: Machine, step: str) -> bool:
         """Also begin the faults that aim at a step, which chance would rarely hit."""
@@ -111,10 +114,10 @@ class World:
         self.site.note(f"killed at {step}", machine.name)
         if step.startswith("vote") and self._rng.random() < 0.6:
             # The node may miss both its promotion and its demotion.
-            self._kill(machine, 6.0)
-            self._tasks.start(self._change(MemberAction.DEMOTE, machine.name, pause=1.0))
+            self.kill(machine, 6.0)
+            self._tasks.start(self.change(MemberAction.DEMOTE, machine.name, pause=1.0))
             return
-        self._kill(machine)
+        self.kill(machine)
         if self._rng.random() < 0.25:
             self._wipe_if_spare(machine)
 
@@ -123,7 +126,7 @@ class World:
         assert node_id in history.removed_by_operator, f"{machine.name} exits as removed, but no operator removed it"
         self.site.note("exits as removed", machine.name)
         self._in_service.discard(machine.name)
-        self._kill(machine)
+        self.kill(machine)
 
     # The faults.
 
@@ -139,22 +142,22 @@ class World:
                 self._wipe_if_spare(machines[0])
                 self._start(machines[0])
             case "shrink":
-                self._tasks.start(self._change(MemberAction.REMOVE, fault.names[0]))
+                self._tasks.start(self.change(MemberAction.REMOVE, fault.names[0]))
             case "demote":
-                self._tasks.start(self._change(MemberAction.DEMOTE, fault.names[0]))
+                self._tasks.start(self.change(MemberAction.DEMOTE, fault.names[0]))
             case "wipe":
                 self._wipe_if_spare(machines[0])
                 if not self._story.rejoin and machines[0].identity is None:
-                    self._tasks.start(self._change(MemberAction.REMOVE, fault.names[0], pause=self._rng.uniform(0, 8)))
+                    self._tasks.start(self.change(MemberAction.REMOVE, fault.names[0], pause=self._rng.uniform(0, 8)))
             case "wipe a majority" | "wipe an old file" | "strand an old file":
                 if fault.kind == "strand an old file":
                     self._isolate(fault.names)
                 self._in_service.update(fault.names)
                 for machine in machines:
-                    self._wipe(machine)
+                    self.wipe(machine)
             case "kill" | "kill all":
                 for machine in machines:
-                    self._kill(machine)
+                    self.kill(machine)
             case "cut":
                 site.blocked |= {fault.names, fault.names[::-1]}
             case "cut one way":
@@ -184,7 +187,7 @@ class World:
         self.site.undialable -= ways
         self.site.note("meets only one member", f"{joiner.name}: {follower.name}")
         self._wipe_if_spare(joiner)
-        self._kill(follower, 6.0)
+        self.kill(follower, 6.0)
 
     # The operator and the client.
 
@@ -192,7 +195,7 @@ class World:
         running = [machine for machine in self._machines.values() if machine.node is not None]
         return self._rng.choice(running) if running else None
 
-    async def _change(self, action: MemberAction, name: str, pause: float = 0.0) -> None:
+    async def change(self, action: MemberAction, name: str, pause: float = 0.0) -> None:
         """Try once to change the member that has this name now, after a pause."""
         if (asked := self._any_member()) is None:
             return
@@ -212,8 +215,8 @@ class World:
         self.site.note(f"member {action.value}", f"{name}={node}: {answer if isinstance(answer, Failed | str) else ''}")
 
     async def _promote_and_demote(self, name: str) -> None:
-        await self._change(MemberAction.PROMOTE, name)
-        await self._change(MemberAction.DEMOTE, name)
+        await self.change(MemberAction.PROMOTE, name)
+        await self.change(MemberAction.DEMOTE, name)
 
     async def _write(self) -> None:
         for number in itertools.count():
@@ -262,7 +265,7 @@ class World:
         for machine in self._machines.values():
             if machine.reject is not None and machine.has_seen_data:
                 self.site.note("operator restarts a waiting node", machine.name)
-                self._kill(machine)
+                self.kill(machine)
         deadline = self._clock.now + HEALING_SECONDS
         while not (formed := [history for history in histories if history.has_quorum()]):
             assert self._clock.now < deadline, "no node has data, but none forms a cluster"
@@ -276,7 +279,7 @@ class World:
         return any(holders[node].name in self._current for node in members if node in holders)
 
     def _replace(self, machine: Machine) -> None:
-        self._wipe(machine)
+        self.wipe(machine)
         if machine.name in self._current:
             self._in_service.add(machine.name)
 
@@ -296,7 +299,7 @@ class World:
             machine, node = self._machines[name], history.member_named(name)
             if machine.identity is None:
                 if node is not None and not self._story.rejoin and node in history.met:
-                    self._tasks.start(self._change(MemberAction.REMOVE, name))
+                    self._tasks.start(self.change(MemberAction.REMOVE, name))
             elif machine.identity.node_id != node and machine.identity.node_id in history.removed_by_operator:
                 self._replace(machine)
 
@@ -320,17 +323,26 @@ class World:
                     return f"{name} has no connection to {history.names[peer]}"
         return ""
 
-    def _check_data(self, history: History) -> None:
-        """Every member has every acknowledged write. The members that the file lacks may be gone for good."""
-        cluster = self.site.clusters[history.cluster_id]
+    def _remove_the_lost(self, history: History) -> None:
+        """Remove the members that the file lacks, and that are gone for good."""
         for node in set(history.configuration.members()) - self.site.holders(history.cluster_id).keys():
-            self._tasks.start(self._change(MemberAction.REMOVE, history.names[node]))
+            self._tasks.start(self.change(MemberAction.REMOVE, history.names[node]))
             self._clock.advance(3.0)
+
+    def _roll_out(self, history: History) -> None:
+        """With two voters, a healthy cluster cannot spare one, so only `member can-stop` is a signal to go on."""
+        signals = SIGNALS if len(history.configuration.voters) >= 3 else SIGNALS[-1:]
+        Rollout(self.site, history, self, self._rng.choice(signals), rejoin=self._story.rejoin).run(self._current)
+        self._await_health(history)
+
+    def _check_data(self, history: History) -> None:
+        """Every member has every acknowledged write."""
+        cluster = self.site.clusters[history.cluster_id]
         self._tasks.are_ended = True
         for machine in self._machines.values():
             if machine.node is not None and machine.node.id not in history.configuration.members():
                 self._in_service.discard(machine.name)
-                self._kill(machine)
+                self.kill(machine)
         cluster.settle()
         for node in history.configuration.members():
             lost = [key for key in history.acknowledged if local_value(cluster, node, key) != key]
