@@ -16,7 +16,7 @@ import os
 import uuid
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
@@ -71,6 +71,8 @@ class ClusterFile:
     id: str
     given_id: str
     nodes: tuple[ClusterNode, ...]
+    node_with_text_id: str = ""
+    """The name of the first node whose `id` is a text; empty: there is none. Only `load_for_boot()` accepts that."""
 
     @classmethod
     def load(
@@ -111,10 +113,8 @@ class ClusterFile:
 
         try:
             document = parse_toml(path, data)
-            if ignore_ids:
-                for number, table in enumerate(_node_tables(document), 1):
-                    table["id"] = number
-            file = cls._checked(path, document, flawed, data_dirs=data_dirs)
+            with_text_id = _number_nodes(document) if ignore_ids else ""
+            file = replace(cls._checked(path, document, flawed, data_dirs=data_dirs), node_with_text_id=with_text_id)
         except SettingsError as error:
             if error.key:
                 error.locate(_find_line(decode_text(data), error.key))
@@ -241,6 +241,16 @@ def read_outline(path: Path) -> Outline:
 def _node_tables(document: dict[str, Any]) -> list[dict[str, Any]]:
     tables = document.get("node")
     return [table for table in tables if isinstance(table, dict)] if isinstance(tables, list) else []
+
+
+def _number_nodes(document: dict[str, Any]) -> str:
+    """Replace the nodes' ids with their positions. Return the name of the first node whose id was a text, or ""."""
+    with_text_id = ""
+    for number, table in enumerate(_node_tables(document), 1):
+        if isinstance(table.get("id"), str) and not with_text_id:
+            with_text_id = str(table.get("name"))
+        table["id"] = number
+    return with_text_id
 
 
 def _data_path(file: Path, data_dir: str) -> Path:

@@ -117,7 +117,7 @@ def _form(file: ClusterFile, node: ClusterNode, me: Waiting, survey: Survey) -> 
     if any(doubts):
         return Wait(
             "no leader answers, and a new cluster needs the consent of every node: " + "; ".join(filter(None, doubts)),
-            _advice_on_doubts(answers.values()),
+            _advice_on_doubts(file, answers.values()),
         )
     if any(answer is None or answer.objection for answer in answers.values()):
         return Wait("no node has data; they listen for a running cluster before they form one", "wait a few seconds")
@@ -144,7 +144,12 @@ def _doubt(other: ClusterNode, answer: Waiting | None, me: Waiting, survey: Surv
     return "" if answer.objection in ("", JUST_STARTED) else f"{other.name} {answer.objection}"
 
 
-def _advice_on_doubts(answers: Iterable[Waiting | None]) -> str:
+def _advice_on_doubts(file: ClusterFile, answers: Iterable[Waiting | None]) -> str:
+    if file.node_with_text_id:
+        return (
+            f"if the id of {file.node_with_text_id} in {file.path} is the cluster's id, move it under [cluster], and "
+            "start the nodes that have data; otherwise delete it"
+        )
     witnesses = {answer.node_name for answer in answers if answer and answer.objection.startswith(SAW_DATA)}
     if not witnesses:
         return "start all nodes of the file with the same, current file; if a node had data, mount its volume"

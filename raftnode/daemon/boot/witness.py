@@ -71,6 +71,8 @@ class Witness:
         """Return the rest of a sentence that begins with the node's name; empty: it agrees to a new cluster."""
         if file.given_id:
             return "has a file with an id, which names a cluster that exists"
+        if name := file.node_with_text_id:
+            return f"has a file with a text as the id of {name}, which may be the cluster's id in the wrong place"
         if now - self._called_at < CALL_SECONDS:
             return f"is being dialed by a member of a running cluster with the id {self._calling_cluster[:64]}"
         if self._seen_cluster:

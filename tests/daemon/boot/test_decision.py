@@ -145,6 +145,30 @@ def test_a_file_with_an_id_or_one_voter_forms_no_cluster(file):
     assert_waits(step_of(1, Survey(waiting=empty(file)), file), "raftnode format")
 
 
+def file_with_id(path, number, value):
+    """Return FILE with this TOML value as the last line of one [[node]]."""
+    tables = [f'[[node]]\nname = "n{n}"\naddress = "{at(n)}"\n' for n in (1, 2, 3)]
+    tables[number - 1] += f"id = {value}\n"
+    (path / "cluster.toml").write_text('[cluster]\nname = "prod"\n' + "".join(tables))
+    return ClusterFile.load_for_boot(path / "cluster.toml")
+
+
+@pytest.mark.parametrize("value", ['"6a0f"', '"3"', '""'])
+@pytest.mark.parametrize("number", [1, 2, 3])
+def test_a_text_as_the_id_of_a_node_prevents_a_new_cluster_but_no_join(tmp_path, number, value):
+    """The cluster's id lands there if it is appended to the file."""
+    file = file_with_id(tmp_path, number, value)
+    words = (f"a text as the id of n{number}", "cluster's id in the wrong place")
+    assert_waits(step_of(1, Survey(waiting=empty(file)), file), *words, "under [cluster]")
+    assert_waits(step_of(1, Survey(waiting=empty(n2=answer(2, file)))), "n2 has a file", *words)
+    assert isinstance(step_of(3, beside(), file), Add)
+
+
+def test_a_number_as_the_id_of_a_node_is_ignored(tmp_path):
+    file = file_with_id(tmp_path, 3, "1")
+    assert isinstance(step_of(1, Survey(waiting=empty(file)), file), Form)
+
+
 def test_a_node_with_data_but_no_leader_prevents_a_new_cluster():
     survey = Survey({at(3): status(3, [member(3)], last_log_index=0)}, {at(n): answer(n) for n in (1, 2)})
     assert_waits(step_of(1, survey), "data at n3", "no leader")
