@@ -80,6 +80,23 @@ def test_a_wiped_majority_is_not_formatted_while_the_third_node_runs(tmp_path: P
     asyncio.run(main())
 
 
+def test_a_wiped_node_is_not_formatted_if_a_peer_refuses_to_answer(tmp_path: Path) -> None:
+    """The node's certificate was lost with its disk, and at a loopback address it may run without TLS."""
+    given = {name: authority().issue(tmp_path / f"tls-{name}", f"raft://test/node/{name}") for name in "ab"}
+
+    async def main() -> None:
+        async with cluster(tmp_path, "") as nodes:
+            nodes.members = {name: address() for name in "ab"}
+            a, _ = await asyncio.gather(*(start(nodes, name, credentials=given[name]) for name in "ab"))
+            await a.apply(Counters.add, "x")
+            await wipe(nodes, "a")
+            with pytest.raises(NodeFailed, match=r"cannot tell whether the cluster has run.*credentials="):
+                await start(nodes, "a")
+            assert not (tmp_path / "a").exists()
+
+    asyncio.run(main())
+
+
 def test_the_directory_of_a_stopped_node_on_this_machine_shows_the_loss(tmp_path: Path) -> None:
     async def main() -> None:
         async with cluster(tmp_path, "ab") as nodes:
