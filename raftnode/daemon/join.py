@@ -303,7 +303,7 @@ def format_member(request: JoinRequest, leader: NodeStatus, members: Sequence[Me
         )
     with formatting(request.data_dir):
         if existing_identity(request.data_dir) is None:
-            format_data_dir(
+            identity = format_data_dir(
                 request.data_dir,
                 cluster_id=leader.cluster_id,
                 cluster_name=leader.cluster_name,
@@ -315,7 +315,7 @@ def format_member(request: JoinRequest, leader: NodeStatus, members: Sequence[Me
                 machine=request.machine.as_tuple() if request.machine else leader.machine,
                 wants_vote=request.wants_vote,
             )
-            leave_template(request.data_dir)
+            leave_template(request.data_dir, identity)
     return own.id
 
 

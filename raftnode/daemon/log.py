@@ -17,8 +17,8 @@ from raftnode.config.values import rfc3339
 from raftnode.core.errors import InvariantError, StorageError
 from raftnode.machine.errors import MachineFailed
 from raftnode.replica.reporting.audit import RateLimiter
-from raftnode.storage.data_dir_check import DataDirLost
 from raftnode.storage.filesystem import NoSpaceError, OpenFilesError
+from raftnode.storage.guard import DataDirLost
 from raftnode.wire.client import EventRecord
 
 LINES_KEPT: Final = 200

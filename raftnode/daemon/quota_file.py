@@ -11,6 +11,7 @@ from raftnode.config import data_files
 from raftnode.core.errors import StorageError
 from raftnode.core.types import Number
 from raftnode.daemon.log import LogWriter
+from raftnode.storage.data_dir import DataDir
 from raftnode.storage.filesystem import RealFilesystem, read_whole, write_atomically
 
 
@@ -24,10 +25,10 @@ def read_quotas(data_dir: str, log: LogWriter) -> dict[int, int]:
         return {}
 
 
-def save_quotas(data_dir: str, quotas: dict[int, int], log: LogWriter) -> None:
+def save_quotas(data_dir: DataDir, quotas: dict[int, int], log: LogWriter) -> None:
     """Replace the file."""
-    path = posixpath.join(data_dir, data_files.QUOTAS)
+    path = posixpath.join(data_dir.path, data_files.QUOTAS)
     try:
-        write_atomically(RealFilesystem(), path, msgspec.json.encode(quotas) + b"\n")
+        write_atomically(data_dir.fs, path, msgspec.json.encode(quotas) + b"\n")
     except StorageError as error:
         log.line("warn", "quota.file_failed", file=path, reason=str(error))

@@ -31,8 +31,8 @@ from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir
-from raftnode.storage.data_dir_check import DataDirLost
 from raftnode.storage.filesystem import NoSpaceError
+from raftnode.storage.guard import DataDirLost
 from raftnode.wire.calls import MachineId
 from raftnode.wire.client import Joining
 

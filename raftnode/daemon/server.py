@@ -43,7 +43,8 @@ from raftnode.replica.replica import Replica
 from raftnode.replica.reporting.events import EventValue
 from raftnode.storage.address_overrides import own_address, read_overrides
 from raftnode.storage.data_dir import DataDir, DataDirError
-from raftnode.storage.data_dir_check import DataDirCheck, DataDirLost
+from raftnode.storage.data_dir_check import DataDirCheck
+from raftnode.storage.guard import DataDirLost
 from raftnode.storage.wal import Wal
 from raftnode.wire.address import parse_address
 from raftnode.wire.client import Joining, TlsStatus
@@ -62,10 +63,14 @@ async def serve(
 
     Raises CommandError if it cannot start, and DataDirLost.
     """
-    server = Server(data_dir, config, settings, log, host)
-    with ExitStack() as cleanup:
-        await server.open(cleanup)
-        return await server.run()
+    try:
+        server = Server(data_dir, config, settings, log, host)
+        with ExitStack() as cleanup:
+            await server.open(cleanup)
+            return await server.run()
+    finally:
+        # If another directory has taken the path, any other error is only a symptom, and its advice is wrong.
+        data_dir.fs.check()
 
 
 class Server(Process):
@@ -96,7 +101,9 @@ class Server(Process):
             raise data_dir_problem(error) from error
         self._listen = settings.listen or own_address(identity, self._overrides)
         check_ports(self._listen, settings.http_listen)
-        self._tls_files = TlsFiles(data_dir.path, identity.cluster_name, identity.node_name, config, host.tls_directory)
+        self._tls_files = TlsFiles(
+            data_dir.path, identity.cluster_name, identity.node_name, config, host.tls_directory, data_dir.fs
+        )
         self._tls_dir = encodable(os.path.abspath(self._tls_files.directory))
 
     # Start and stop.
@@ -192,6 +199,9 @@ class Server(Process):
         self._host.before_loading()
         data_dir_check = DataDirCheck(self._data_dir, self._wal)
         runtime.cause_of = data_dir_check.cause_of
+        loop = asyncio.get_running_loop()
+        # Not at once, because a write may be refused in the middle of a turn.
+        self._data_dir.fs.on_taken = lambda error: loop.call_soon(runtime.on_fatal, error)
         tasks = [
             self._start_task(self._follow_address),
             address_check := self._start_task(self._check_address),
@@ -294,7 +304,7 @@ class Server(Process):
         return read_quotas(self._data_dir.path, self._log)
 
     def save_quotas(self, quotas: dict[int, int]) -> None:
-        save_quotas(self._data_dir.path, quotas, self._log)
+        save_quotas(self._data_dir, quotas, self._log)
 
     def listed_voters(self) -> Set[str] | None:
         return self._host.listed_voters()

@@ -18,7 +18,7 @@ from raftnode.provisioning.peer_query import ask_nodes, caller_for, check_new_di
 from raftnode.provisioning.peer_records import cluster_beside, cluster_of, is_without_data
 from raftnode.storage.address_overrides import own_address, read_overrides
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_identity
-from raftnode.storage.data_dir_check import DataDirLost
+from raftnode.storage.guard import LATE_VOLUME, DataDirLost, DataDirTaken
 
 
 def check_security(data_path: Path, settings: NodeSettings) -> None:
@@ -98,6 +98,9 @@ def lost_while_running(lost: DataDirLost, identity: NodeIdentity) -> CommandErro
     """Return the error with which a node ends whose data directory was emptied or replaced under it."""
     path = Path(lost.path)
     what = f"the data directory {path} was {{}} while {identity.node_name} ran"
+    if isinstance(lost, DataDirTaken):
+        why = f"{lost.reason}; the node stopped, and did not write there"
+        return InternalError(what.format("replaced"), why, LATE_VOLUME, code="E_DATA_DIR")
     if is_without_data(path):
         found = cluster_beside(path) or cluster_of(identity, path)
         reason, advice = no_data_advice(path, None if found is None else _remains(*found, path), ran=True)

@@ -11,12 +11,13 @@ from raftnode.core.errors import StorageError
 from raftnode.daemon.deferred_unlink import DeferredUnlinkFilesystem
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.start_check import no_data
-from raftnode.provisioning.format import data_dir_problem
+from raftnode.provisioning.format import data_dir_problem, taken_problem
 from raftnode.provisioning.peer_records import is_without_data
 from raftnode.replica.reporting.events import EVENTS_PER_BOOT, EventLog
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.guard import DataDirTaken
 from raftnode.storage.legacy_plaintext import LegacyPlaintext
 from raftnode.storage.mount_options import unsafe_options
 from raftnode.storage.snapshots import SnapshotStore
@@ -31,9 +32,11 @@ def open_data_dir(path: Path) -> DataDir:
             raise no_data(path, f"there is no data directory {path}", "E_NO_DATA_DIR")
         if path.is_dir() and is_without_data(path):
             raise no_data(path, f"the data directory {path} is empty: it has no {data_files.IDENTITY}", "E_DATA_DIR")
-        return DataDir.open(path)
+        return DataDir.open(path, DeferredUnlinkFilesystem())
     except DataDirError as error:
         raise data_dir_problem(error) from error
+    except DataDirTaken as error:
+        raise taken_problem(error) from error
     except (StorageError, OSError) as error:
         raise ConflictError(
             f"cannot use the data directory {path}", str(error), "check its permissions and the disk", code="E_DATA_DIR"
@@ -70,7 +73,7 @@ def keep_legacy_plaintext(legacy_plaintext: LegacyPlaintext, listen: str, log: L
 def open_storage(data_dir: DataDir, settings: NodeSettings) -> tuple[Wal, SnapshotStore, int]:
     """Open the log and the snapshots, and count this start. Raises CommandError."""
     try:
-        fs = DeferredUnlinkFilesystem()
+        fs = data_dir.fs
         snapshots = SnapshotStore(
             data_dir.snapshots_path, fs, keep=settings.snapshot_keep, cluster_id=data_dir.identity.cluster_id
         )
@@ -119,7 +122,7 @@ def open_events(data_dir: DataDir, settings: NodeSettings, boot: int, log: LogWr
     """Open the event log. Each event also becomes a line of `log`."""
     identity = data_dir.identity
     files = EventFiles(
-        data_dir.events_path, RealFilesystem(), file_bytes=settings.event_file_bytes, files_max=settings.event_files
+        data_dir.events_path, data_dir.fs, file_bytes=settings.event_file_bytes, files_max=settings.event_files
     )
     events = EventLog(identity.node_name, identity.node_id, boot, time.time, files, log.record)
     if data_dir.older_version_ran and files.last_sequence < (boot - 1) * EVENTS_PER_BOOT:

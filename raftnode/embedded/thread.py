@@ -47,6 +47,7 @@ from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import MOUNT, DataDir
 from raftnode.storage.filesystem import LockHeldError, NoSpaceError
 from raftnode.storage.forks import guard_forks
+from raftnode.storage.guard import LATE_VOLUME, DataDirTaken
 from raftnode.wire.calls import MachineId
 from raftnode.wire.client import NodeStatus
 
@@ -389,6 +390,8 @@ def _explain(name: str, error: BaseException) -> str:
         if error.__cause__ is not None and isinstance(error.__cause__.__cause__, LockHeldError):
             advice = f"{advice}; {_ONE_PROCESS}"
         return f"{error.what}: {'; '.join((error.why, *error.details, advice))}"
+    if isinstance(error, DataDirTaken):
+        return f"node {name} has stopped: {error}; {LATE_VOLUME}"
     if isinstance(error, MachineFailed):
         return f"node {name} has stopped: {error}"
     reason = str(error) if isinstance(error, RaftError) else repr(error)

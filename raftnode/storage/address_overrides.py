@@ -68,7 +68,7 @@ def read_overrides(data_dir: str) -> dict[int, AddressOverride]:
 def save_overrides(data_dir: DataDir, overrides: Overrides) -> None:
     """Replace the overrides of a locked data directory. Raises StorageError."""
     path = posixpath.join(data_dir.path, FILE_NAME)
-    write_atomically(RealFilesystem(), path, msgspec.json.format(msgspec.json.encode(dict(overrides))) + b"\n")
+    write_atomically(data_dir.fs, path, msgspec.json.format(msgspec.json.encode(dict(overrides))) + b"\n")
 
 
 def try_save_overrides(data_dir: DataDir, overrides: Overrides) -> None:

@@ -16,6 +16,7 @@ import posixpath
 import time
 import zlib
 from collections.abc import Callable
+from functools import partial
 from hashlib import sha256
 from os import fspath
 from typing import Final, TypeVar
@@ -40,6 +41,7 @@ from raftnode.storage.filesystem import (
     read_whole,
     write_atomically,
 )
+from raftnode.storage.guard import GuardedFilesystem
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.storage.watermark import FILE_NAME as WATERMARK
@@ -142,7 +144,7 @@ def format_data_dir(
     wants_vote: bool = False,
     wall_clock: Callable[[], float] = time.time,
 ) -> NodeIdentity:
-    """Make a node's data directory. Raises DataDirError if it already holds data.
+    """Make a node's data directory. Raises DataDirError if it already holds data, and StorageError.
 
     `origin` names the snapshot that a restored log begins with. It is the same for all first members of a cluster.
     `level` is the feature level of that snapshot.
@@ -166,13 +168,24 @@ def format_data_dir(
         machine,
         wants_vote=wants_vote,
     )
+    fs = guarded(fs, path, identity)
+    try:
+        _write_new(fs, path, identity)
+    finally:
+        # If another directory has taken the path, any other error is only a symptom.
+        fs.check()
+    return identity
+
+
+def _write_new(fs: Filesystem, path: str, identity: NodeIdentity) -> None:
     fs.make_directory(path)
     fs.make_directory(posixpath.join(path, data_files.SNAPSHOTS))
     # The first segment is made now: from here on a missing log is a lost log, never a new one.
     Wal.open(posixpath.join(path, data_files.WAL), fs).close()
     _write_document(fs, posixpath.join(path, data_files.WATERMARK_BOOT), 0)
+    # The guard does not notice a late volume whose identity is missing or damaged. Its log must not get this one.
+    check_unused(fs, path)
     _write_document(fs, posixpath.join(path, data_files.IDENTITY), identity)
-    return identity
 
 
 def _format_of(level: int, machine: StoredMachine | None) -> int:
@@ -211,6 +224,28 @@ def _too_new(path: str, reason: str) -> NoDataDir:
     return NoDataDir(path, f"{data_files.IDENTITY} {reason}", advice, is_newer_format=True)
 
 
+def guarded(fs: Filesystem, path: str, identity: NodeIdentity) -> GuardedFilesystem:
+    """Return `fs` for writing into the data directory that has this identity, or is about to get it."""
+    return GuardedFilesystem(fs, path, partial(_describe_other, fs, path, identity))
+
+
+def _describe_other(fs: Filesystem, path: str, own: NodeIdentity) -> str:
+    """Say whose identity is at `path`; empty if it is `own`, missing, damaged or unreadable."""
+    try:
+        found = read_identity(path, fs)
+    except DataDirError as error:
+        # This process cannot have written a newer format.
+        return f"its {error.reason}" if error.is_newer_format else ""
+    except StorageError:
+        return ""
+    if (found.cluster_id, found.node_id, found.instance_id) == (own.cluster_id, own.node_id, own.instance_id):
+        return ""
+    return (
+        f"its {data_files.IDENTITY} belongs to another node: {found.node_name} with the id {found.node_id} "
+        f"of cluster {found.cluster_name}, created at {found.created_at}"
+    )
+
+
 def read_instances(path: StrPath, fs: Filesystem | None = None) -> dict[int, str]:
     """Return the instance ids of the other nodes that this one has met. Raises DataDirError; no lock is needed."""
     return _read_document(fs or RealFilesystem(), fspath(path), data_files.INSTANCES, dict[int, str], {})
@@ -241,8 +276,9 @@ def older_version_ran(path: StrPath, fs: Filesystem | None = None) -> bool:
 class DataDir:
     """A data directory that this process has locked. Open it with `DataDir.open`."""
 
-    def __init__(self, path: str, fs: Filesystem, lock: FileLock, identity: NodeIdentity) -> None:
-        self._fs = fs
+    def __init__(self, path: str, fs: GuardedFilesystem, lock: FileLock, identity: NodeIdentity) -> None:
+        self.fs = fs
+        """Every write into the directory must use this."""
         self._lock = lock
         self._instances = read_instances(path, fs)
         self.path = path
@@ -257,9 +293,9 @@ class DataDir:
 
     @classmethod
     def open(cls, path: StrPath, fs: Filesystem | None = None) -> "DataDir":
-        """Lock a data directory and read its identity. Raises DataDirError."""
+        """Lock a data directory and read its identity. Raises DataDirError and StorageError."""
         fs, path = fs or RealFilesystem(), fspath(path)
-        read_identity(path, fs)
+        fs = guarded(fs, path, read_identity(path, fs))
         try:
             lock = fs.lock(posixpath.join(path, data_files.LOCK), f"{os.getpid()}\n")
         except LockHeldError as error:
@@ -270,6 +306,8 @@ class DataDir:
             ) from error
         try:
             data_dir = cls(path, fs, lock, read_identity(path, fs))
+            # The lock and the identity must be of one directory.
+            fs.check()
             data_dir._check_log()
             # A process that died after a rename may leave names that are visible but not durable.
             fs.sync_directory(path)
@@ -286,7 +324,7 @@ class DataDir:
         """Keep a node's instance id. It is durable when this returns."""
         if self._instances.get(node_id) != instance_id:
             instances = {**self._instances, node_id: instance_id}
-            _write_document(self._fs, posixpath.join(self.path, data_files.INSTANCES), instances)
+            _write_document(self.fs, posixpath.join(self.path, data_files.INSTANCES), instances)
             self._instances = instances
 
     def raise_level(self, level: int) -> None:
@@ -305,7 +343,7 @@ class DataDir:
 
     def _rewrite(self, identity: NodeIdentity) -> None:
         identity = replace(identity, format_version=_format_of(identity.level, identity.machine))
-        _write_document(self._fs, posixpath.join(self.path, data_files.IDENTITY), identity)
+        _write_document(self.fs, posixpath.join(self.path, data_files.IDENTITY), identity)
         self.identity = identity
 
     def admit_snapshot(self, wal: Wal, snapshots: SnapshotStore) -> None:
@@ -328,18 +366,18 @@ class DataDir:
         try:
             # The order matters: a crash between the two must not look like a start of an older version.
             for name in (data_files.WATERMARK_BOOT, data_files.BOOTS):
-                _write_document(self._fs, posixpath.join(self.path, name), boots)
+                _write_document(self.fs, posixpath.join(self.path, name), boots)
         except NoSpaceError as error:
             self.uncounted = str(error)
         return boots
 
     def _boots_before(self) -> int:
         try:
-            return read_boots(self.path, self._fs)
+            return read_boots(self.path, self.fs)
         except DataDirError as error:
             self.uncounted = error.reason
         try:
-            return _read_document(self._fs, self.path, data_files.WATERMARK_BOOT, int, 0)
+            return _read_document(self.fs, self.path, data_files.WATERMARK_BOOT, int, 0)
         except DataDirError:
             return 0
 
@@ -349,9 +387,9 @@ class DataDir:
 
     def _check_log(self) -> None:
         for name in (data_files.WAL, data_files.SNAPSHOTS):
-            if not self._fs.is_directory(posixpath.join(self.path, name)):
+            if not self.fs.is_directory(posixpath.join(self.path, name)):
                 raise DataDirDamaged(self.path, f"its directory {name} is missing")
-        if not any(name.endswith(".wal") for name in self._fs.list_directory(self.wal_path)):
+        if not any(name.endswith(".wal") for name in self.fs.list_directory(self.wal_path)):
             raise DataDirDamaged(self.path, f"its log is missing: {data_files.WAL} holds no segment")
 
 

@@ -7,17 +7,9 @@ start cannot find, and count as a voter that has stored them.
 from raftnode.config import data_files
 from raftnode.core.errors import StorageError
 from raftnode.storage.data_dir import DataDir, DataDirError, NoDataDir, read_identity
-from raftnode.storage.filesystem import Filesystem, MissingFileError, RealFilesystem
+from raftnode.storage.filesystem import MissingFileError
+from raftnode.storage.guard import DataDirLost
 from raftnode.storage.wal import Wal
-
-
-class DataDirLost(StorageError):
-    """The next start of a running node would not find what it has stored. `reason` says what is missing."""
-
-    def __init__(self, path: str, reason: str) -> None:
-        self.path = path
-        self.reason = reason
-        super().__init__(f"the data directory {path} was emptied or replaced while the node ran: {reason}")
 
 
 class DataDirCheck:
@@ -26,29 +18,32 @@ class DataDirCheck:
     A missing snapshot is not a loss, because the node can take another one: see `Snapshots.replace_missing()`.
     """
 
-    def __init__(self, data_dir: DataDir, wal: Wal, fs: Filesystem | None = None) -> None:
+    def __init__(self, data_dir: DataDir, wal: Wal) -> None:
         self._data_dir, self._wal = data_dir, wal
-        self._fs = fs or RealFilesystem()
 
     def check(self) -> None:
         """Raise DataDirLost if the data is no longer there. It takes a few system calls."""
+        self._data_dir.fs.check()
         if reason := self._find_loss():
             raise DataDirLost(self._data_dir.path, reason)
 
     def cause_of(self, error: Exception) -> Exception:
         """Return why a running node fails: a failed write may be only a symptom of a lost directory."""
-        reason = self._find_loss() if isinstance(error, StorageError) else ""
-        return DataDirLost(self._data_dir.path, reason) if reason else error
+        if isinstance(error, StorageError):
+            try:
+                self.check()
+            except DataDirLost as lost:
+                return lost
+        return error
 
     def _find_loss(self) -> str:
         """Return what is missing; empty if nothing is, or if it cannot be known now."""
-        path, identity = self._data_dir.path, self._data_dir.identity
+        fs = self._data_dir.fs
         try:
-            if read_identity(path, self._fs) != identity:
-                return f"its {data_files.IDENTITY} belongs to another node"
+            read_identity(self._data_dir.path, fs)
             if lost := self._wal.lost_file():
                 return f"{lost} is not the file that the node writes to"
-            if not self._fs.is_directory(self._data_dir.snapshots_path):
+            if not fs.is_directory(self._data_dir.snapshots_path):
                 return f"its directory {data_files.SNAPSHOTS} is missing"
         except NoDataDir as error:
             return error.reason

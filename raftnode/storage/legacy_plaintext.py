@@ -10,7 +10,7 @@ from os.path import join
 from typing import Final
 
 from raftnode.config import data_files
-from raftnode.storage.filesystem import RealFilesystem, write_atomically
+from raftnode.storage.filesystem import Filesystem, RealFilesystem, write_atomically
 from raftnode.storage.watermark import FILE_NAME as WATERMARK
 
 _LATER: Final = (join(data_files.WAL, WATERMARK), data_files.EVENTS)
@@ -20,10 +20,10 @@ _LATER: Final = (join(data_files.WAL, WATERMARK), data_files.EVENTS)
 class LegacyPlaintext:
     """Finds out whether a data directory's node has ever used TLS. Each call reads the directory again."""
 
-    def __init__(self, data_dir: str | PathLike[str]) -> None:
+    def __init__(self, data_dir: str | PathLike[str], fs: Filesystem | None = None) -> None:
         self._path = fspath(data_dir)
         self._mark = join(self._path, data_files.NEVER_TLS)
-        self._fs = RealFilesystem()
+        self._fs = fs or RealFilesystem()
 
     @property
     def lasts(self) -> bool:

@@ -29,7 +29,7 @@ from raftnode.core.types import EntryKind, LogEntry
 from raftnode.daemon.start_check import lost_while_running
 from raftnode.daemon.startup import open_data_dir
 from raftnode.storage.data_dir import DataDir, read_boots, read_identity
-from raftnode.storage.data_dir_check import DataDirLost
+from raftnode.storage.guard import DataDirLost
 from raftnode.storage.wal import Wal
 from raftnode.testing.nodes import reserved_ports
 from raftnode.wire.client import (

@@ -10,8 +10,9 @@ import pytest
 from raftnode.core.membership import make_configuration
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.storage.data_dir import DataDir
-from raftnode.storage.data_dir_check import DataDirCheck, DataDirLost
+from raftnode.storage.data_dir_check import DataDirCheck
 from raftnode.storage.filesystem import RealFilesystem, write_atomically
+from raftnode.storage.guard import DataDirLost
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from tests.storage.directories import DIRECTORY, make
@@ -31,7 +32,7 @@ class Running:
         snapshots.writer(2, 1, make_configuration([1])).finish()
         self.wal.compact(2, 1)
         self.wal.sync()
-        self.presence = DataDirCheck(data_dir, self.wal, self.fs)
+        self.presence = DataDirCheck(data_dir, self.wal)
         self.presence.check()
 
     def remove(self, part: str) -> None:

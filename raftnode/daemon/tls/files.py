@@ -14,7 +14,7 @@ from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.settings import SettingsError
 from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.daemon.tls.security import OFF, REQUIRED
-from raftnode.storage.filesystem import NoSpaceError, RealFilesystem, write_atomically
+from raftnode.storage.filesystem import Filesystem, NoSpaceError, RealFilesystem, write_atomically
 from raftnode.storage.legacy_plaintext import LegacyPlaintext
 from raftnode.wire.address import is_loopback
 from raftnode.wire.identity import NODE
@@ -42,15 +42,17 @@ class TlsFiles:
         node: str,
         settings_file: Path | None = None,
         directory: Path | None = None,
+        fs: Filesystem | None = None,
     ) -> None:
         """`cluster` and `node` are the names that the node's certificate must have.
 
         Advice names the `settings_file`; None: the file in the data directory. The files are in `directory`; None: in
-        the data directory's `tls`.
+        the data directory's `tls`. A node that writes into its data directory gives `DataDir.fs`.
         """
         self.directory = directory or Path(data_dir) / data_files.TLS
         self.data_dir = Path(data_dir)
-        self.legacy_plaintext = LegacyPlaintext(data_dir)
+        self._fs = fs or RealFilesystem()
+        self.legacy_plaintext = LegacyPlaintext(data_dir, self._fs)
         self._settings_file = settings_file or Path(data_dir) / data_files.SETTINGS
         self.cluster, self.node = cluster, node
 
@@ -96,7 +98,7 @@ class TlsFiles:
         """Write into the data directory where the files are, or remove that record. Raises StorageError."""
         if in_use and recorded_tls_dir(self.data_dir) == self.directory:
             return
-        fs, record = RealFilesystem(), str(self.data_dir / data_files.TLS_PATH)
+        fs, record = self._fs, str(self.data_dir / data_files.TLS_PATH)
         # Remove it first: if the disk is full, no record is better than a wrong one. The next start tries again.
         if fs.exists(record):
             fs.remove(record)
