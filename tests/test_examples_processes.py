@@ -22,6 +22,7 @@ from raftctl import main as raftctl_main
 from raftnode.client import Client
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
+from raftnode.daemon.tls.files import TlsFiles
 from raftnode.wire.client import GetStatus
 from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, free_ports, neighboring_ports, python_module
@@ -345,6 +346,35 @@ def test_the_scripts_keep_the_data_where_the_cluster_file_says(machines: Machine
     assert " 15778368000000" in said, "the log begins at the time in the id"
     assert len(list(data.parent.glob("raftnode.old-*"))) == 1
     assert not (machines.prefix("n1") / "data").exists()
+
+
+@pytest.mark.parametrize("place", ["recorded", "given"])
+def test_a_node_with_credentials_outside_its_data_directory_is_restored(machines: Machines, place: str) -> None:
+    """The directory of its last start is used again. If that is gone, the script needs the option."""
+    del machines.document["node"][1:]
+    machines.write()
+    machines.start("scripted-bootstrap.sh", "n1").finish()
+    backup, address = str(machines.path / "one.snap"), machines.document["node"][0]["address"]
+    admin = machines.environment["RAFTCTL_CREDENTIALS"]
+    assert raftctl_main.run(["snapshot", "save", backup, "-e", address, "--credentials", admin]) == 0
+    machines.stop(["n1"])
+    # The state that `raftnode run --credentials DIR --config FILE` leaves.
+    data, secrets = machines.prefix("n1") / "data" / "n1", machines.path / "the secrets"
+    (data / "tls").rename(secrets)
+    (data / "node.toml").unlink()
+    TlsFiles(data, "", "n1", directory=secrets).record_directory(in_use=True)
+    shutil.rmtree(machines.path / "pki" / "n1")
+    machines.document["cluster"]["id"] = "new@20200101T000000Z"
+    machines.write()
+    options = []
+    if place == "given":
+        options = ["--credentials", str(secrets.rename(machines.path / "moved"))]
+        assert "--credentials" in machines.start("restore.sh", backup, "n1").finish(2)
+        assert (data / "identity.json").exists()
+    options += ["--cluster-file", str(machines.cluster_file), "--prefix", str(machines.prefix("n1"))]
+    options += ["--background", "--python", sys.executable]
+    assert "n1 works" in Running(machines.path / "log", "restore.sh", backup, "n1", *options).finish()
+    assert (data / "tls").resolve() == (secrets if place == "recorded" else data / "tls")
 
 
 @pytest.mark.parametrize("case", ["system prefix", "no venv", "new data_dir"])

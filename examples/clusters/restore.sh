@@ -11,8 +11,8 @@
 #   restore.sh prod-20261123T031500.123Z.snap n1 --cluster-file cluster.toml
 #
 # The old node's data directory is moved aside, to a name that ends with .old-TIME; its settings and certificate are used
-# again. Nothing is moved unless the backup is whole and fits the cluster file. It uses the installed programs. If you run
-# it again, it continues where it stopped.
+# again. If it ran with --credentials, tls in the new directory is a link to them. Nothing is moved unless the backup is
+# whole and fits the cluster file. It uses the installed programs. If you run it again, it continues where it stopped.
 #
 # Writes that came after the backup are missing. The time in the id says where the new log begins, so that no revision or lock
 # token is used again: see THE NEW ID in raft-operations(7). With an id that has no time, the log begins 2^40 indexes
@@ -36,11 +36,12 @@ shift 2
 
 options=("$@")
 prefix=$(find_prefix)
-cluster_file='' python='' package=''
+cluster_file='' credentials='' python='' package=''
 while [ $# -gt 1 ]; do
   case $1 in
     --prefix) prefix=$2 ;;
     --cluster-file) cluster_file=$2 ;;
+    --credentials) credentials=$2 ;;
     --python) python=$2 ;;
     --package) package=$2 ;;
   esac
@@ -71,6 +72,18 @@ if [ -n "$python" ] && [ -z "$package" ]; then options+=(--python "$python"); fi
 if [ -d "$old" ] && ! { [ -r "$old" ] && [ -w "$(dirname "$old")" ]; }; then
   fail "$(id -un) cannot move $old aside" "run this with sudo"
 fi
+credentials=${credentials:-$(dirname "$cluster_file")/pki/$name}
+# A node that runs with --credentials records that directory.
+recorded=tls
+if [ -f "$old/tls-path" ]; then recorded=$(<"$old/tls-path"); fi
+[[ $recorded == /* ]] || recorded=$old/$recorded
+find_certificate() { # prints the directory with the node's TLS files
+  local directory
+  for directory in "$recorded" "$old/tls" "$credentials"; do
+    if [ -e "$directory/node.key" ]; then printf '%s\n' "$directory" && return; fi
+  done
+  fail "there is no certificate for $name in $recorded" "give its directory with --credentials"
+}
 is_restored() { # whether the data directory is of the cluster in the file
   "$reader" -P -c '
 import json, sys, tomllib
@@ -89,13 +102,14 @@ check_backup() {
   say "checking $backup"
   if [ "$(sed -n 2p <<<"$facts")" = voter ]; then
     # The nodes that are restored already answer only a caller with a certificate.
-    RAFTCTL_CREDENTIALS=$old/tls restore_node "$backup" "$cluster_file" "$name" "$data.new" --dry-run >/dev/null
+    RAFTCTL_CREDENTIALS=$tls restore_node "$backup" "$cluster_file" "$name" "$data.new" --dry-run >/dev/null
   else
     # It joins the others, and gets its data from them.
     raftctl snapshot verify "$backup" >/dev/null
   fi
 }
 
+if [ -e "$old/identity.json" ]; then tls=$(find_certificate); fi
 if [ -e "$old/identity.json" ] && is_restored; then
   raftctl snapshot verify "$backup" >/dev/null
   # This fails, because the cluster file still has the id of the backup's cluster.
@@ -114,7 +128,13 @@ elif [ -e "$old/identity.json" ]; then
   # The new directory begins with the settings and the certificate.
   rm -rf "$data.new"
   install -d -m 700 "$data.new"
-  cp -a "$old/node.toml" "$old/tls" "$data.new"
+  if [ -e "$old/node.toml" ]; then cp -a "$old/node.toml" "$data.new"; fi
+  if [[ $tls == "$old"/* ]]; then
+    cp -a "$tls" "$data.new/tls"
+  elif [ "$tls" = "$recorded" ]; then
+    # A copy would miss later renewals and revocations.
+    ln -s "$tls" "$data.new/tls"
+  fi
   aside=$old.old-$(date -u +%Y%m%dT%H%M%SZ)
   say "moving the old data to $aside"
   mv "$old" "$aside"
