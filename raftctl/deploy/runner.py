@@ -25,7 +25,7 @@ from raftctl.deploy.standing import find_standings
 from raftctl.deploy.state import Founding, Placement
 from raftctl.deploy.steps import DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
-from raftctl.deploy.upkeep import settled
+from raftctl.deploy.upkeep import has_rejoined, settled
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted
@@ -271,7 +271,8 @@ class Runner:
             time.sleep(founding.lock_ttl_s)
         self._check_stopped()
 
-    def _record(self) -> None:
+    def _fresh_facts(self) -> Facts:
+        """Return the facts with the present members, and without reports. Raises NoLeaderError."""
         site = self.site
         view = find_view(site, site.state.cluster_id)
         facts = dataclasses.replace(self.facts, state=site.state, view=view, reports={})
@@ -279,6 +280,16 @@ class Runner:
             raise NoLeaderError(
                 "the cluster has lost its leader", "the members are unknown", advise("see why", "doctor")
             )
+        return facts
+
+    def _record(self) -> None:
+        site, facts = self.site, self._fresh_facts()
+        for removal in site.state.removals:
+            # A node that was not stopped in time can join until the members know of its revocation. They do now.
+            if has_rejoined(facts, removal):
+                self.say(f"{removal.place.name}: it has joined again; removing it once more")
+                self._take(DeployStep(Do.REMOVE, (removal.place,)))
+                facts = self._fresh_facts()
         facts = with_reports(site, facts, facts.members)
         for place in facts.members if self.wishes.gateways is False else ():
             if place.host in facts.reports and not facts.reports[place.host].gateway.is_on:

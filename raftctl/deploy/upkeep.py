@@ -1,6 +1,6 @@
 """Plans the changes of a cluster that exists: joins, removals and certificates. rollout.py adds the restarts."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from typing import Final
 
 from msgspec.structs import replace
@@ -48,6 +48,9 @@ class UpkeepPlanner(RolloutPlanner):
         self._stop_namesakes()
         places = [*self.kept, *self.joining]
         self.install(places, self.joining, self._version())
+        # A node of the boot line that has no data joins again as soon as its name is free. A member that is down may be
+        # such a node by now, and its stop costs no vote.
+        self._stop_removed(removal for removal in self.removals.values() if not self._is_up(removal))
         # A node that needs the name or the machine of a member has to wait for its removal.
         first = [removal for removal in self.removals.values() if self._successor(removal.place)]
         for removal in first:
@@ -156,12 +159,17 @@ class UpkeepPlanner(RolloutPlanner):
     def _is_member(self, removal: Removal) -> bool:
         return any(member.id == removal.node_id for member in self.members.values())
 
+    def _is_up(self, removal: Removal) -> bool:
+        return any(member.id == removal.node_id and member.up for member in self.members.values())
+
     def _successor(self, old: Placement) -> Placement | None:
         """Return the node of the file that has the name or the machine of `old`."""
         return next((place for place in self.facts.places if old.name == place.name or old.host == place.host), None)
 
     def _choose_removals(self) -> None:
-        state = self.plan.state
+        # A node that has joined again is a new member, and needs a new removal.
+        begun = tuple(removal for removal in self.plan.state.removals if not has_rejoined(self.facts, removal))
+        state = self.plan.state = replace(self.plan.state, removals=begun)
         # An interrupted removal continues without --remove only if the member is already gone.
         self.removals = {r.place.name: r for r in state.removals if not self._is_member(r)}
         absent = [
@@ -276,9 +284,19 @@ class UpkeepPlanner(RolloutPlanner):
         place = removal.place
         if place.host not in self.facts.reports:
             self.plan.notes.append(f"cannot stop {place}; if its machine comes back, pass --remove {place.name} again")
-        elif self.report(place).identity is None or self._node_id(place) == removal.node_id:
-            self.stop([place])
+        self._stop_removed([removal])
         self.revoke(place, removal.serials)
+
+    def _stop_removed(self, removals: Iterable[Removal]) -> None:
+        """Stop the nodes whose stop is not planned yet, unless their machines are silent or have other nodes' data."""
+        places = []
+        for removal in removals:
+            report = self.facts.reports.get(removal.place.host)
+            if report is None or removal.place in self.plan.places(Do.STOP):
+                continue
+            if report.identity is None or self._node_id(removal.place) == removal.node_id:
+                places.append(removal.place)
+        self.stop(places)
 
     def _join(self) -> None:
         stopped = {place.host for place in self.plan.places(Do.STOP)}
@@ -348,6 +366,16 @@ class UpkeepPlanner(RolloutPlanner):
 def _newcomer(place: Placement, kind: str) -> Member:
     """Return a member that has yet to join. Its id is unknown."""
     return Member(-1, place.name, place.address, kind, kind, "", False, None, None, None, None, None, None, None, None)
+
+
+def has_rejoined(facts: Facts, removal: Removal) -> bool:
+    """Return whether a node that was to leave for good is a member under a new id, as the boot line can make it."""
+    if facts.view is None or removal.place in facts.places:
+        return False
+    for member in facts.view.members:
+        if member.name == removal.place.name and same_address(member.address, removal.place.address):
+            return member.id != removal.node_id
+    return False
 
 
 def settled(facts: Facts, reached: Collection[str]) -> State:
