@@ -7,9 +7,10 @@ from fnmatch import fnmatch
 from tests.support.paths import ROOT
 
 LEFT_OUT = (
-    # A mutant does not get into the processes of nodes and machines.
+    # A mutant does not get into the processes of nodes and machines, except for those of patching.py.
     "raftctl/deploy/machine/report.py",
-    *(f"tests/{package}/*_processes.py" for package in ("core", "storage", "daemon")),
+    *(f"tests/{package}/test_*_processes.py" for package in ("core", "storage", "daemon", "faults")),
+    *(f"tests/{package}/*" for package in ("helm", "kubernetes")),
     # Too slow to run for each mutant.
     "tests/*/test_planted_*.py",
     "tests/core/test_exploration.py",
@@ -19,6 +20,7 @@ LEFT_OUT = (
     "tests/gateway/test_faults_processes.py",
     "tests/machine/test_*_model.py",
     "tests/replica/test_replica_hostile.py",
+    "tests/simulation/test_simulation.py",
     "tests/storage/test_wal_crash.py",
     "tests/storage/test_wal_random.py",
 )
@@ -27,9 +29,10 @@ LEFT_OUT = (
 @dataclass(frozen=True)
 class Target:
     modules: Sequence[str]
-    tests: Sequence[str]
     mutants: int
     """The size of the sample."""
+    tests: Sequence[str] = ()
+    """Empty: the tests that mirror the modules (mutation_mirror.py), within a time limit."""
 
 
 NODE_PACKAGES = ("core", "storage", "machine", "wire", "replica")
@@ -40,7 +43,7 @@ TARGETS = {
             *(f"raftnode/daemon/network/{name}.py" for name in ("inbound", "connections", "outbound", "flow_control")),
             "raftnode/daemon/loop.py",
         ],
-        tests=[f"tests/{package}/*test_*" for package in (*NODE_PACKAGES, "daemon")],
+        tests=[*(f"tests/{package}/*test_*" for package in NODE_PACKAGES), "tests/daemon/test_*"],
         mutants=150,
     ),
     "gateway": Target(modules=["raftnode/gateway/*"], tests=["tests/gateway/test_*"], mutants=150),
@@ -62,7 +65,12 @@ TARGETS = {
         ],
         mutants=150,
     ),
+    "boot": Target(modules=["raftnode/daemon/boot/*", "raftnode/provisioning/*"], mutants=60),
+    "pki": Target(modules=["raftctl/pki/*"], mutants=60),
 }
+
+EVERYTHING = Target(modules=["raftnode/*", "raftctl/*"], mutants=60)
+"""The target of `--changed`."""
 
 
 def files(patterns: Sequence[str]) -> list[str]:

@@ -1,4 +1,4 @@
-"""Replaces the code of functions: in this process, and in the gateways that its tests start.
+"""Replaces the code of functions: in this process, and in the gateways and boot lines that its tests start.
 
 python -m tests.support.patching DIRECTORY MODULE ARGUMENTS...    runs a program with the code in DIRECTORY
 """
@@ -19,14 +19,18 @@ from types import CodeType, FunctionType
 from tests.support.mutants import MARKS, Function
 from tests.support.paths import ROOT
 
+STARTERS = {"tests.gateway.processes": "start_module", "tests.daemon.boot.test_line_processes": "python_module"}
+"""The modules of tests whose processes get the code, each with its function that takes a program and its arguments."""
+
 
 def patch(directory: Path, codes: Mapping[Function, CodeType], probes: int = 1) -> mmap.mmap:
     """Use this code from now on. Return a byte for each probe, which it sets in any of the processes."""
     (directory / "codes").write_bytes(marshal.dumps(codes))
     (directory / "marks").write_bytes(bytes(probes))
-    if gateways := sys.modules.get("tests.gateway.processes"):
-        os.environ["PYTHONPATH"] = str(ROOT)
-        gateways.start_module = partial(gateways.start_module, __name__, str(directory))
+    for name, starter in STARTERS.items():
+        if module := sys.modules.get(name):
+            os.environ["PYTHONPATH"] = str(ROOT)
+            setattr(module, starter, partial(getattr(module, starter), __name__, str(directory)))
     return _apply(directory)
 
 
