@@ -116,6 +116,12 @@ class NodeMetrics(Collector):
             ("version", "python", "event_loop"),
             _info,
         )
+        yield self._gauge(
+            "raftnode_tls_info",
+            "Always 1 for a node with TLS. The label has the SHA-256 of the access.toml in use.",
+            ("access",),
+            _tls_info,
+        )
         yield self._gauge("raftnode_role", "1 for the role that the node has, 0 for the others.", ("role",), _roles)
         yield self._gauge("raftnode_clients", "Connected clients, with and without TLS.", ("tls",), _clients)
         yield self._gauge(
@@ -205,6 +211,11 @@ def _labels(node: NodeFigures) -> list[str]:
 
 def _info(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float]]:
     return [((status.version, details.python, details.event_loop), 1)]
+
+
+def _tls_info(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float]]:
+    tls = status.tls
+    return [] if tls is None or tls.mode == "off" else [((tls.access or "none",), 1)]
 
 
 def _roles(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float]]:

@@ -1,8 +1,10 @@
 """The metrics that nodes export."""
 
+import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from raftnode.metrics import NodeFigures, NodeMetrics, describe, metrics_text
+from raftnode.wire.client import TlsStatus
 from raftnode.wire.details import Durations, NodeDetails
 from tests.support.fake_node import make_status
 from tests.support.reference import reference, rows
@@ -39,3 +41,20 @@ def test_every_value_is_a_number() -> None:
         s for family in NodeMetrics([NodeFigures(make_status(1, []), NodeDetails())]).collect() for s in family.samples
     ]
     assert {type(sample.value) for sample in samples} == {int, float}
+
+
+@pytest.mark.parametrize(
+    ("tls", "expected"),
+    [
+        (TlsStatus("required", access="ab"), ["ab"]),
+        (TlsStatus("optional"), ["none"]),
+        (TlsStatus("off"), []),
+        (None, []),
+    ],
+)
+def test_each_node_with_tls_names_its_access_toml_even_if_it_has_none(
+    tls: TlsStatus | None, expected: list[str]
+) -> None:
+    families = NodeMetrics([NodeFigures(make_status(1, [], tls=tls), NodeDetails())]).collect()
+    samples = [sample for family in families if family.name == "raftnode_tls_info" for sample in family.samples]
+    assert [sample.labels["access"] for sample in samples] == expected

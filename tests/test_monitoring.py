@@ -74,6 +74,12 @@ TIMINGS = [
     ("RaftClockDiffers", 300, [series("raftnode_clock_seconds", "6+60x9")]),
     ("RaftLeadershipFlaps", 720, [series("raftnode_elections_won_total", "0 0 0 1 1 1 2 2 2 3 3 3 4 4")]),
     ("RaftCertificateEnds", 65, [series("raftnode_certificate_end_time_seconds", f"{14 * 86400 + 60}x9")]),
+    (
+        "RaftAccessDiffers",
+        360,
+        [series("raftnode_tls_info", "1x9", f'node="{node}",access="new"') for node in ("n1", "n2")]
+        + [series("raftnode_tls_info", "_ 1x9", 'node="n3",access="none"')],
+    ),
     # The node that served the backup stops after an hour.
     ("RaftBackupOld", 26 * 3600 + 60, [series("raftnode_backup_time_seconds", "0x60")]),
     ("RaftNoBackup", 26 * 3600, [series("raftnode_has_leader", "1x1700")]),

@@ -113,7 +113,7 @@ def join(request: JoinRequest) -> Joined:
     if identity is not None:
         leader = _check_same(request, trust, identity)
         listed, is_embedded = _listed_address(leader, identity), identity.machine is not None
-        return Joined(identity.node_id, False, leader is not None, _access_of(leader), is_embedded, listed)
+        return Joined(identity.node_id, False, leader is not None, access_of(leader), is_embedded, listed)
     # Check now, because a member without a directory would degrade the cluster.
     if not has_data(request.data_dir):
         check_writable(request.data_dir)
@@ -152,15 +152,26 @@ def join(request: JoinRequest) -> Joined:
         except CommandError as error:
             what = f"{request.name} is a member now, but {request.data_dir} is not formatted"
             raise errors.UnknownOutcomeError(what, f"{error.what}: {error.why}", _again(request)) from None
-    return Joined(node_id, True, True, _access_of(status), status.machine is not None)
+    return Joined(node_id, True, True, access_of(status), status.machine is not None)
 
 
 def _again(request: JoinRequest) -> str:
     return f"repeat the command: it continues where it stopped; see: raftctl member list {request.options}"
 
 
-def _access_of(leader: NodeStatus | None) -> str:
+def access_of(leader: NodeStatus | None) -> str:
+    """Return the digest of the leader's access.toml; empty: it has none, or did not answer."""
     return "" if leader is None or leader.tls is None else leader.tls.access
+
+
+def access_warning(name: str, own: str, leaders: str) -> tuple[str, str] | None:
+    """Return a warning and advice if a new node lacks the leader's access.toml. The files are given by digest."""
+    if leaders in ("", own):
+        return None
+    return (
+        "this node does not have the access.toml of the others: revoked clients may be able to connect to it",
+        f"to see how to copy it, run on the machine that has the CA: raftctl tls node {quote(name)}",
+    )
 
 
 def _trust(request: JoinRequest) -> "TlsConfig | None":

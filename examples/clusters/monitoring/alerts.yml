@@ -92,6 +92,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.node }} of {{ $labels.cluster }} ends in {{ $value | humanizeDuration }}."
+      - alert: RaftAccessDiffers
+        expr: count by (cluster) (count by (cluster, access) (raftnode_tls_info)) > 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copies of access.toml in {{ $labels.cluster }} differ, so a node may admit revoked clients: run raftctl doctor."
       - alert: RaftGatewayDown
         expr: up{job="raft-gateway"} == 0 or raftnode_gateway_healthy == 0
         for: 1m

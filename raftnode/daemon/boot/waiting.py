@@ -30,12 +30,12 @@ from raftnode.daemon.boot.decision import FOUNDER_ID, Add, Form, Refuse, Resume,
 from raftnode.daemon.boot.port import Rejector, waiting_port
 from raftnode.daemon.boot.survey import take_survey
 from raftnode.daemon.boot.witness import Witness
-from raftnode.daemon.join import CHANGE_TIMEOUT_S, JoinRequest, format_member
+from raftnode.daemon.join import CHANGE_TIMEOUT_S, JoinRequest, access_of, access_warning, format_member
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.run import is_default
 from raftnode.daemon.start_check import open_security
 from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles
-from raftnode.daemon.tls.security import OFF
+from raftnode.daemon.tls.security import OFF, Security
 from raftnode.provisioning.format import check_writable, formatting, has_data, leave_template
 from raftnode.storage.data_dir import format_data_dir
 from raftnode.wire.client import MemberStatus, NodeStatus
@@ -96,6 +96,8 @@ class WaitingNode:
         self._line, self._log = line, log
         self._file = ClusterFile.load_for_boot(line.cluster_file)
         self._witness = Witness(line.name, os.urandom(8).hex(), BOOT_CLOCK())
+        self._security = Security(self._file.name)
+        """That of the port that was opened last."""
         self._wait = Wait("", "")
         self._obstacle = ""
         """An objection to a new cluster that the witness does not know; empty: there is none."""
@@ -150,6 +152,7 @@ class WaitingNode:
         except CredentialsError as error:
             raise files.unusable(str(error)) from None
         self._witness.note_reopened_port(BOOT_CLOCK())
+        self._security = security
         rejector = Rejector(settings, security, self._log, self._reject)
         port.enter_context(
             waiting_port(setup.listen, self._line.data_dir, settings, rejector, self._log, self._explain)
@@ -265,3 +268,6 @@ class WaitingNode:
             if former.name == node.name and former.id != node_id:
                 fields["removed_id"] = former.id
         self._log.line("info", "node.joined", cluster=leader.cluster_name, **fields)
+        if warning := access_warning(node.name, self._security.access.digest, access_of(leader)):
+            reason, advice = warning
+            self._log.line("warn", "tls.access_differs", reason=reason, advice=advice)

@@ -1,11 +1,13 @@
 """What a node without data answers, whom it asks, and what it does when the world changes between two of its steps."""
 
+import hashlib
 import io
 import math
 import time
 
 import pytest
 import tomli_w
+from msgspec.structs import replace
 
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
@@ -17,10 +19,13 @@ from raftnode.daemon.log import LogWriter
 from raftnode.provisioning.format import has_data
 from raftnode.wire import client as wire
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello
+from tests.support.certificates import authority
 from tests.support.fake_node import FakeCluster
 from tests.support.processes import READY_SECONDS, free_ports
 
 CLIENT = Hello(PROTOCOL_VERSION)
+REVOKED = b'[[revoked]]\nname = "dev"\n'
+WITH_TLS = pytest.mark.parametrize("credentials", [True], indirect=True, ids=["tls"])
 
 
 def write_file(path, addresses):
@@ -30,8 +35,16 @@ def write_file(path, addresses):
 
 
 @pytest.fixture
-def cluster():
-    with FakeCluster() as made:
+def credentials(request, tmp_path):
+    """Those of the cluster's nodes, if a test has the mark WITH_TLS."""
+    if not getattr(request, "param", False):
+        return {}
+    return {n: authority().issue(tmp_path / f"tls-{n}", f"raft://demo/node/n{n}") for n in (1, 2, 3)}
+
+
+@pytest.fixture
+def cluster(credentials):
+    with FakeCluster(credentials=credentials) as made:
         yield made
 
 
@@ -41,13 +54,18 @@ def address():
 
 
 @pytest.fixture
-def node(tmp_path, cluster, address, monkeypatch):
+def log():
+    return io.StringIO()
+
+
+@pytest.fixture
+def node(tmp_path, cluster, address, log, monkeypatch):
     """The node n4, which has listened long enough. Its clock stands still."""
     monkeypatch.setattr(waiting, "BOOT_CLOCK", lambda: 0.0)
     monkeypatch.setattr(waiting, "CHANGE_TIMEOUT_S", READY_SECONDS)
     file = write_file(tmp_path, {"n1": cluster.nodes[1].address, "n4": address})
     line = BootLine(file, "n4", tmp_path / "data", tmp_path / "data" / data_files.SETTINGS)
-    made = WaitingNode(line, LogWriter("n4", wall_clock=time.time, stream=io.StringIO()))
+    made = WaitingNode(line, LogWriter("n4", wall_clock=time.time, stream=log))
     made._witness = Witness("n4", "run", -math.inf)
     return made
 
@@ -102,6 +120,20 @@ def test_a_node_does_not_take_the_id_that_another_process_got_since_the_survey(n
     (tmp_path / "data").rename(tmp_path / "of the other process")
     node._take(step, None)
     assert not has_data(tmp_path / "data")
+
+
+@WITH_TLS
+@pytest.mark.parametrize("content", [None, b"", REVOKED], ids=["none", "older", "same"])
+def test_a_node_with_another_access_toml_warns_and_joins(node, cluster, tmp_path, log, monkeypatch, content):
+    tls = authority().issue(tmp_path / "data" / "tls", "raft://demo/node/n4")
+    if content is not None:
+        (tls / "access.toml").write_bytes(content)
+    leader = replace(cluster.status(1), tls=wire.TlsStatus("required", access=hashlib.sha256(REVOKED).hexdigest()))
+    monkeypatch.setattr(waiting, "take_survey", lambda file, trust: Survey({leader.address: leader}))
+    node._pause = lambda wait, seconds=0.0: pytest.fail(wait.reason)
+    node.get_data()
+    assert has_data(tmp_path / "data")
+    assert ("event=tls.access_differs" in log.getvalue()) == (content != REVOKED)
 
 
 def test_a_survey_finds_a_leader_that_the_file_lacks(cluster, address, tmp_path, monkeypatch):
