@@ -37,7 +37,7 @@ class Reloaded(msgspec.Struct, frozen=True):
     """Why settings or TLS files are not in use, each with advice."""
     is_denied: bool = False
     waiting: tuple[str, str] | None = None
-    """Why a node without data waits, and what to do. Such a node reads its files again all the time."""
+    """Why a node without data waits, and what to do. Such a node applies all settings, and lists no changes."""
 
 
 async def serve_reloads(data_dir: str, reload: Callable[[], Awaitable[Reloaded]], log: LogWriter) -> None:

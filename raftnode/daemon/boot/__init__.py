@@ -4,6 +4,7 @@ decision.py   what a node without data does, given the answers of the others; no
 witness.py    what it answers to them; no I/O
 survey.py     asks the other nodes
 port.py       serves its port and its HTTP probes while it waits
+local.py      answers systemd and `config reload` while it waits
 waiting.py    repeats the decision, and carries it out, until the node has data
 line.py       the command: checks existing data, or waits for it, and runs the node
 outline.py    how the cluster file can stop a node that has data

@@ -8,7 +8,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
 
 from raftnode.config.settings import NodeSettings
 from raftnode.core.clock import BOOT_CLOCK
@@ -21,8 +20,6 @@ from raftnode.daemon.network.connection_limit import InboundConnections, connect
 from raftnode.daemon.network.connections import FramedConnection
 from raftnode.daemon.network.inbound import InboundConnection
 from raftnode.daemon.network.listener import Listener, check_ports, listen_problem
-from raftnode.daemon.notify import Supervisor
-from raftnode.daemon.reload import Reloaded, serve_reloads
 from raftnode.daemon.tls.handshakes import Handshakes
 from raftnode.daemon.tls.security import Security
 from raftnode.wire.client import AnyRequest
@@ -86,30 +83,14 @@ class Rejector:
 
 @contextmanager
 def waiting_port(
-    listen: str | None,
-    data_dir: Path,
-    settings: NodeSettings,
-    rejector: Rejector,
-    log: LogWriter,
-    explain: Callable[[], Wait],
+    listen: str | None, settings: NodeSettings, rejector: Rejector, log: LogWriter, explain: Callable[[], Wait]
 ) -> Iterator[None]:
-    """Answer during the block: at `listen` unless it is None, over HTTP, to systemd and to `raftnode config reload`.
+    """Answer during the block: at `listen` unless it is None, and over HTTP.
 
     `explain` returns why the node waits. It is called in another thread. Raises CommandError.
     """
     listener = None if listen is None else Listener(listen)
     http = HttpServer(lambda target, _accept: waiting_probe(target, explain().reason), log)
-
-    async def reload() -> Reloaded:
-        wait = explain()
-        return Reloaded(waiting=(wait.reason, wait.advice))
-
-    async def answer_this_machine() -> None:
-        # With READY=1, `systemctl start` returns, so a script can start the other machines next.
-        answering = [Supervisor(log).keep_informed(lambda: f"waiting: {explain().reason}")]
-        if data_dir.is_dir():
-            answering.append(serve_reloads(str(data_dir), reload, log))
-        await asyncio.gather(*answering)
 
     async def open_ports() -> None:
         if listener is not None:
@@ -135,16 +116,15 @@ def waiting_port(
         loop = runner.get_loop()
         try:
             runner.run(open_ports())
-            answering = loop.create_task(answer_this_machine())
-            with _running_in_thread(loop):
+            with running_in_thread(loop):
                 yield
-            answering.cancel()
         finally:
             runner.run(close_ports())
 
 
 @contextmanager
-def _running_in_thread(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+def running_in_thread(loop: asyncio.AbstractEventLoop) -> Iterator[None]:
+    """Run `loop` in another thread during the block."""
     thread = threading.Thread(target=loop.run_forever, name="waiting", daemon=True)
     thread.start()
     try:

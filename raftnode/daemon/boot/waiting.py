@@ -7,6 +7,7 @@ the objections of the witness outlast a round.
 import asyncio
 import contextlib
 import os
+import threading
 import time
 import uuid
 from dataclasses import dataclass
@@ -27,15 +28,18 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.settings import NodeSettings, read_values
 from raftnode.core.clock import BOOT_CLOCK
 from raftnode.daemon.boot.decision import FOUNDER_ID, Add, Form, Refuse, Resume, Step, Wait, decide
+from raftnode.daemon.boot.local import answering_locally
 from raftnode.daemon.boot.port import Rejector, waiting_port
 from raftnode.daemon.boot.survey import take_survey
 from raftnode.daemon.boot.witness import Witness
 from raftnode.daemon.join import CHANGE_TIMEOUT_S, JoinRequest, access_of, access_warning, format_member
 from raftnode.daemon.log import LogWriter
+from raftnode.daemon.reload import Reloaded
 from raftnode.daemon.run import is_default
 from raftnode.daemon.start_check import open_security
 from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles
 from raftnode.daemon.tls.security import OFF, Security
+from raftnode.daemon.tls.watch import reload_failures
 from raftnode.provisioning.format import check_writable, formatting, has_data, leave_template
 from raftnode.storage.data_dir import format_data_dir
 from raftnode.wire.client import MemberStatus, NodeStatus
@@ -89,15 +93,22 @@ class _Setup(NamedTuple):
 
 
 class WaitingNode:
-    """A node without data. The port's thread calls `_reject()` and `_explain()`, which assign no attribute."""
+    """A node without data. Other threads call `_reject()` and `_explain()`, which assign nothing, and `_reload()`."""
 
     def __init__(self, line: BootLine, log: LogWriter) -> None:
         """Raises CommandError if the cluster file cannot be used."""
         self._line, self._log = line, log
         self._file = ClusterFile.load_for_boot(line.cluster_file)
         self._witness = Witness(line.name, os.urandom(8).hex(), BOOT_CLOCK())
+        self._port = contextlib.ExitStack()
+        self._port_lock = threading.Lock()
+        """Held while the port and the next three attributes change."""
+        self._setup: _Setup | None = None
+        """That of the open port; None: it is closed."""
         self._security = Security(self._file.name)
-        """That of the port that was opened last."""
+        """That of the port that was open last."""
+        self._trust: TlsConfig | None = None
+        """The credentials for asking other nodes; None: without TLS."""
         self._wait = Wait("", "")
         self._obstacle = ""
         """An objection to a new cluster that the witness does not know; empty: there is none."""
@@ -107,28 +118,28 @@ class WaitingNode:
 
         Invalid files end the node at its start. Later it waits until they are valid, because they may be half copied.
         """
-        with contextlib.ExitStack() as port:
-            setup: _Setup | None = self._read_setup()
-            assert setup is not None
-            trust = self._open_port(port, setup)
-            while True:
-                try:
-                    if has_data(self._line.data_dir):
-                        return
-                    self._file = ClusterFile.load_for_boot(self._line.cluster_file)
-                    if (wanted := self._read_setup()) != setup:
-                        port.close()
-                        setup = None
-                        trust, setup = self._open_port(port, wanted), wanted
-                except CommandError as error:
-                    self._obstacle = "cannot use its files"
-                    self._pause(Wait(f"{error.what}: {error.why}", error.next_step))
-                    continue
-                self._obstacle = ""
-                survey = take_survey(self._file, trust)
-                self._witness.note_statuses(self._file, survey.statuses.values())
-                me = self._witness.answer(self._file, BOOT_CLOCK())
-                self._take(decide(self._file, me, survey, rejoin=self._line.rejoin), trust)
+        with self._port:
+            self._update_port()
+            with answering_locally(self._line.data_dir, self._log, self._explain, self._reload):
+                self._wait_for_data()
+
+    def _wait_for_data(self) -> None:
+        while True:
+            try:
+                if has_data(self._line.data_dir):
+                    return
+                self._file = ClusterFile.load_for_boot(self._line.cluster_file)
+                self._update_port()
+            except CommandError as error:
+                self._obstacle = "cannot use its files"
+                self._pause(Wait(f"{error.what}: {error.why}", error.next_step))
+                continue
+            self._obstacle = ""
+            trust = self._trust
+            survey = take_survey(self._file, trust)
+            self._witness.note_statuses(self._file, survey.statuses.values())
+            me = self._witness.answer(self._file, BOOT_CLOCK())
+            self._take(decide(self._file, me, survey, rejoin=self._line.rejoin), trust)
 
     # The port.
 
@@ -142,22 +153,40 @@ class WaitingNode:
         listen = settings.listen or (None if node is None else node.address)
         return _Setup(settings, listen, self._file.name, self._tls_files().stamp)
 
-    def _open_port(self, port: contextlib.ExitStack, setup: _Setup) -> "TlsConfig | None":
-        """Serve until `port` is closed. Return the credentials for asking other nodes. Raises CommandError."""
+    def _update_port(self) -> None:
+        """Open the port with the files as they are now, unless it is open with them. Raises CommandError."""
+        with self._port_lock:
+            if (setup := self._read_setup()) != self._setup:
+                self._open_port(setup)
+
+    def _open_port(self, setup: _Setup) -> None:
+        """Replace the port. If the files for TLS are unusable, the old one stays open."""
         settings, files = setup.settings, self._tls_files()
         self._log.configure(settings.log_level, settings.log_format)
         security = asyncio.run(open_security(files, settings, setup.listen))
+        if failures := reload_failures(self._security, files, settings):
+            raise files.unusable(failures[0], "or restart the node, which then uses the files as they are")
         try:
             trust = None if security.mode == OFF else load_tls_config(files.directory)
         except CredentialsError as error:
             raise files.unusable(str(error)) from None
+        self._setup = None
+        self._port.close()
         self._witness.note_reopened_port(BOOT_CLOCK())
-        self._security = security
         rejector = Rejector(settings, security, self._log, self._reject)
-        port.enter_context(
-            waiting_port(setup.listen, self._line.data_dir, settings, rejector, self._log, self._explain)
-        )
-        return trust
+        self._port.enter_context(waiting_port(setup.listen, settings, rejector, self._log, self._explain))
+        self._setup, self._security, self._trust = setup, security, trust
+
+    def _reload(self) -> Reloaded:
+        """Use the files at once, because the next round may be seconds away."""
+        failures = []
+        try:
+            self._update_port()
+        except CommandError as error:
+            failures.append(f"{error.what}: {error.why}; {error.next_step}")
+        wait = self._explain()
+        # The advice may be a subclass of str, which msgspec does not encode.
+        return Reloaded(failures=failures, waiting=(wait.reason, str(wait.advice)))
 
     def _reject(self, hello: Hello) -> Rejected:
         now, wait = BOOT_CLOCK(), self._wait

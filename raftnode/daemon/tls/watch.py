@@ -2,6 +2,7 @@
 
 import asyncio
 import math
+import time
 from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
@@ -243,3 +244,19 @@ class TlsWatch:
                 until=rfc3339(certificate.not_after),
                 days=math.floor(left),
             )
+
+
+def reload_failures(in_force: Security, files: TlsFiles, settings: NodeSettings) -> list[str]:
+    """Return why a node with this security would refuse to load these files, each with advice. Nothing is changed."""
+    trial = Security(files.cluster)
+    trial.mode, trial.credentials, trial.access = in_force.mode, in_force.credentials, in_force.access
+    watch = TlsWatch(trial, files, _TrialListener(), time.time)
+    watch.configure(settings, addresses=())
+    return watch.failures
+
+
+class _TrialListener:
+    """Drops the reports of a trial, which affects no connection."""
+
+    def emit(self, type: str, **data: EventValue) -> None: ...
+    def security_changed(self) -> None: ...

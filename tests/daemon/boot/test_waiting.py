@@ -3,20 +3,28 @@
 import hashlib
 import io
 import math
+import shutil
+import socket
 import time
+from contextlib import suppress
 
 import pytest
 import tomli_w
 from msgspec.structs import replace
 
+from raftnode import commands
+from raftnode.cli_common.errors import Unreachable, UsageError
+from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
+from raftnode.core.membership import make_configuration
 from raftnode.daemon.boot import survey, waiting
-from raftnode.daemon.boot.decision import Add, Survey
+from raftnode.daemon.boot.decision import Add, Form, Survey
 from raftnode.daemon.boot.waiting import BootLine, WaitingNode
-from raftnode.daemon.boot.witness import SAW_DATA, Witness
+from raftnode.daemon.boot.witness import JUST_STARTED, LISTEN_SECONDS, SAW_DATA, Witness
 from raftnode.daemon.log import LogWriter
 from raftnode.provisioning.format import has_data
+from raftnode.storage.data_dir import format_data_dir, read_identity
 from raftnode.wire import client as wire
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello
 from tests.support.certificates import authority
@@ -110,6 +118,119 @@ def test_a_node_remembers_the_data_that_it_saw_when_it_reopens_its_port(node, cl
     run_rounds(node, lambda: write_file(tmp_path, moved))
     monkeypatch.setattr(waiting, "BOOT_CLOCK", lambda: 1e9)
     assert node._reject(CLIENT).waiting.objection.startswith(SAW_DATA)
+
+
+def test_a_node_listens_again_after_it_has_reopened_its_port(node, tmp_path, monkeypatch):
+    """The old port may have refused the members, such as with a wrong certificate."""
+    monkeypatch.setattr(waiting, "take_survey", lambda file, trust: Survey())
+
+    def objection_at(now):
+        monkeypatch.setattr(waiting, "BOOT_CLOCK", lambda: now)
+        return node._reject(CLIENT).waiting.objection
+
+    def change_a_setting():
+        assert objection_at(100.0) == ""
+        write_settings(tmp_path, '[log]\nlevel = "debug"\n')
+
+    run_rounds(node, change_a_setting)
+    assert (objection_at(101.9), objection_at(100.0 + LISTEN_SECONDS)) == (JUST_STARTED, "")
+
+
+def write_settings(path, text):
+    (path / "data").mkdir(exist_ok=True)
+    (path / "data" / data_files.SETTINGS).write_text(text)
+
+
+def reload_error(path):
+    """Run `raftnode config reload` as soon as the node accepts it. Return why it fails; empty: it succeeds."""
+    deadline = Deadline(READY_SECONDS)
+    while deadline.pause():
+        try:
+            with suppress(Unreachable):
+                commands.config_reload(path / "data")
+                return ""
+        except UsageError as error:
+            return error.why
+    pytest.fail("the node accepts no reload")
+
+
+@pytest.fixture
+def taken_address():
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        yield f"127.0.0.1:{taken.getsockname()[1]}"
+
+
+@pytest.mark.parametrize(
+    ("fault", "words"),
+    [
+        ("setting", "raft.typo"),
+        ("port", "in use"),
+        ("key", "node.key"),
+        ("expired certificate", "renew"),
+        ("no certificate", "there is no"),
+        ("access.toml", "access.toml"),
+        ("no access.toml", "access.toml is missing"),
+    ],
+)
+def test_a_reload_fails_for_the_same_files_as_with_data(node, tmp_path, monkeypatch, taken_address, fault, words):
+    """The first reload comes before the node's next round, and the second after it."""
+    monkeypatch.setattr(waiting, "take_survey", lambda file, trust: Survey())
+    tls = tmp_path / "data" / "tls"
+
+    def write_good_files():
+        write_settings(tmp_path, "")
+        (authority().issue(tls, "raft://demo/node/n4") / "access.toml").write_bytes(REVOKED)
+
+    faults = {
+        "setting": lambda: write_settings(tmp_path, "[raft]\ntypo = 1\n"),
+        "port": lambda: write_settings(tmp_path, f'[http]\nlisten = "{taken_address}"\n'),
+        "key": lambda: (tls / "node.key").write_text("half copied"),
+        "expired certificate": lambda: authority().issue(tls, "raft://demo/node/n4", ends_s=-60),
+        "no certificate": lambda: shutil.rmtree(tls),
+        "access.toml": lambda: (tls / "access.toml").write_text("[[revoked"),
+        "no access.toml": (tls / "access.toml").unlink,
+    }
+
+    def spoil():
+        assert reload_error(tmp_path) == ""
+        faults[fault]()
+        assert words in reload_error(tmp_path)
+
+    def correct():
+        assert words in reload_error(tmp_path)
+        assert node._reject(CLIENT).waiting.objection == "cannot use its files"
+        write_good_files()
+        assert reload_error(tmp_path) == ""
+
+    write_good_files()
+    run_rounds(node, spoil, correct)
+
+
+def test_a_reload_finds_a_node_whose_directory_was_created_later(node, tmp_path, monkeypatch):
+    monkeypatch.setattr(waiting, "take_survey", lambda file, trust: Survey())
+
+    def create():
+        write_settings(tmp_path, "[raft]\ntypo = 1\n")
+        assert "raft.typo" in reload_error(tmp_path)
+
+    run_rounds(node, create)
+
+
+@pytest.mark.parametrize("action", ["form", "join", "rejoin"])
+def test_a_node_takes_no_step_if_its_volume_was_mounted_during_the_survey(node, cluster, address, tmp_path, action):
+    """With --rejoin, it would remove the member whose data it has now."""
+    addition = wire.MemberOperation(wire.MemberAction.ADD_LEARNER, name="n4", address=address)
+    removal = wire.MemberOperation(wire.MemberAction.REMOVE, 3)
+    steps = {
+        "form": Form(make_configuration([1])),
+        "join": Add(cluster.status(1), wire.ChangeMembers(0, [addition])),
+        "rejoin": Add(cluster.status(1), wire.ChangeMembers(0, [removal, addition])),
+    }
+    mounted = {"cluster_id": "old", "cluster_name": "demo", "node_id": 3, "node_name": "n4", "capacity": "voter"}
+    format_data_dir(tmp_path / "data", address=address, configuration=make_configuration([3]), **mounted)
+    node._take(steps[action], None)
+    assert [member.name for member in cluster.status(1).members] == ["n1", "n2", "n3"]
+    assert read_identity(tmp_path / "data").cluster_id == "old"
 
 
 def test_a_node_does_not_take_the_id_that_another_process_got_since_the_survey(node, cluster, address, tmp_path):
