@@ -100,7 +100,7 @@ def readme_session() -> str:
     """Return the snippets as one script, with the lines for the first machine repeated for the others."""
     _tour_and_tests, start, _transcript, _deploy, program = blocks(README)
     assert start.startswith(INSTALL)
-    certificates, _start, check = snippets_of("Use cloud-init or Ansible")
+    certificates, _start, check, _id = snippets_of("Use cloud-init or Ansible")
     copy, bootstrap = snippets_of("Use the bootstrap script")
     bootstrap = bootstrap.replace("/usr/share/doc/raftctl/", "")
     context, wait = check.splitlines()
@@ -248,6 +248,8 @@ boot() {{
 {certificates}
 for name in n1 n2 n3; do boot $name; done
 {check}
+id=$({show_id} | sed -n '/^cluster:/{{n;s/  id: //p}}')
+sed -i "/^.cluster.$/a id = $id" cluster.toml
 raftctl kv put greeting hello
 printf '[[node]]\\nid = 4\\nname = "n4"\\naddress = "10.0.0.14:7001"\\n' >>cluster.toml
 {add_certificate}
@@ -272,13 +274,14 @@ def test_one_line_forms_grows_shrinks_and_heals_a_cluster_as_the_manual_says(tmp
     (file,), (drop_in,) = (snippets_of("Use cloud-init or Ansible", language) for language in ("toml", "ini"))
     (tmp_path / "cluster.toml").write_text(with_ports(file, 0, ports))
     line = drop_in.splitlines()[-1].removeprefix("ExecStart=").replace("/etc/raftnode/", "")
-    certificates, _start, check = snippets_of("Use cloud-init or Ansible")
+    certificates, _start, check, show_id = snippets_of("Use cloud-init or Ansible")
     add_certificate, added = snippets_of("Add a node by hand")
     (own,) = blocks((ROOT / "docs" / "reference" / "tls.md").read_text(), "sh")
     session = LIFE.format(
-        line=line.replace("%l", "$1").replace("/var/lib/raftnode", "$1"),
+        line=line.replace("NODE_NAME", "$1").replace("/var/lib/raftnode", "$1"),
         certificates=certificates,
         check=check,
+        show_id=show_id.strip(),
         add_certificate=add_certificate,
         added=added,
         remove=snippets_of("Remove a node by hand")[0],
