@@ -191,6 +191,7 @@ class Server(Process):
             machine=identity.machine,
             wants_receiving=True,
             tls_dir=self._tls_dir if both_fit else "",
+            cluster_name=identity.cluster_name,
         )
 
     async def run(self) -> Exception | None:

@@ -262,6 +262,19 @@ def test_a_member_runs_when_its_volume_is_mounted_late(site, tmp_path):
     assert until(lambda: site.status("n3")).node_id == before
 
 
+def test_a_node_remembers_a_member_that_has_only_dialed_it(site, tmp_path):
+    """Its outdated file lists no node with data, so no survey shows the cluster."""
+    site.form()
+    site.stop("n2")
+    site.stop("n3")
+    (tmp_path / "n3").rename(tmp_path / "volume")
+    site.write_file(["n2", "n3"])
+    site.start("n3")
+    until(lambda: "is being dialed" in "".join(site.objections("n3")))
+    site.stop("n1")
+    until(lambda: "until it is restarted" in "".join(site.objections("n3")))
+
+
 def test_a_demoted_member_stays_a_learner_even_if_it_has_not_recorded_its_vote(site, tmp_path):
     site.form()
     site.stop("n3")
