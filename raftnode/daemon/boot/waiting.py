@@ -241,7 +241,7 @@ class WaitingNode:
     def _form(self, node: ClusterNode, step: Form) -> None:
         path, cluster_id = self._line.data_dir, uuid.uuid4().hex
         with formatting(path):
-            format_data_dir(
+            identity = format_data_dir(
                 path,
                 cluster_id=cluster_id,
                 cluster_name=self._file.name,
@@ -251,7 +251,7 @@ class WaitingNode:
                 capacity="voter",
                 configuration=step.configuration,
             )
-            leave_template(path)
+            leave_template(path, identity)
         self._log.line(
             "warn",
             "cluster.formed",
