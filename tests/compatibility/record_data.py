@@ -1,8 +1,8 @@
 """Write data with the imported release, and keep what its raftctl prints about it: python record_data.py FOLDER
 
 record.py runs this with the release's Python. FOLDER/data gets a key-value store, FOLDER/gateway a store with etcd
-leases, FOLDER/past a store with a retained past, FOLDER/embedded an embedded node, and FOLDER/deployment a deployment.
-README.md lists the files.
+leases, FOLDER/past a store with a retained past, FOLDER/embedded an embedded node, FOLDER/boot a cluster that the boot
+line has formed, FOLDER/deployment a deployment, and FOLDER/drill a restored one. README.md lists the files.
 """
 
 import asyncio
@@ -13,8 +13,9 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
-from contextlib import chdir, contextmanager, suppress
+from contextlib import ExitStack, chdir, contextmanager, suppress
 from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
@@ -24,10 +25,11 @@ from zoneinfo import ZoneInfo
 import tomli_w
 from gateway import call, contents, running_gateway, tls_of
 from inventory import Inventory, InventoryV1, Item, state_of
-from record_deployment import record_deployment
+from record_deployment import record_deployment, record_drill
 
 from raftnode.client import Absent, Client, Delete, Increment, Put
 from raftnode.embedded import Node
+from raftnode.storage.data_dir import read_identity
 
 PORT = 17031
 """Below the ports that the system chooses, so that the tests of the data find it free."""
@@ -198,6 +200,37 @@ async def record_embedded() -> None:
         Path("state.json").write_text(json.dumps(state_of(node.machine)) + "\n")
 
 
+def boot(stack: ExitStack, name: str) -> subprocess.Popen[bytes]:
+    """Run a node from the boot line until `stack` closes."""
+    line = f"run --cluster-file cluster.toml --name {name} --data-dir {name}"
+    node = stack.enter_context(subprocess.Popen([sys.executable, "-m", "raftnode", *line.split()]))
+    stack.callback(node.terminate)
+    return node
+
+
+def record_boot() -> None:
+    """n1 forms the cluster, n2 is demoted after its join, and n3 is killed before it asks for its vote."""
+    nodes = [{"id": number, "name": f"n{number}", "address": f"127.0.0.1:{PORT + number - 1}"} for number in (1, 2, 3)]
+    Path("cluster.toml").write_text(tomli_w.dumps({"cluster": {"name": "old"}, "node": nodes}))
+    for name in ("n1", "n2", "n3"):
+        Path(name).mkdir()
+        Path(name, "node.toml").write_text(tomli_w.dumps(SETTINGS | {"tls": {"mode": "off"}}))
+    with ExitStack() as stack:
+        boot(stack, "n1")
+        boot(stack, "n2")
+        last = boot(stack, "n3")
+        while not Path("n3/identity.json").exists():
+            assert last.poll() is None, "n3 has exited"
+            time.sleep(0.005)
+        last.kill()
+        raftctl("wait --voters 2 --timeout 30s")
+        raftctl("member demote n2 --yes")
+        raftctl("snapshot trigger")
+    assert read_identity("n3").wants_vote, "n3 has had its vote"
+    for name in ("n2", "n3"):
+        Path(name, "LOCK").unlink(missing_ok=True)
+
+
 def record_directory() -> None:
     """Keep what raftctl prints about the directory of the stopped node."""
     raftctl("log verify --data-dir n1 -o json", "verify.json")
@@ -238,8 +271,12 @@ def main() -> None:
         record_past()
     with recording(folder / "embedded"):
         asyncio.run(record_embedded())
+    with recording(folder / "boot"):
+        record_boot()
     with recording(folder / "deployment"):
         record_deployment(ADDRESS)
+    with recording(folder / "drill"):
+        record_drill(ADDRESS, folder / "data" / "backup.snap")
 
 
 if __name__ == "__main__":

@@ -10,7 +10,8 @@ import shutil
 import subprocess
 import sys
 import tempfile
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
@@ -40,8 +41,9 @@ class LocalMachine:
         self._stack = stack
         self._is_installed = self._is_running = False
         self._backup_job: dict[str, str] | None = None
+        self._backup = b""
 
-    def run(self, _place: object, files: dict[str, Any], step: str, *_words: str) -> bytes:
+    def run(self, _place: object, files: dict[str, Any], step: str, *words: str) -> bytes:
         match step:
             case "report":
                 return json.dumps(self._report()).encode()
@@ -61,6 +63,13 @@ class LocalMachine:
                 self._backup_job = {name: hashlib.sha256(content).hexdigest() for name, content in job.items()}
             case "format":
                 subprocess.check_call([*RAFTNODE, "format", "--cluster-file", FILE, "--name", "n1", "--data-dir", DATA])
+            case "stop":
+                assert not self._is_running, "the recorder restores only on a new machine"
+            case "backup":
+                self._backup = files["backup.snap"].read_bytes()
+            case "restore":
+                restore = ("snapshot", "restore", "-", "-f", FILE, "--name", "n1", "--data-dir", DATA, *words)
+                subprocess.run([sys.executable, "-m", "raftctl", *restore], input=self._backup, check=True)
             case "start":
                 node = self._stack.enter_context(subprocess.Popen([*RAFTNODE, "run", "--data-dir", DATA]))
                 self._stack.callback(node.terminate)
@@ -96,11 +105,13 @@ def raftctl(line: str) -> None:
         sys.exit(f"raftctl {line} failed")
 
 
-def record_deployment(address: str) -> None:
+@contextmanager
+def deploying(address: str, schedule: str) -> Iterator[str]:
+    """Write the operator's directory with this backup.toml, and yield the command line of its first deployment."""
     FILE.parent.mkdir()
     FILE.write_text(f'[cluster]\nname = "prod"\n\n[[node]]\nid = 1\nname = "n1"\naddress = "{address}"\n')
     FILE.with_name("node.toml").write_text('[storage]\nsegment_bytes = "64KiB"\n')
-    FILE.with_name("backup.toml").write_text("keep = 3\n")
+    FILE.with_name("backup.toml").write_text(schedule)
     with tempfile.TemporaryDirectory() as wheels, ExitStack() as stack:
         Path(wheels, "VERSION").write_text(" ".join((PACKAGE, *PLATFORM[1:])) + "\n")
         for name, value in LIFETIMES.items():
@@ -110,7 +121,14 @@ def record_deployment(address: str) -> None:
         stack.enter_context(
             patch.multiple("raftctl.deploy.machines.Machines", run=machine.run, _run_and_lock=machine.run)
         )
-        raftctl(f"deploy {FILE} --package {wheels}")
+        yield f"deploy {FILE} --package {wheels}"
+    # The recording needs the files that it would keep out of git.
+    FILE.with_name(".gitignore").unlink()
+
+
+def record_deployment(address: str) -> None:
+    with deploying(address, "keep = 3\n") as deploy:
+        raftctl(deploy)
         shutil.copy(FILE.parent / "deployed" / "state.json", "stale-state.json")
         for line in (
             f"tls client billing --role writer --prefix billing/ -f {FILE}",
@@ -121,5 +139,11 @@ def record_deployment(address: str) -> None:
             "snapshot trigger",
         ):
             raftctl(line)
-    # The recording needs the files that it would keep out of git.
-    FILE.with_name(".gitignore").unlink()
+
+
+def record_drill(address: str, backup: Path) -> None:
+    """Restore a backup on a new machine, which gives the cluster its own folder at the remote."""
+    shutil.copy(backup, "backup.snap")
+    with deploying(address, 'remote = "offsite:raft"\n') as deploy:
+        raftctl(f"{deploy} --restore backup.snap --yes")
+    Path("backup.snap").unlink()

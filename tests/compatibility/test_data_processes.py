@@ -17,9 +17,12 @@ import tomli_w
 
 from raftctl.main import run
 from raftnode.client import Client
+from raftnode.client.deadline import Deadline
 from raftnode.embedded import Node
+from raftnode.storage.data_dir import read_identity
 from raftnode.testing.cluster import running_node
 from raftnode.testing.nodes import reserve_port
+from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation
 from tests.compatibility.gateway import ALL_KEYS, call, contents, running_gateway
 from tests.compatibility.inventory import Inventory, state_of
 from tests.compatibility.releases import HERE
@@ -28,7 +31,7 @@ from tests.support.processes import free_ports, python_module
 
 STORES, EMBEDDED = sorted(HERE.glob("*/data")), sorted(HERE.glob("*/embedded"))
 GATEWAYS, DEPLOYMENTS = sorted(HERE.glob("*/gateway")), sorted(HERE.glob("*/deployment"))
-PASTS = sorted(HERE.glob("*/past"))
+PASTS, BOOTED, DRILLS = (sorted(HERE.glob(f"*/{name}")) for name in ("past", "boot", "drill"))
 RECORDS = [path for path in DEPLOYMENTS if (path / "n1" / "tls" / "deployment.json").exists()]
 """The deployments whose machines hold the record."""
 SPARE_RECORDS = [path for path in DEPLOYMENTS if (path / "backups").exists()]
@@ -73,7 +76,7 @@ def lines(text: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in text.splitlines()]
 
 
-@pytest.mark.parametrize("old", STORES + EMBEDDED + GATEWAYS + PASTS + DEPLOYMENTS, ids=name_of)
+@pytest.mark.parametrize("old", STORES + EMBEDDED + GATEWAYS + PASTS + BOOTED + DEPLOYMENTS + DRILLS, ids=name_of)
 def test_a_directory_is_read_as_its_release_read_it(old: Path, copy: Path) -> None:
     """Identity, hard state, every entry, the snapshot and the events: every field that was printed, in its order."""
     entries = lines((old / "export.jsonl").read_text())[0]
@@ -95,7 +98,7 @@ def held_addresses(old: Path) -> Iterator[None]:
     """Reserve the members' old addresses, because the node and raftctl dial them: another program could be there."""
     members = json.loads((old / "inspect.json").read_text())["configuration"]
     with contextlib.ExitStack() as held:
-        for member in (*members["voters"], *members["observers"]):
+        for member in (*members["voters"], *members["learners"], *members["observers"]):
             try:
                 held.enter_context(reserve_port(int(member["address"].rpartition(":")[2])))
             except OSError as error:
@@ -255,6 +258,39 @@ def test_a_change_of_members_has_its_author_and_its_time(old: Path, copy: Path) 
     assert [(entry["index"], entry["ts"]) for entry in found] == [(entry["index"], entry["ts"]) for entry in known]
 
 
+@contextlib.contextmanager
+def booted(folder: Path, name: str) -> Iterator[None]:
+    """Run a node of the cluster file in this folder from the boot line."""
+    line = ["run", "--cluster-file", str(folder / "cluster.toml"), "--name", name, "--data-dir", str(folder / name)]
+    with subprocess.Popen(python_module("raftnode", *line), stdin=subprocess.DEVNULL) as node:
+        try:
+            yield
+        finally:
+            node.terminate()
+    assert node.returncode == 0
+
+
+@pytest.mark.parametrize("old", BOOTED, ids=name_of)
+def test_a_new_cluster_still_awaits_its_voter_and_remembers_a_demotion(old: Path, tmp_path: Path) -> None:
+    """n3 finishes its join, which allows the first write. n2 stays a learner, although its file lists it as a voter."""
+    shutil.copytree(old, tmp_path, dirs_exist_ok=True)
+    # Git does not keep empty directories.
+    for name in ("n2", "n3"):
+        (tmp_path / name / "snapshots").mkdir(exist_ok=True)
+    address = read_identity(old / "n1").address
+    with held_addresses(old), booted(tmp_path, "n1"), booted(tmp_path, "n2"), Client(address, timeout=60) as client:
+        raftctl(tmp_path, "wait", "--up", "n2", "--timeout", "60s", "-e", address)
+        assert client.call(GetStatus(0)).status.awaited_voters == ("n3",)
+        own_request = MemberOperation(MemberAction.PROMOTE, read_identity(old / "n2").node_id, unless_demoted=True)
+        assert not client.call(ChangeMembers(0, [own_request])).changed
+        with booted(tmp_path, "n3"):
+            client.put("first", "write")
+            assert {m.name: m.kind for m in client.members()} == {"n1": "voter", "n2": "learner", "n3": "voter"}
+            deadline = Deadline(60)
+            while read_identity(tmp_path / "n3").wants_vote:
+                assert deadline.pause(), "n3 has not recorded its vote"
+
+
 async def go_on(node: Node[Inventory], state: Path) -> None:
     """Check that an embedded node starts with this state, and runs commands on it."""
     expected = json.loads(state.read_text())
@@ -388,3 +424,14 @@ def test_the_record_beside_the_backups_refreshes_a_stale_directory_after_a_wipe(
     assert refusal["code"] == "E_STALE"
     site.follow(refusal["next"])
     assert stamp_in(Path("prod")) == stamp_in(old / "prod")
+
+
+@pytest.mark.parametrize("old", DRILLS, ids=name_of)
+def test_a_restored_cluster_keeps_its_folder_at_the_remote(old: Path, site: Loopback) -> None:
+    """The folder is in the operator's state, and in the machine's record."""
+    folder = json.loads((old / "prod" / "deployed" / "state.json").read_text())["backup_folder"]
+    site.deploy()
+    job = json.loads((site.root(1) / "etc/raftnode-backup/job.json").read_text())
+    assert job["remote"] == f"offsite:raft/{folder}"
+    assert site.deploy("--list-backups")["remote_folder"] == folder
+    assert json.loads((site.data(1) / "tls" / "deployment.json").read_text())["state"]["backup_folder"] == folder
