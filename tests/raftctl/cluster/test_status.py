@@ -294,6 +294,7 @@ def test_status_asks_every_member_from_one_endpoint(cluster: FakeCluster, cli: C
         "snapshot_failure",
         "drained",
         "waiting",
+        "joining",
         "priority",
         "level",
     }
