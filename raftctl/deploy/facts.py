@@ -117,6 +117,8 @@ class MachineReport(msgspec.Struct, frozen=True, dict=True):
     node: ServiceReport = ServiceReport()
     gateway: ServiceReport = ServiceReport()
     access: str = ""
+    credentials: str = ""
+    """The directory of the node's --credentials, which gets no file from `deploy`; "": it has no such directory."""
     record: str = ""
     """The text of `deployment` in the data directory. Version 0.5.0 reads and writes only this one."""
     spare_record: str = ""

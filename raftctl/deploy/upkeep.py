@@ -16,6 +16,7 @@ from raftctl.deploy.versions import programs_of, running_version
 from raftctl.members.plan import Action, plan_steps
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import RefusedError
+from raftnode.cli_common.text import printable
 from raftnode.config.cluster_file import ClusterNode
 from raftnode.wire.address import same_address
 from raftnode.wire.tolerance import MemberState
@@ -346,6 +347,13 @@ class UpkeepPlanner(RolloutPlanner):
             elif self.kinds.get(name, member.kind) != member.kind and member.kind != "learner":
                 apply = raftctl("cluster apply -f", facts.file.path)
                 plan.notes.append(f"the kind of {name} is {member.kind}, not {self.kinds[name]}; to change it: {apply}")
+        for place in self.kept:
+            if directory := self.report(place).credentials:
+                plan.notes.append(
+                    f"warning: {place.name} reads its TLS files from {printable(directory)}, so this command's "
+                    "revocations and renewals do not reach it; use --install with raftctl tls revoke and tls renew, or "
+                    "start the node without --credentials"
+                )
         versions = {place.name: programs_of(self.report(place).package) or "no package" for place in self.kept}
         if len(set(versions.values())) > 1 and not self.wishes.upgrade:
             each = ", ".join(f"{name} has {version}" for name, version in versions.items())

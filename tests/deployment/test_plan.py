@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftctl.deploy.facts import DataOwner, Wishes, place_of
+from raftctl.deploy.machine.report import other_credentials
 from raftctl.deploy.plan import make_plan
 from raftctl.deploy.state import State
 from raftctl.deploy.steps import Do
@@ -601,3 +602,20 @@ def test_a_new_machine_gets_the_version_of_the_members_while_a_gateway_lags(worl
     world.nodes.append(node(4))
     steps = make_plan(world.facts(), Wishes()).steps
     assert [step.arguments for step in steps if step.action is Do.INSTALL] == [(world.version,)]
+
+
+def test_each_plan_warns_of_a_node_that_does_not_read_the_deployed_tls_files(world: World) -> None:
+    """A revocation would otherwise seem to be in effect."""
+    world.machines["m2"] = replace(world.machines["m2"], credentials="/etc/raftnode/creds")
+    (note,) = world.deploy().notes
+    assert ("warning: n2" in note, "/etc/raftnode/creds" in note, "--install" in note) == (True, True, True)
+
+
+def test_a_machine_reports_credentials_only_if_they_are_not_those_in_the_data_directory(tmp_path) -> None:
+    data, credentials = tmp_path / "data", tmp_path / "credentials"
+    data.mkdir()
+    assert other_credentials(data) == ""
+    (data / "tls-path").write_text(f"{credentials}\n")
+    assert other_credentials(data) == str(credentials)
+    (data / "tls").symlink_to(credentials)
+    assert other_credentials(data) == ""

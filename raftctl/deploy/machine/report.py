@@ -105,6 +105,12 @@ def staged_sha256() -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
+def other_credentials(data: Path) -> str:
+    """Return the --credentials of the node's last start; "" if it has used the files in its data directory."""
+    recorded = text(data / "tls-path").removesuffix("\n")
+    return recorded if recorded and os.path.realpath(data / recorded) != os.path.realpath(data / "tls") else ""
+
+
 def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[str, object]:
     names = os.listdir(data) if data.exists() else []
     has_data = not NODE_FILES.isdisjoint(names) or (bool(names) and (prefix / "aside").is_dir())
@@ -120,6 +126,7 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
         "data_dir": str(data),
         "can_export": can_export(python),
         "access": text(data / "tls" / "access.toml"),
+        "credentials": other_credentials(data),
         "record": text(data / "tls" / "deployment.json"),
         "spare_record": text(BACKUPS / "deployment.json"),
         "staged_sha256": staged_sha256(),
