@@ -78,7 +78,9 @@ def _name(directory: NodeDirectory) -> str:
 
 
 def _target(directory: NodeDirectory) -> Target:
-    return Target(_name(directory), (directory.process or directory.content).data_dir)
+    if (process := directory.process) is None:
+        return Target(_name(directory), directory.content.data_dir)
+    return Target(_name(directory), process.data_dir, wants_vote=process.wants_vote)
 
 
 def _remedies(directory: NodeDirectory) -> Manual:

@@ -299,6 +299,8 @@ def _down_elsewhere(facts: Facts, member: Member) -> Iterator[str]:
     elif is_closed:
         reason = f"nothing listens at {member.address}; if {member.name} is not running, start it"
         yield facts.remedies.start(node).advice(reason)
+        if member.kind == "learner" and not (node.is_service or facts.view.is_embedded):
+            yield f"if {member.name} has joined by the boot line, use that line instead, or it never asks for its vote"
     yield from _if_it_is_gone(facts, member)
 
 

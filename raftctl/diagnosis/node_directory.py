@@ -45,6 +45,7 @@ class NodeProcess:
     """Why the node would refuse to start on its data. Only checked on request, if no process uses the directory."""
     is_embedded: bool = False
     """Whether a program runs the node. It may give settings and credentials that are not in the directory."""
+    wants_vote: bool = False
 
 
 def find_process(data_dir: str, *, checks_data: bool = True) -> NodeProcess | None:
@@ -68,6 +69,7 @@ def find_process(data_dir: str, *, checks_data: bool = True) -> NodeProcess | No
         listen=listen,
         damage=_find_damage(data_dir) if process is None and checks_data else "",
         is_embedded=identity.machine is not None,
+        wants_vote=identity.wants_vote,
     )
 
 

@@ -22,7 +22,7 @@ from raftctl.cluster.problems import Problem
 from raftctl.local import node as installed
 from raftctl.local.deployment import local_cluster_of
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, raftctl
-from raftnode.cli_common.text import path_word, quote_path
+from raftnode.cli_common.text import path_word, quote, quote_path
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, move_away
 from raftnode.config.deployed import deployed_from
@@ -52,6 +52,8 @@ class Target(NamedTuple):
     data_dir: str
     on: str = ""
     """Its name, unless it is on this machine."""
+    wants_vote: bool = False
+    """Whether its directory shows a join by the boot line that has not ended."""
 
     @property
     def is_service(self) -> bool:
@@ -64,8 +66,13 @@ class Manual:
     """Daemons that were set up by hand or by a script. A `pid` is given for a node that shares its machine."""
 
     def start(self, node: Target) -> Step:
-        run = f"raftnode run --data-dir {quote_path(node.data_dir)}"
-        return Step("systemctl start raftnode" if node.is_service else run, node.on)
+        if node.is_service:
+            return Step("systemctl start raftnode", node.on)
+        directory = f"--data-dir {quote_path(node.data_dir)}"
+        if not node.wants_vote:
+            return Step(f"raftnode run {directory}", node.on)
+        why = f"{node.name} asks for its vote only under its boot line: use that line's FILE, and its other options"
+        return Step(f"raftnode run --cluster-file FILE --name {quote(node.name)} {directory}", node.on, (why,))
 
     def start_all(self) -> Step | None:
         """Examine all machines, and start their stopped nodes. None: no single command does that."""
@@ -89,7 +96,8 @@ class Manual:
     def restart(self, node: Target, pid: int = 0) -> Step:
         if node.is_service or not pid:
             return Step("systemctl restart raftnode", node.on)
-        return Step(f"{_stop_and_wait(pid)} && {self.start(node).command}", node.on)
+        start = self.start(node)
+        return start._replace(command=f"{_stop_and_wait(pid)} && {start.command}")
 
     def stop_removed(self, node: Target, pid: int = 0, rejoining: Iterable[str] = ()) -> Step:
         """Stop a node that is no longer a member. `rejoining` says how to let it join again by hand."""
@@ -162,7 +170,7 @@ class Local(Manual):
         is_listed = known and known.data_dir and os.path.abspath(known.data_path) == os.path.abspath(node.data_dir)
         # `cluster up` skips a node without data, but `raftnode run` says what to do about that.
         has_data = os.path.exists(os.path.join(node.data_dir, data_files.IDENTITY))
-        if node.on or node.is_service or not (is_listed and has_data):
+        if node.on or node.is_service or node.wants_vote or not (is_listed and has_data):
             return super().start(node)
         return Step(raftctl("cluster up -f", self.file.path, "--node", node.name, "--no-wait"))
 

@@ -141,7 +141,7 @@ def wrong_names_and_ids(file: ClusterFile, view: View) -> list[str]:
         # Without an id, it is derived from the nodes in the file, and changes with each correction.
         missing = f'write id = "{view.cluster_id}" under [cluster] in the file'
         why = "without it, a node that is formatted from the file belongs to another cluster"
-        wrong.insert(0, f"{missing}; {why}, but the boot line does not need it")
+        wrong.insert(0, f"{missing}; {why}, and the boot line forms an empty one if all disks are missing")
     return wrong
 
 

@@ -233,7 +233,8 @@ def drain(
 ) -> None:
     """Prepare a member to be stopped: check that the others can work without it, and transfer leadership away from it.
 
-    See STOP A NODE FOR MAINTENANCE in raft-operations(7).
+    Like `member can-stop`, it refuses a member whose files would stop its next start, except with --no-wait. See STOP A
+    NODE FOR MAINTENANCE in raft-operations(7).
 
     Example: raftctl member drain n2
     """
@@ -241,6 +242,8 @@ def drain(
         view = as_leader_sees(cluster)
         found = find_one_member(view, member)
         change = change_of(ctx, cluster, found, MemberAction.DRAIN)
+        if wait:
+            _check_files(ctx, cluster, found)
 
         def knows(status: NodeStatus) -> bool:
             # A node of 0.1.0 stores the drain, but its status does not show it.
@@ -261,7 +264,7 @@ def drain(
             others = [m.name for m in view.members if m.drained and m.kind == "voter"]
             if error.code != "E_QUORUM":
                 raise
-            next_step = evaluate_stop(view, found).next_step
+            next_step = evaluate_stop(fetch_view(cluster, ROUND_S), found).next_step
             if others:
                 next_step = advise("undrain another member first", "member undrain", others[0])
             raise RefusedError(error.what, error.why, next_step, code=error.code) from error
@@ -327,6 +330,15 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     ctx.output.emit(Report("member.can_stop", data, printable(text), names=[name] * stop.allowed))
     if not stop.allowed:
         raise RefusedError(verdict, stop.arithmetic, stop.next_step, code="E_REFUSED" if stop.obstacles else "E_QUORUM")
+
+
+def _check_files(ctx: CommandContext, cluster: Cluster, member: Member) -> None:
+    """Raise RefusedError if a member's files may keep it from starting again."""
+    view = fetch_view(cluster, ROUND_S)
+    stop = evaluate_stop(view, find_one_member(view, str(member.id)))
+    if refused := _refused_files(ctx, cluster, stop.member):
+        stop = stop._replace(refused_files=refused)
+        raise RefusedError(f"{member.name} cannot be stopped", stop.arithmetic, stop.next_step, code="E_REFUSED")
 
 
 def _refused_files(ctx: CommandContext, cluster: Cluster, member: Member) -> tuple[str, ...]:

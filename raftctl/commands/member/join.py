@@ -6,7 +6,8 @@ from typing import Annotated
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
-from raftctl.cluster.fetch import view_with_leader
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import ROUND_S, fetch_view, view_with_leader
 from raftctl.cluster.view import Member, View, find_member, find_one_member
 from raftctl.local.contexts import check_member_address
 from raftctl.members.catch_up import (
@@ -148,7 +149,7 @@ def replace(
 
     The swap is one change (joint consensus), and needs confirmation. Start the new node with the boot line or with
     raftnode join, before or after this command. If the cluster is still starting, the command waits for it. After a
-    timeout, repeat the command to continue.
+    timeout, repeat the command to continue. OLD may also be a joining node that has not had its vote yet.
 
     In JSON, `done` says whether the swap was made; if it was not, `next` is the command that continues.
 
@@ -159,7 +160,7 @@ def replace(
     with ctx.cluster() as cluster:
         view = wait_for_leader(ctx, cluster)
         member = existing(view, new, address)
-        leaver = _leaver(view, old, member)
+        leaver = _leaver(cluster, view, old, member)
         if member is None:
             check_newcomer(view, new, address, ctx.trust)
         yes = yes or leaver is None
@@ -222,8 +223,8 @@ def _emit_begun(
     ctx.note(FOLLOW + "; continue when its lag is small: " + again)
 
 
-def _leaver(view: View, old: str, present: Member | None) -> Member | None:
-    """Return the voter to remove; None if the exchange was already made."""
+def _leaver(cluster: Cluster, view: View, old: str, present: Member | None) -> Member | None:
+    """Return the voter to remove, or the learner that waits for its vote; None if the exchange was already made."""
     if present is not None and not find_member(view.members, old):
         return None
     leaver = find_one_member(view, old)
@@ -233,17 +234,18 @@ def _leaver(view: View, old: str, present: Member | None) -> Member | None:
             "OLD and NEW are the same member",
             "choose another name and address for NEW",
         )
-    if leaver.kind not in ("voter", "outgoing"):
+    if leaver.kind not in ("voter", "outgoing") and not _awaits_vote(cluster, leaver):
         raise RefusedError(
             f"{leaver.name} is {with_article(leaver.kind)}",
             "only a voter can be replaced",
             advise("remove it, and add the other", "member remove", leaver.name),
         )
-    if present is not None and present.kind == leaver.kind == "voter" and view.voters % 2:
-        # An even number of voters comes from member add: the new member already has a vote, so only remove the old one.
+    left = view.voters - (leaver.kind == "voter")
+    if present is not None and present.kind == "voter" and leaver.kind != "outgoing" and left % 2 == 0:
+        # If an odd number is left, member add or the boot line has given the new member its vote: remove the old one.
         raise RefusedError(
             f"{present.name} is already a voter, so it cannot replace {leaver.name}",
-            f"{view.voters - 1} of {view.voters} voters would be left",
+            f"{left} of {view.voters} voters would be left",
             advise("specify a new member; or, if that is what you want", "member remove", leaver.name),
         )
     if present is not None and present.kind == "observer":
@@ -253,6 +255,11 @@ def _leaver(view: View, old: str, present: Member | None) -> Member | None:
             advise("remove it first", "member remove", present.name),
         )
     return leaver
+
+
+def _awaits_vote(cluster: Cluster, member: Member) -> bool:
+    """Ask the member itself, because the leader does not know."""
+    return any(m.id == member.id and m.awaits_vote for m in fetch_view(cluster, ROUND_S).members)
 
 
 def _done(view: View, new: str, leaver: Member | None) -> bool:

@@ -3,8 +3,11 @@
 import pytest
 from msgspec.structs import replace
 
+from raftnode.storage.data_dir import format_data_dir
 from raftnode.wire.client import GetStatus, Joining, StatusResult
 from raftnode.wire.codes import JoinState
+from tests.support.processes import free_ports
+from tests.support.replicas import first_configuration
 
 
 def let_n3_join(cluster, state):
@@ -53,9 +56,10 @@ def test_doctor_has_one_finding_and_does_not_ask_for_more_voters(cli, cluster, s
     assert evidence in " ".join(finding["evidence"])
 
 
-def test_can_stop_advises_to_wait_for_the_promotion(cli, cluster):
+@pytest.mark.parametrize("command", ["can-stop", "drain"])
+def test_a_refused_stop_advises_to_wait_for_the_promotion(cli, cluster, command):
     let_n3_join(cluster, JoinState.CATCHING_UP)
-    got = cli("member can-stop n2")
+    got = cli(f"member {command} n2")
     assert (got.code, "after the promotion of n3" in got.err) == (6, True)
     assert cli("member can-stop n3").code == 0
 
@@ -65,3 +69,21 @@ def test_an_operator_can_mend_it(cli, cluster, command):
     let_n3_join(cluster, JoinState.REFUSED)
     assert cli("member " + command.replace("ADDRESS", cluster.nodes[3].address)).code == 0
     assert cli("cluster health").code == 0
+
+
+def test_the_joining_node_itself_can_be_replaced(cli, cluster):
+    let_n3_join(cluster, JoinState.REFUSED)
+    assert cli("member replace n3 n2 --yes --address", cluster.nodes[2].address).code == 6
+    assert cli("member replace n3 n4 --address 127.0.0.1:9 --yes").code == 0
+    assert [(m.name, m.kind) for m in cluster.members] == [("n1", "voter"), ("n2", "voter"), ("n4", "voter")]
+
+
+def test_doctor_does_not_advise_the_bare_run_for_a_node_without_its_vote(cli, tmp_path):
+    """That node would never ask for its vote, and its cluster would be healthy."""
+    names = {"cluster_id": "id", "cluster_name": "demo", "node_id": 2, "node_name": "n2", "capacity": "learner"}
+    members = first_configuration([1], [2])
+    address = f"127.0.0.1:{free_ports(1)[0]}"
+    format_data_dir(tmp_path / "n2", address=address, configuration=members, wants_vote=True, **names)
+    stopped = cli("doctor -o json --data-dir", str(tmp_path / "n2")).json["findings"][0]
+    assert stopped["next"] == f"raftnode run --cluster-file FILE --name n2 --data-dir {tmp_path / 'n2'}"
+    assert "boot line" in stopped["evidence"][0]

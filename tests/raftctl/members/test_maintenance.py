@@ -37,6 +37,10 @@ def test_a_member_with_invalid_settings_cannot_be_stopped(cluster: FakeCluster, 
     for name in ("n2", "n3"):
         got = cli(f"member can-stop {name}")
         assert (got.code, got.error, "typo" in got.err) == (6, "E_REFUSED", True)
+        got = cli(f"member drain {name}")
+        assert (got.code, got.error, "typo" in got.err) == (6, "E_REFUSED", True)
+    assert not any(member.drained for member in cluster.members)
+    assert cli("member drain n2 --no-wait").code == 0, "it does not say that n2 can be stopped"
 
 
 def test_a_cluster_file_that_would_stop_a_member_is_reported_like_its_settings(cluster: FakeCluster, cli: Cli) -> None:
