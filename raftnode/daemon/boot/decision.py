@@ -190,11 +190,17 @@ def _join(node: ClusterNode, me: Waiting, statuses: Sequence[NodeStatus], survey
         return Add(leader, ChangeMembers(0, [_addition(node)]))
 
     remove = f"raftctl member remove {quote(node.name)}"
-    is_unused = (
-        former.kind == ("observer" if node.kind == "observer" else "learner")
+    is_new = (
+        former.kind in ("learner", "observer")
         and same_address(former.address, node.address)
         and not has_had_data(former, statuses)
     )
+    is_unused = is_new and (former.kind == "observer") == (node.kind == "observer")
+    if is_new and not is_unused and not rejoin:
+        return Wait(
+            f"{node.name} was added with the kind {former.kind} (id {former.id}), but its file says {node.kind}",
+            f"correct the file, or let it join as the file says: {remove}",
+        )
     if not is_unused and not rejoin:
         return Wait(
             f"{node.name} is already a member (id {former.id}), but its data directory is empty",

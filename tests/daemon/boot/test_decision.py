@@ -242,3 +242,9 @@ def test_an_interrupted_join_is_resumed_only_if_every_member_denies_having_met_t
     for rejoin in (False, True):
         replacement = actions(step_of(3, without_n2, rejoin=rejoin))
         assert replacement == [(MemberAction.REMOVE, 3), (MemberAction.ADD_LEARNER, 0)]
+
+
+@pytest.mark.parametrize(("kind", "observers"), [("learner", [3]), ("observer", [])])
+def test_a_node_that_was_added_as_another_kind_says_so(kind, observers):
+    survey = beside(member(3, kind, state="down"))
+    assert_waits(step_of(3, survey, file_of(1, 2, 3, observers=observers)), f"the kind {kind}", "correct the file")
