@@ -210,6 +210,17 @@ def test_a_learner_that_the_boot_line_replaces_is_followed_to_its_new_id(cluster
     assert [(m.name, m.kind) for m in cluster.members] == [(name, "voter") for name in names]
 
 
+@pytest.mark.parametrize(("name", "address"), [("n4", "127.0.0.1:8"), ("n5", ADDRESS)])
+def test_a_learner_with_another_name_or_address_does_not_get_the_vote(cluster, cli, name, address):
+    def replace_the_learner(node, request):
+        if isinstance(request, wire.ChangeMembers) and request.wait_ms:
+            cluster.members[3] = wire.MemberStatus(5, name, address, "learner")
+
+    cluster.interfere = replace_the_learner
+    assert cli(REPLACE).code == 8
+    assert [m.kind for m in cluster.members] == ["voter", "voter", "voter", "learner"]
+
+
 def test_without_waiting_only_what_can_be_done_now_is_done(cluster: FakeCluster, cli: Cli) -> None:
     """With --no-wait: the addition, then what the repeated command can do; each says how to follow and go on."""
     cluster.interfere = never_promotable(cluster)
