@@ -242,8 +242,7 @@ def drain(
         view = as_leader_sees(cluster)
         found = find_one_member(view, member)
         change = change_of(ctx, cluster, found, MemberAction.DRAIN)
-        if wait:
-            _check_files(ctx, cluster, found)
+        unchecked = _check_files(cluster, found) if wait else []
 
         def knows(status: NodeStatus) -> bool:
             # A node of 0.1.0 stores the drain, but its status does not show it.
@@ -273,7 +272,7 @@ def drain(
             now = wait_everywhere(ctx, cluster, knows, change.what, still_needed)
             text += f" and can be stopped: {evaluate_stop(now, find_one_member(now, str(found.id))).arithmetic}"
     change.emit(changed, text, id=found.id, drained=True)
-    ctx.note(advise("when it is back", "member undrain", found.name))
+    ctx.note(*unchecked, advise("when it is back", "member undrain", found.name))
 
 
 @command("member undrain", connects=True, timeout=30.0)
@@ -322,7 +321,10 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
         if stop.votes and not stop.obstacles and view.leader is None:
             view = view_with_leader(cluster)
             stop = evaluate_stop(view, find_one_member(view, member))
-        stop = stop._replace(refused_files=_refused_files(ctx, cluster, stop.member))
+        refused, unchecked = _refused_files(cluster, stop.member)
+    stop = stop._replace(refused_files=refused)
+    for warning in unchecked:
+        ctx.note(warning)
     name = stop.member.name
     verdict = f"{name} {'can' if stop.allowed else 'cannot'} be stopped"
     data = {"member": name, "id": stop.member.id, **stop.record()}
@@ -332,28 +334,29 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
         raise RefusedError(verdict, stop.arithmetic, stop.next_step, code="E_REFUSED" if stop.obstacles else "E_QUORUM")
 
 
-def _check_files(ctx: CommandContext, cluster: Cluster, member: Member) -> None:
-    """Raise RefusedError if a member's files may keep it from starting again."""
+def _check_files(cluster: Cluster, member: Member) -> list[str]:
+    """Raise RefusedError if a member's files may keep it from starting again. Return a warning if that is unknown."""
     view = fetch_view(cluster, ROUND_S)
     stop = evaluate_stop(view, find_one_member(view, str(member.id)))
-    if refused := _refused_files(ctx, cluster, stop.member):
+    refused, unchecked = _refused_files(cluster, stop.member)
+    if refused:
         stop = stop._replace(refused_files=refused)
         raise RefusedError(f"{member.name} cannot be stopped", stop.arithmetic, stop.next_step, code="E_REFUSED")
+    return unchecked
 
 
-def _refused_files(ctx: CommandContext, cluster: Cluster, member: Member) -> tuple[str, ...]:
-    """Return why a member rejected its settings or TLS files at the last reload, or would reject its files now."""
+def _refused_files(cluster: Cluster, member: Member) -> tuple[tuple[str, ...], list[str]]:
+    """Return why a member has rejected its files, or would reject them now, and a warning if it did not say."""
     if member.status is None:
-        return ()
+        return (), []
     if member.status.reload_failures:
-        return tuple(member.status.reload_failures)
+        return tuple(member.status.reload_failures), []
     reports, failures, _ = ask_details(cluster, [member.address], cluster.deadline.capped(ROUND_S))
-    for reason in failures.values():
-        ctx.note(f"warning: the settings of {member.name} were not checked: {printable(reason)}")
+    unchecked = f"warning: the settings of {member.name} were not checked: "
     found = []
     for report in reports.values():
         found += [report.details.settings_problem, report.details.cluster_file_problem]
-    return tuple(filter(None, found))
+    return tuple(filter(None, found)), [unchecked + printable(reason) for reason in failures.values()]
 
 
 def _check_can_lead(member: Member, leader: NodeStatus) -> None:
