@@ -35,6 +35,11 @@ class Problem(NamedTuple):
         text = f"{self.fact}; {self.advice}" if self.advice else self.fact
         return text + ": " + self.command if self.command else text
 
+    @property
+    def remedy(self) -> str:
+        """The advice and its command, without the fact."""
+        return self.advice + ": " + self.command if self.command else self.advice
+
 
 LEADER_UNREACHABLE: Final = "leader-unreachable"
 """The health of a cluster whose followers are in contact with the leader, although we are not."""

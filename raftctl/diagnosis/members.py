@@ -214,8 +214,7 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     assert member is not None, "a problem is about a member, or about none"
     word = main.code.rpartition(".")[2]
     if member.waiting is not None:
-        advice = main.advice + ": " + main.command if main.command else main.advice
-        finding = Finding(_severity(facts, member, word), main.code, name, main.fact, evidence=(advice,))
+        finding = Finding(_severity(facts, member, word), main.code, name, main.fact, evidence=(main.remedy,))
         return finding.with_step(_way_out(facts, member, word))
     if main.code == JOINING:
         return _joining_finding(member, problems)
@@ -239,12 +238,11 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
 def _joining_finding(member: Member, problems: Sequence[Problem]) -> Finding:
     """Return the finding for a member whose main problem is its unfinished join. Its removal is never the next step."""
     main, *others = problems
-    finding = Finding(Severity.WARNING, JOINING, member.name, main.fact, evidence=tuple(p.text for p in others))
+    advice, step = main.remedy, _WAIT_FOR_HEALTH
     if member.joining is not None and member.joining.state == JoinState.REFUSED:
-        return finding._replace(evidence=(main.advice, *finding.evidence)).with_step(Step(main.command))
-    if main.command:
-        finding = finding._replace(evidence=(main.advice + ": " + main.command, *finding.evidence))
-    return finding.with_step(_WAIT_FOR_HEALTH)
+        advice, step = main.advice, Step(main.command)
+    evidence = tuple(filter(None, (advice, *(problem.text for problem in others))))
+    return Finding(Severity.WARNING, JOINING, member.name, main.fact, evidence=evidence).with_step(step)
 
 
 def _severity(facts: Facts, member: Member, word: str) -> Severity:

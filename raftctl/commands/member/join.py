@@ -240,9 +240,9 @@ def _leaver(cluster: Cluster, view: View, old: str, present: Member | None) -> M
             "only a voter can be replaced",
             advise("remove it, and add the other", "member remove", leaver.name),
         )
+    # If an odd number is left, member add or the boot line has given the new member its vote: remove only the old one.
     left = view.voters - (leaver.kind == "voter")
     if present is not None and present.kind == "voter" and leaver.kind != "outgoing" and left % 2 == 0:
-        # If an odd number is left, member add or the boot line has given the new member its vote: remove the old one.
         raise RefusedError(
             f"{present.name} is already a voter, so it cannot replace {leaver.name}",
             f"{left} of {view.voters} voters would be left",

@@ -92,7 +92,9 @@ class BootedDaemon(Daemon):
 
     def attach(self, runtime: Runtime, replica: Replica, on_settings: Callable[[NodeSettings], None]) -> SettingsSource:
         self._runtime, self._replica, self._join = runtime, replica, Join(replica)
-        self._read_file()
+        if self._directory.identity.wants_vote:
+            # The probes must be right before the first check.
+            self._read_file()
         return super().attach(runtime, replica, on_settings)
 
     async def serving(self, replica: Replica) -> None:
