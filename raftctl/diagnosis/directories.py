@@ -152,11 +152,6 @@ def _past(directory: NodeDirectory) -> Iterator[Finding]:
         text = f"the retained past of {name} is damaged: {past.damage[0]}"
         evidence = (*past.damage[1:], ONLY_THE_PAST)
         yield Finding(Severity.WARNING, "past.damaged", name, text, CHECK_DISK, evidence=evidence)
-    if past.unread_bytes:
-        text = f"the retained past of {name} ({format_bytes(past.unread_bytes)}) was not read; it cannot stop a start"
-        yield Finding(
-            Severity.NOTE, "past.unread", name, text, raftctl("log verify --data-dir", directory.content.data_dir)
-        )
 
 
 def _disk(directory: NodeDirectory) -> Iterator[Finding]:

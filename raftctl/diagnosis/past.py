@@ -18,8 +18,6 @@ class PastCheck:
     """The damage that costs only the past."""
 
     damage: tuple[str, ...] = ()
-    unread_bytes: int = 0
-    """The size of the past if it was too large to read; else 0."""
 
     def run(self, reader: DataDirReader) -> None:
         """Read a small past. Of a large one, take what the node has recorded. Raises StorageError."""
@@ -30,7 +28,7 @@ class PastCheck:
             reader.check_snapshots()
         damage = {each.file: str(each) for each in reader.past_damage}
         if size > READ_BYTES_MAX:
-            self.unread_bytes, recorded = size, _recorded_damage(reader.path)
+            recorded = _recorded_damage(reader.path)
             for path in sizes:
                 if reason := recorded.get(os.path.basename(path)):
                     damage.setdefault(path, reason)

@@ -105,12 +105,12 @@ def test_a_period_that_damage_cuts_short_has_a_note(cli, tmp_path, monkeypatch, 
 
 
 def test_the_doctor_leaves_a_large_past_to_log_verify(cli, data_dir, segments, read_segments, monkeypatch):
-    assert "past.unread" not in findings(cli, data_dir)
+    """It does so silently, because cron would mail a note every day."""
+    assert findings(cli, data_dir).keys() == {"process.none"}
     assert len(read_segments) > len(segments) / 2
     read_segments.clear()
     monkeypatch.setattr("raftctl.diagnosis.past.READ_BYTES_MAX", 4096)
-    note = findings(cli, data_dir)["past.unread"]
-    assert (note["severity"], note["next"]) == ("note", f"raftctl log verify --data-dir {data_dir}")
+    assert findings(cli, data_dir).keys() == {"process.none"}
     assert not read_segments
 
 
