@@ -281,6 +281,8 @@ class FakeCluster:
         self.log: list[wire.LogEntryView] = []
         self.first_log_index = 1
         self.details: dict[int, NodeDetails] = {}
+        self.has_clocks = False
+        """Whether the details have the time of the answer. A fixed time would be a wrong clock a second later."""
         self.events: list[wire.EventRecord] = []
         self.snapshots: dict[int, list[wire.SnapshotInfo]] = {}
         self.interfere: Callable[[int, Any], Reply | None] = lambda _node, _request: None
@@ -388,6 +390,12 @@ class FakeCluster:
         self.log.append(wire.LogEntryView(LogEntry(self.term, index, data, EntryKind.COMMAND), summary))
         return index
 
+    def _details(self, node_id: int) -> NodeDetails:
+        details = self.details.get(node_id, NodeDetails())
+        if self.has_clocks:
+            return msgspec.structs.replace(details, clock_ms=round(time.time() * 1000))
+        return details
+
     def _handler(self, node_id: int) -> Handler:
         def handle(request: Any) -> Reply:
             reply = self.interfere(node_id, request)
@@ -402,7 +410,7 @@ class FakeCluster:
             case wire.GetCaller():
                 return self.caller
             case wire.GetDetails():
-                return wire.DetailsResult(0, encode_details(self.details.get(node_id, NodeDetails())))
+                return wire.DetailsResult(0, encode_details(self._details(node_id)))
             case wire.GetLog():
                 return long_poll(request, lambda: self._read_log(request), lambda found: not found.entries)
             case wire.GetLogDigest():

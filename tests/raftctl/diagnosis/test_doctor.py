@@ -908,7 +908,8 @@ def test_every_reason_of_the_health_is_in_a_finding() -> None:
 @pytest.fixture
 def well(cluster: FakeCluster) -> FakeCluster:
     """A cluster without anything to find."""
-    cluster.details = {i: describe(f"n{i}", clock_ms=round(time.time() * 1000)) for i in cluster.nodes}
+    cluster.details = {i: describe(f"n{i}") for i in cluster.nodes}
+    cluster.has_clocks = True
     cluster.events = [wire.EventRecord("1:1", rfc3339(time.time()), "n1", "snapshot.saved", 1, {"index": 1})]
     return cluster
 
@@ -931,6 +932,13 @@ def test_doctor_says_only_on_a_terminal_that_all_is_well(cli: Cli, well: FakeClu
     assert (noted.code, noted.out, noted.err.startswith("note: ")) == (0, "", True)
     assert noted.err.endswith(done.err)
     assert cli("doctor -o name").out == "backup.none\n"
+
+
+def test_a_well_cluster_stays_well_while_time_passes(cli: Cli, well: FakeCluster, monkeypatch) -> None:
+    """On a busy machine, seconds pass between the fixture and a command."""
+    real = time.time
+    monkeypatch.setattr(time, "time", lambda: real() + 60)
+    assert cli("doctor -o json").json["findings"] == []
 
 
 def test_doctor_reads_events_once_also_those_after_a_gap(cli: Cli, well: FakeCluster) -> None:
@@ -1204,8 +1212,7 @@ def test_doctor_names_the_files_that_keep_a_node_from_starting(
 def test_doctor_breaks_its_lines_between_words(well: FakeCluster, columns: int) -> None:
     """On a terminal, whether findings, notes or the error at the end."""
     problem = "node.toml: raft.heartbeat_interval must be shorter than the shortest election timeout"
-    # Their clocks stand still, and must not count.
-    well.details = {i: describe(f"n{i}", clock_ms=0, settings_problem=problem * (i == 3)) for i in well.nodes}
+    well.details = {i: describe(f"n{i}", settings_problem=problem * (i == 3)) for i in well.nodes}
     words = ("doctor", "-e", well.endpoints)
     piped = subprocess.run(python_module("raftctl", *words), capture_output=True, text=True)
     with Terminal(*words, columns=columns, lines=100) as terminal:
@@ -1236,7 +1243,7 @@ def test_a_command_in_the_advice_of_a_node_can_be_pasted(
 
 
 def test_the_verdict_and_the_severities_have_colors(well: FakeCluster, cli: Cli) -> None:
-    well.details = {i: describe(f"n{i}", clock_ms=0, settings_problem="a critical warning here") for i in well.nodes}
+    well.details = {i: describe(f"n{i}", settings_problem="a critical warning here") for i in well.nodes}
     green, yellow = "1;32mHEALTHY", "1;33mwarning"
     for line, colored in (("status", [green]), ("top --count 1 -o table", [green]), ("doctor", [green, *[yellow] * 3])):
         assert re.findall(r"\x1b\[(1;\d+m\w+)", cli(f"{line} --color always").out) == colored

@@ -22,7 +22,8 @@ HOUR, DAY, YEAR = 3600.0, 86400.0, 365 * 86400.0
 
 def findings(cli: Cli, cluster: FakeCluster, events: list[EventRecord]) -> dict[str, str]:
     """Return the severity of each finding, by its code."""
-    cluster.details = {i: describe(f"n{i}", clock_ms=round(time.time() * 1000)) for i in cluster.nodes}
+    cluster.details = {i: describe(f"n{i}") for i in cluster.nodes}
+    cluster.has_clocks = True
     cluster.events = events
     return {found["code"]: found["severity"] for found in cli("doctor -o json").json["findings"]}
 

@@ -8,7 +8,6 @@ from raftctl.events.clocks import clock_offsets, with_right_times
 from raftctl.events.ordering import in_order
 from raftctl.events.stream import EventStream
 from raftnode.config.values import rfc3339
-from raftnode.wire.details import NodeDetails
 from tests.raftctl.conftest import Cli
 from tests.raftctl.scenarios import scripted_events
 from tests.support.fake_node import FakeCluster
@@ -47,7 +46,7 @@ def test_commands_allow_for_a_clock_that_is_ahead(
 def script(cluster: FakeCluster, *lines: tuple[float, str]) -> None:
     """Give the nodes right clocks, and events. Each line begins with the seconds from now."""
     now = time.time()
-    cluster.details = {node: NodeDetails(clock_ms=round(now * 1000)) for node in cluster.nodes}
+    cluster.has_clocks = True
     cluster.events = scripted_events("\n".join(f"{now + seconds} {rest}" for seconds, rest in lines))
 
 
