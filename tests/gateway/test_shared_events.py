@@ -104,6 +104,20 @@ async def test_a_later_watch_gets_the_changes_after_a_shared_read(gateways: Gate
 
 
 @with_gateways
+async def test_a_resumed_watch_gets_a_change_that_nobody_watched(gateways: Gateways) -> None:
+    service = await gateways.start()
+    request = under(b"p/") | {"start_revision": write_four(gateways)}
+    ended = await gateways.watch(service, **request)
+    assert await changes(ended, 4) == ALL
+    await ended.responses.aclose()
+    assert service.store.watches.count == 0
+    gateways.write(kv.Put(b"p/c", b""))
+    await service.store.sync()
+    resumed = await gateways.watch(service, **request)
+    assert await changes(resumed, 4) == [*ALL, (b"p/c", EventType.PUT, None)]
+
+
+@with_gateways
 async def test_no_read_outlasts_its_mirror(gateways: Gateways) -> None:
     """The new copy has a further change, and a dropped one must free its values."""
     service = await gateways.start()

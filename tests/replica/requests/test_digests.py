@@ -170,3 +170,13 @@ def test_two_clients_may_continue_the_same_digest() -> None:
         stage.turns()
         ((_, answer),) = stage.parts.desk.take()
         assert answer.sha256 == sha256(log_digest_input(stage.parts.node.log_entries_range(1, last))).digest()
+
+
+def test_a_digest_continues_none_with_another_first_entry() -> None:
+    stage = Stage()
+    stage.commit(7)
+    for first, last, after in ((1, 4, 0), (2, 8, 4), (1, 10, 8)):
+        stage.digests.of_log("c", wire.GetLogDigest(1, first, last, after))
+        stage.turns()
+        ((_, answer),) = stage.parts.desk.take()
+        assert answer.sha256 == sha256(log_digest_input(stage.parts.node.log_entries_range(first, last))).digest()
