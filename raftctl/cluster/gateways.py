@@ -32,7 +32,8 @@ def gateway_urls(cluster: Cluster, address: str, status: NodeStatus) -> dict[int
         answer = cluster.call_any(Read(0, kv.encode(kv.List(MEMBER, limit=GATEWAYS_MAX)), Consistency.LOCAL), address)
     except CommandError:
         return None
-    return registered_gateways((item.key, item.value) for item in expect(answer.result, kv.ListResult).items)
+    items = expect(answer.result, kv.ListResult).items
+    return registered_gateways(((item.key, item.value, item.mod_revision) for item in items), status.restored_index)
 
 
 def _may_read(cluster: Cluster, address: str) -> bool:

@@ -188,7 +188,8 @@ class View(NamedTuple):
     def gateway_urls(self) -> Mapping[int, str]:
         """The URL of each etcd gateway by the id of its node, from the member with the newest state."""
         statuses = [m.status for m in self.members if m.status is not None]
-        # Nodes before 0.4.0 list none.
+        # Nodes before 0.8.0 also list those from before a restore, and nodes before 0.4.0 list none.
+        statuses = [status for status in statuses if status.restored_index] or statuses
         newest = max(statuses, key=lambda status: (status.applied_index, len(status.gateways)), default=None)
         return {} if newest is None else newest.gateways
 

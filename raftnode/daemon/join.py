@@ -323,6 +323,8 @@ def format_member(request: JoinRequest, leader: NodeStatus, members: Sequence[Me
                 address=request.address,
                 capacity=request.capacity,
                 configuration=members_configuration(members),
+                # The restored members may all be gone when a later node joins, so each member passes this on.
+                origin=str(leader.restored_index) if leader.restored_index else "",
                 machine=request.machine.as_tuple() if request.machine else leader.machine,
                 wants_vote=request.wants_vote,
             )

@@ -14,15 +14,18 @@ _LEARNERS: Final = ("learner", "observer")
 
 
 async def member_list(store: Store, caller: Caller, request: etcd.MemberListRequest) -> etcd.MemberListResponse:
-    """List the nodes, each with the URL of its gateway."""
+    """List the nodes, each with the URL of its gateway if that has run in this cluster."""
     caller.require(Right.CONNECT)
     # Patroni asks every gateway before it demotes its primary. Waiting would use up the rest of its lease.
     if store.problem():
         raise no_leader()
     await store.sync()
+    leader = await store.leader_status()
+    # During an upgrade, only one of the two nodes may report the restore.
+    registered = store.mirror.urls(max(leader.restored_index, store.status.restored_index))
     members, scheme = [], store.url.partition(":")[0]
-    for each in await store.client.members(timeout=TIMEOUT_S):
-        urls = [url] if (url := store.mirror.urls.get(each.id)) else []
+    for each in leader.members:
+        urls = [registered[each.id]] if each.id in registered else []
         members.append(etcd.Member(each.id, each.name, [f"{scheme}://{each.address}"], urls, each.kind in _LEARNERS))
     return etcd.MemberListResponse(store.header(), members)
 

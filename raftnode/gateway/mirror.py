@@ -46,7 +46,7 @@ class Mirror:
         self.compacted = 0
         """The revision that the last Compact named."""
         self.keys: dict[bytes, KeyValue] = {}
-        self._urls: dict[bytes, bytes] = {}
+        self._urls: dict[bytes, tuple[bytes, bytes, int]] = {}
         self._attached: dict[int, set[bytes]] = {}
         self.fill(records)
         self._sorted = sorted(self.keys)
@@ -107,7 +107,7 @@ class Mirror:
         key = record.key
         if key.startswith(OWN):
             if key.startswith(GATEWAY):
-                self._urls[key] = record.value
+                self._urls[key] = key, record.value, record.mod_revision
             elif key == COMPACTED:
                 self.compacted = compacted_revision(record.value)
             return None
@@ -148,10 +148,9 @@ class Mirror:
 
     # Reads. The caller must not wait while it uses one of their iterators.
 
-    @property
-    def urls(self) -> dict[int, str]:
-        """Each gateway's URL, by the id of its node."""
-        return registered_gateways(self._urls.items())
+    def urls(self, restored_index: int = 0) -> dict[int, str]:
+        """Return the URL of each gateway that has registered after this index, by the id of its node."""
+        return registered_gateways(self._urls.values(), restored_index)
 
     def attached(self, lease: int, revision: int = 0) -> list[KeyValue]:
         """Return the keys of a lease in their order: now, or at a revision from `readable_from` on."""

@@ -112,7 +112,7 @@ class Service:
     async def _restore_url(self) -> None:
         """Restore the URL if a second gateway of this node has replaced it."""
         store = self.store
-        key, found = member_key(store.member), store.mirror.urls.get(store.member)
+        key, found = member_key(store.member), store.mirror.urls().get(store.member)
         if found and found != store.url:
             await store.client.cas(key, found, store.url, timeout=TIMEOUT_S)
             self._log("warn", "gateway.url_restored", url=store.url, found=found)
@@ -130,7 +130,7 @@ class Service:
             if not await self.open(unless="" if old.is_replaced else old.status.cluster_id):
                 raise
         else:
-            if self._member(status, old.member) != old.member or old.member not in old.mirror.urls:
+            if self._member(status, old.member) != old.member or old.member not in old.mirror.urls():
                 await self.open()
         if (new := self.store) is not old:
             if old.is_replaced or new.status.cluster_id != old.status.cluster_id:

@@ -30,7 +30,8 @@ from raftnode.gateway.watches import Watches
 from raftnode.wire import kv
 from raftnode.wire.client import CLIENT_LENGTH_MAX, EvaluateWrite, Read, Watch
 from raftnode.wire.codes import Refusal
-from raftnode.wire.gateway import member_key
+from raftnode.wire.gateway import GATEWAYS_MAX, MEMBER, is_inherited, member_key
+from raftnode.wire.leases import LEASE_LEVEL
 from raftnode.wire.replay import Replay, Replayed
 from raftnode.wire.txn import Assign, Cause, Decided, Txn
 
@@ -99,6 +100,8 @@ class Store:
     ) -> Self:
         """Register the gateway's URL, which raises the feature level to 4."""
         store = cls(client, status, member, url, options)
+        if status.restored_index and status.level < LEASE_LEVEL:
+            await store._delete_inherited_urls()
         try:
             done = await store.write(Txn([], [Assign(member_key(member), url.encode())]), Decided, ANONYMOUS)
         except Refused as error:
@@ -108,6 +111,13 @@ class Store:
         store._registered = store.watches.reported = done.revision
         store._confirmed_at = time.monotonic()
         return store
+
+    async def _delete_inherited_urls(self) -> None:
+        """Delete the URLs that came with a backup of 0.3.0. Raising the level would give them a new revision."""
+        page = await self.client.call(Read(0, kv.encode(kv.List(MEMBER, limit=GATEWAYS_MAX))), timeout=TIMEOUT_S)
+        for item in expect(page.result, kv.ListResult).items:
+            if is_inherited(item.mod_revision, self.status.restored_index):
+                await self.client.delete(item.key, expected_revision=item.mod_revision, timeout=TIMEOUT_S)
 
     async def close(self) -> None:
         """End the watches, and close the client, which ends the other calls."""
@@ -139,6 +149,10 @@ class Store:
         answer = await self.client.call(request, timeout=TIMEOUT_S)
         await self._verify()
         return answer
+
+    async def leader_status(self) -> NodeStatus:
+        """Return the leader's status, which has the members."""
+        return await self.client._store.dispatcher.leader_status(Deadline(TIMEOUT_S))
 
     async def _call_ahead(self, request: Request[T]) -> T:
         """Send a request ahead of the calls that wait for the client's permits, and do not verify its answer."""

@@ -13,9 +13,10 @@ Each JSON file carries a checksum of its content and is replaced as a whole.
 
 import os
 import posixpath
+import re
 import time
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from hashlib import sha256
 from os import fspath
@@ -59,6 +60,8 @@ _NEW_MEMBER: Final = (
     "remove this node from the cluster and bring it back as a new member, under a new id and with an empty "
     "data directory"
 )
+
+_ORIGIN_INDEX: Final = re.compile(r"[0-9]{1,19}")
 
 StoredMachine = tuple[str, int, tuple[int, ...]]
 """An embedded node's machine: its name, its version, and the shapes of the versions that the program can run."""
@@ -117,8 +120,27 @@ class NodeIdentity(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def origin_of(instance_id: str) -> str:
-    """Return which snapshot the directory with this instance id was restored from; "" if it began empty."""
+    """Return which snapshot the directory with this instance id was restored from; "" if it began empty.
+
+    If the node has joined a restored cluster, the origin has only the snapshot's index.
+    """
     return instance_id.partition(".")[2]
+
+
+def restored_index_of(identity: NodeIdentity, known_instances: Iterable[str]) -> int:
+    """Return the index at which this node's cluster was restored; 0: it began empty, or the node does not know.
+
+    A node that joined before 0.8.0 has no origin, so it uses those of the members that it has met.
+    """
+    instances = [identity.instance_id]
+    if identity.capacity != "voter" and not origin_of(identity.instance_id):
+        instances += known_instances
+    indexes = []
+    for instance in instances:
+        if found := _ORIGIN_INDEX.match(origin_of(instance)):
+            indexes.append(int(found[0]))
+    # They differ only if a member was restored from the wrong file. A higher index would hide this cluster's writes.
+    return min(indexes, default=0)
 
 
 def public_instance(instance_id: str) -> str:

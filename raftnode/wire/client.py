@@ -712,7 +712,7 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     snapshot_failure: str = ""
     """Why the node could not take its latest snapshot; empty once a snapshot has succeeded."""
     gateways: dict[int, str] = {}
-    """The URL of each etcd gateway that has run, by the id of its node. That node may have been removed."""
+    """The URL of each etcd gateway that has run in this cluster, by the id of its node, which may be a removed one."""
     quota: QuotaStatus | None = None
     """None: the node is embedded, or its version has no quota."""
     past_index: int | None = None
@@ -727,6 +727,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The nodes that must get their votes before a newly formed cluster accepts its first write."""
     joining: Joining | None = None
     """None: the node has finished its join, or does not run from the boot line."""
+    restored_index: int = 0
+    """The index after which a restored cluster's own log begins; 0: it began empty, or the node does not know."""
 
     @property
     def is_first_release(self) -> bool:

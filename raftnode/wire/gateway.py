@@ -55,12 +55,24 @@ def marked_key(mark: bytes) -> tuple[int, bytes]:
     return lease_named(LEASE + number) if mark.startswith(MARK) else 0, key
 
 
-def registered_gateways(items: Iterable[tuple[bytes, bytes]]) -> dict[int, str]:
-    """Return each gateway's URL by the id of its node, from such keys. A client can write anything there."""
+def is_inherited(mod_revision: int, restored_index: int) -> bool:
+    """Return whether a URL was last written before the restore, and so may lead to the former cluster.
+
+    A gateway writes its URL whenever it opens a cluster, even if the key already has that value.
+    """
+    return mod_revision <= restored_index
+
+
+def registered_gateways(items: Iterable[tuple[bytes, bytes, int]], restored_index: int) -> dict[int, str]:
+    """Return the URLs of this cluster's gateways by the ids of their nodes. `restored_index` is that of `NodeStatus`.
+
+    Each item has a key, its value and its mod_revision. A client can write anything there.
+    """
     return {
         int(node): url.decode(errors="replace")
-        for key, url in items
-        if (node := key.removeprefix(OWN).partition(b"/")[2]).isdigit()
+        for key, url, mod_revision in items
+        if not is_inherited(mod_revision, restored_index)
+        and (node := key.removeprefix(OWN).partition(b"/")[2]).isdigit()
         and len(node) < 19
         and url.startswith((b"http://", b"https://"))
         and len(url) <= URL_BYTES_MAX

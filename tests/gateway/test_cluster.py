@@ -35,6 +35,21 @@ async def test_members_have_the_urls_of_their_gateways(gateways: Gateways) -> No
     assert "raftctl doctor" in await error_of(service.alarm(ANONYMOUS, AlarmRequest(AlarmAction.ACTIVATE)))
 
 
+@pytest.mark.parametrize("reporting", [(1, 2, 3), (1,)], ids=["all nodes", "only the leader is upgraded"])
+@with_gateways
+async def test_a_url_counts_only_if_it_was_written_after_the_restore(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch, reporting: tuple[int, ...]
+) -> None:
+    """The third URL is the backup's last entry. The second gateway has the same URL as before."""
+    *_, index = (gateways.write(kv.Put(member_key(node), b"http://g%d" % node)) for node in (1, 2, 3))
+    plain = gateways.cluster.status
+    monkeypatch.setattr(
+        gateways.cluster, "status", lambda node: replace(plain(node), restored_index=index if node in reporting else 0)
+    )
+    found = await (await gateways.start(2)).member_list(ANONYMOUS, MemberListRequest())
+    assert [member.clientURLs for member in found.members] == [[], ["http://g2"], []]
+
+
 @with_gateways
 async def test_only_the_gateway_of_a_learner_says_that_it_is_one(gateways: Gateways) -> None:
     gateways.cluster.members[2] = replace(gateways.cluster.members[2], kind="learner")

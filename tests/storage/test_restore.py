@@ -4,12 +4,13 @@ import os
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from raftnode.config.data_files import WATERMARK_BOOT
 from raftnode.core.errors import StorageError
 from raftnode.core.membership import make_configuration
 from raftnode.core.types import HardState
-from raftnode.storage.data_dir import DataDir, DataDirError, NodeIdentity, origin_of, read_identity
+from raftnode.storage.data_dir import DataDir, DataDirError, NodeIdentity, origin_of, read_identity, restored_index_of
 from raftnode.storage.restore import restore_data_dir
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotStore
@@ -136,3 +137,23 @@ def test_a_restore_removes_what_it_made_and_nothing_else(tmp_path: Path) -> None
         restore(tmp_path / name, source)
     assert os.listdir(tmp_path / "n1.part") == ["precious"]
     assert "restore-killed.part" in os.listdir(tmp_path / "n2")
+
+
+@pytest.mark.parametrize(
+    ("capacity", "own", "known", "expected"),
+    [
+        ("voter", "a.15-3-0a0b0c0d+bumped", ["b.9-3-0a0b0c0d"], 15),
+        ("voter", "a", ["b.15-3-0a0b0c0d"], 0),
+        ("learner", "a.15", ["b.9-3-0a0b0c0d"], 15),
+        ("learner", "a", ["b", "c.99-3-0a0b0c0d", "d.15-3-0a0b0c0d"], 15),
+        ("observer", "a", ["b", "c.15"], 15),
+        ("learner", "a", ["b", "c.", "d.x", "e.²"], 0),
+    ],
+    ids=["restored", "formatted", "joined", "joined before 0.8.0", "met no founder", "never restored"],
+)
+def test_each_member_knows_the_index_of_the_restore(
+    tmp_path: Path, capacity: str, own: str, known: list[str], expected: int
+) -> None:
+    identity, _ = restore(tmp_path / "n1", a_snapshot(tmp_path / "old"), skip_indexes=5)
+    assert restored_index_of(identity, []) == 15
+    assert restored_index_of(replace(identity, capacity=capacity, instance_id=own), known) == expected

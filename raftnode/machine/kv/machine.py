@@ -20,7 +20,6 @@ from raftnode.machine.kv.record import (
     NAME_END,
     NO_LEASE,
     NUMBERS_AT,
-    fields_of,
     lease_of,
     mod_revision,
     numbers_at,
@@ -159,11 +158,12 @@ class KvMachine:
                 self._history.restart(index)
         self.level = max(self.level, level)
 
-    def gateways(self) -> dict[int, str]:
-        """Return each registered gateway's URL, by the id of its node."""
+    def gateways(self, restored_index: int = 0) -> dict[int, str]:
+        """Return the URL of each gateway that has registered after this index, by the id of its node."""
         prefix = url_prefix(self.level)
         found = islice(self._records.between(prefix, prefix_end(prefix)), GATEWAYS_MAX)
-        return registered_gateways(fields_of(packed)[:2] for packed in found if len(packed) < 2 * URL_BYTES_MAX)
+        items = (unpack(packed) for packed in found if len(packed) < 2 * URL_BYTES_MAX)
+        return registered_gateways(((item.key, item.value, item.mod_revision) for item in items), restored_index)
 
     def ttl_name(self, key: bytes) -> bytes:
         """Return the name under which `times` has the end of a key: that of its lease, or its own."""

@@ -19,7 +19,7 @@ from raftnode.replica.process import Process
 from raftnode.replica.requests.quota import Quota
 from raftnode.replica.snapshots.healing import Healer
 from raftnode.replica.snapshots.scheduler import Snapshots
-from raftnode.storage.data_dir import public_instance
+from raftnode.storage.data_dir import public_instance, restored_index_of
 from raftnode.wire.client import MemberStatus, NodeStatus
 
 
@@ -74,6 +74,7 @@ class StatusReport(Component):
             members = [_with_health(self._with_calls(member), member_health.get(member.id)) for member in members]
         oldest, limit = self._snapshots.retention.oldest, self._snapshots.retention.limit
         leader = self._address_book.leader_id
+        restored_index = restored_index_of(identity, self._instances.values())
         return NodeStatus(
             cluster_id=identity.cluster_id,
             cluster_name=identity.cluster_name,
@@ -111,7 +112,7 @@ class StatusReport(Component):
             machine=identity.machine,
             damaged_files=self._healer.damaged_files,
             snapshot_failure=self._snapshots.failure,
-            gateways=store.gateways() if isinstance(store := self._machine.inner, KvMachine) else {},
+            gateways=store.gateways(restored_index) if isinstance(store := self._machine.inner, KvMachine) else {},
             quota=self._quota.status(),
             past_index=None if oldest is None else oldest.index,
             past_at="" if oldest is None else oldest.created_at,
@@ -119,6 +120,7 @@ class StatusReport(Component):
             past_limit="" if limit is None else limit.value,
             awaited_voters=self._write_gate.awaited,
             joining=self._process.unfinished_join(),
+            restored_index=restored_index,
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

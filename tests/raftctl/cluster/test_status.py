@@ -791,6 +791,13 @@ def test_a_node_whose_machine_does_not_answer_may_run() -> None:
     assert view.reasons == ("n3 is down or partitioned",)
 
 
+def test_the_gateways_are_those_of_a_node_that_reports_the_restore() -> None:
+    """A node before 0.8.0 also lists the former cluster's."""
+    old = msgspec.structs.replace(LEADER, gateways={1: "http://own", 2: "http://former"})
+    new = msgspec.structs.replace(FOLLOWER, gateways={1: "http://own"}, restored_index=1)
+    assert build_view([old, new]).gateway_urls == {1: "http://own"}
+
+
 def test_status_lists_a_gateway_that_it_cannot_ask(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
