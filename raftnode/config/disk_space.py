@@ -1,4 +1,4 @@
-"""When a disk is low: the one rule for `doctor`, for the scheduled backups and for the retained past.
+"""When a disk is low: the one rule for `doctor`, the scheduled backups, the retained past and held entries.
 
     free space   0 ......... reserve ......... + 4 snapshots ......... + margin ......... all of the disk
                       doctor warns      backups stop           the past is gone    the past shrinks

@@ -251,7 +251,7 @@ class NodeSettings:
         "snapshot.trailing_entries",
         whole_number(0),
         10_000,
-        "The number of entries to keep in the log after a snapshot, for members that are slightly behind.",
+        "The number of entries to keep after a snapshot, for lagging members. Fewer stay if they are large.",
         live=True,
     )
     snapshot_keep: int = setting("snapshot.keep", whole_number(1), 2, "The number of snapshots to keep.", live=True)

@@ -14,6 +14,7 @@ from raftnode.daemon.start_check import no_data
 from raftnode.provisioning.format import data_dir_problem, taken_problem
 from raftnode.provisioning.peer_records import is_without_data
 from raftnode.replica.reporting.events import EVENTS_PER_BOOT, EventLog
+from raftnode.replica.snapshots.compaction import archived_at_start
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem
@@ -77,10 +78,12 @@ def open_storage(data_dir: DataDir, settings: NodeSettings) -> tuple[Wal, Snapsh
         snapshots = SnapshotStore(
             data_dir.snapshots_path, fs, keep=settings.snapshot_keep, cluster_id=data_dir.identity.cluster_id
         )
-        # Raft needs only the trailing entries of a snapshot. Earlier ones are a daemon's retained past.
-        archived = snapshots.newest_index() - settings.snapshot_trailing if data_dir.identity.machine is None else 0
+        archived = 0
+        if data_dir.identity.machine is None:
+            # Raft needs only the trailing entries of a snapshot. Earlier ones are a daemon's retained past.
+            archived = archived_at_start(data_dir.wal_path, fs, snapshots.newest_index(), settings)
         wal = Wal.open(
-            data_dir.wal_path, fs, settings.segment_bytes, covered=snapshots.verified_index, archived=max(archived, 0)
+            data_dir.wal_path, fs, settings.segment_bytes, covered=snapshots.verified_index, archived=archived
         )
         try:
             data_dir.admit_snapshot(wal, snapshots)

@@ -117,6 +117,7 @@ class Durability(Component):
             self._save_level()
             self._storage.sync()
         except LogFullError as error:
+            self._storage.free_compacted()
             self._retry_at = self._clock() + DISK_FULL_RETRY_SECONDS
             self._timer.set(self._retry_at)
             if not self.full:

@@ -324,6 +324,7 @@ class Replica:
             **known,
         )
         self.snapshots.retention.start()
+        self.snapshots.compaction.run_if_allowed()
         self._write_watch.start()
         self._quorum_watch.leader_changed()
 

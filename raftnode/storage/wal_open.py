@@ -7,9 +7,11 @@ with the file, offset and index.
 import posixpath
 import re
 from collections.abc import Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
 from typing import Final
 
+from raftnode.core.errors import StorageError
 from raftnode.core.types import INDEX_MAX
 from raftnode.storage.entry_index import EntryIndex
 from raftnode.storage.filesystem import PART_SUFFIX, Filesystem
@@ -216,6 +218,29 @@ class LogOpening:
             what = "the segment is missing" if newest else "the log is missing"
             reason = f"{what}: it had segments up to number {self.watermark.segment}"
             raise WalDamaged(segment_path(self._path, newest + 1), 0, self.state.last_index + 1, reason)
+
+
+def trailing_start(path: str, fs: Filesystem, covered: int, entries: int, size_bytes: int) -> int:
+    """Return after which entry the last `entries` or `size_bytes` up to entry `covered` begin, whichever are fewer.
+
+    The bytes are rounded up to whole segments, so that only their heads are read.
+    """
+    start, following = max(covered - entries, 0), INDEX_MAX
+    try:
+        for sequence in sorted(map(segment_number, fs.list_directory(path)), reverse=True):
+            if not sequence or following <= start:
+                break
+            with closing(fs.open(segment_path(path, sequence))) as file:
+                before = decode_head(file.pread(HEAD_BYTES, 0), file.path).last_index
+                if following <= covered:
+                    size_bytes -= file.size()
+            if size_bytes <= 0:
+                return min(max(before + 1, start), covered)
+            following = before
+    except StorageError:
+        # `Wal.open()` finds out whether the log can do without that segment, and reports it.
+        return start
+    return start
 
 
 def read_segment_head(path: str, sequence: int, fs: Filesystem) -> SegmentHead:

@@ -41,6 +41,7 @@ from raftnode.replica.membership.address_book import member_context
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica
 from raftnode.replica.reporting.events import EventLog, EventValue
+from raftnode.replica.snapshots.compaction import archived_at_start
 from raftnode.storage.data_dir import DataDir, DataDirError, format_data_dir
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.snapshots import SnapshotStore
@@ -297,7 +298,7 @@ class Node:
             self.cluster.segment_bytes,
             self.cluster.room_bytes,
             covered=snapshots.verified_index,
-            archived=max(snapshots.newest_index() - self.settings.snapshot_trailing, 0),
+            archived=archived_at_start(data_dir.wal_path, self.fs, snapshots.newest_index(), self.settings),
         )
         data_dir.admit_snapshot(wal, snapshots)
         replica = Replica(

@@ -93,7 +93,7 @@ class Healer(Component):
             reason = damage_summary(error)
             self.damage[path] = Damage(kind, reason, self._clock())
             self._events.emit("storage.damaged", self._node.current_term, file=path, kind=kind, reason=reason)
-            self._snapshots.may_compact = False
+            self._snapshots.compaction.is_allowed = False
             self._scrubber.request()
             self._timer.set(self._clock())
 
@@ -108,7 +108,7 @@ class Healer(Component):
             is_reading = self._reading is not None
         else:
             # The next turn writes this, and removes the segments.
-            snapshots.compact(at_least=index)
+            snapshots.compaction.run(at_least=index)
             snapshots.retention.discard_damaged()
             self._finish(now)
         if self.damage:
@@ -145,4 +145,4 @@ class Healer(Component):
                 )
         if not self.damage:
             self._bad_snapshots = 0
-            self._snapshots.may_compact = True
+            self._snapshots.compaction.is_allowed = True

@@ -241,8 +241,6 @@ class Retention(Component):
 
     def _review_due(self, now: float) -> None:
         self._timer.set(self._review())
-        if self._wal.keeps_archive and self._is_full():
-            self._wal.free_compacted()
 
     def _review(self) -> float:
         """Keep what the settings ask for and the disk allows. Return when to do this again."""

@@ -1,6 +1,6 @@
-"""Decides when a replica takes, receives and sends snapshots, and what follows from that for the log.
+"""Decides when a replica takes, receives and sends snapshots.
 
-The work itself is in `snapshot_transfer.py`.
+The work itself is in `snapshot_transfer.py`, and what follows for the log in `compaction.py`.
 """
 
 from collections.abc import Callable
@@ -18,6 +18,7 @@ from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.membership.applied_config import AppliedMembers
 from raftnode.replica.reporting.events import EventValue
+from raftnode.replica.snapshots.compaction import Compaction
 from raftnode.replica.snapshots.retention import Retention
 from raftnode.replica.snapshots.snapshot_transfer import (
     STEP_SECONDS,
@@ -85,11 +86,10 @@ class Snapshots(Component):
         self._store = store
         self._wal = wal
         self.retention = retention
+        self.compaction = Compaction(context, wal=wal, newest=lambda: self.newest)
         self._listener = listener
         self.on_damaged: Callable[[str, StorageError], None] = lambda path, error: None
         """Called with the path of a snapshot that cannot be read, and the error."""
-        self.may_compact = True
-        """False while the node has damaged files: a snapshot must then be read back before the log is compacted."""
         self._send_timer = context.timers.timer(self._send_due)
         self._resume_timer = context.timers.timer(self._resume)
         self._closed = False
@@ -136,6 +136,7 @@ class Snapshots(Component):
         """Apply new settings. `snapshot_keep` counts from the next snapshot on."""
         self._settings = settings
         self._store.keep = settings.snapshot_keep
+        self.compaction.configure(settings)
         self.retention.configure(settings)
 
     def close(self) -> None:
@@ -283,20 +284,12 @@ class Snapshots(Component):
         self._not_before = 0.0
         self.bytes_since -= self._bytes_covered
         self.newest, self._newest_damaged, self.failure = stored, False, ""
-        if self.may_compact:
-            self.compact()
+        self.compaction.run_if_allowed()
         self.retention.add(stored)
         begins = self._wal.archive.first_index
         self._emit("snapshot.taken", index=stored.index, size_bytes=stored.size_bytes, log_begins=begins)
         self._listener.snapshot_taken(stored)
         return True
-
-    def compact(self, at_least: int = 0) -> None:
-        """Compact the entries that the newest snapshot covers, except the trailing ones after `at_least`."""
-        covered = 0 if self.newest is None else self.newest.index
-        index = max(covered - self._settings.snapshot_trailing, at_least)
-        if index > self._node.log_snapshot_index:
-            self._node.compact(index)
 
     def _rest(self, began: float) -> bool:
         """If there are requests, leave them time after the step that began at `began`. Return whether to rest."""
@@ -407,6 +400,7 @@ class Snapshots(Component):
         if self.newest is None:
             raise StorageError("the log was compacted, and there is no snapshot to send")
         self._store.pin(self.newest)
+        self.compaction.hold(peer, self.newest)
         self._sending[peer] = SnapshotSending(peer, self.newest, self._settings.snapshot_send_rate)
         self._send_timer.set(self._clock())
         self._emit(
