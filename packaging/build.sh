@@ -25,7 +25,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 checkout=$(dirname "$here")
 . "$checkout/raftctl/deploy/machine/common.bash"
 
-extras=speed,tls,etcd
+extras=speed,etcd
 sources=(pyproject.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples man packaging raftnode raftctl)
 
 python=$(PATH=/usr/bin:$PATH system_python) || exit

@@ -14,7 +14,7 @@ from tests.support.paths import ROOT
 from tests.support.processes import free_ports
 from tests.support.scale import DEEP
 
-EXTRAS = ("speed", "tls", "etcd")
+EXTRAS = ("speed", "etcd")
 
 pytestmark = [
     pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages"),

@@ -32,7 +32,7 @@ from tests.support.terminal import Terminal
 
 INSTALL = """\
 python3 -m venv .venv && . .venv/bin/activate
-pip install '.[tls,speed]'
+pip install '.[speed]'
 """
 SESSION = """
 set -euo pipefail

@@ -174,7 +174,7 @@ RULES = (
         lazily=_own("daemon"),
         forbidden=EVENT_LOOP | {"cryptography"},
     ),
-    # It alone makes certificates, and needs a package that is installed on request only.
+    # It alone makes certificates, with a library that is slow to load.
     Rule("raftctl.pki.certificates", _own("wire")),
 )
 

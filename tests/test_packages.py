@@ -62,7 +62,7 @@ def test_each_dependency_is_pinned_with_hashes_and_without_an_index() -> None:
             assert pin, line
             pins[pin[1]] = pin[2]
     project = PYPROJECT["project"]
-    extras = [line for extra in ("speed", "tls", "etcd") for line in project["optional-dependencies"][extra]]
+    extras = [line for extra in ("speed", "etcd") for line in project["optional-dependencies"][extra]]
     for wanted in map(Requirement, [*project["dependencies"], *extras, *PYPROJECT["dependency-groups"]["installer"]]):
         assert pins[wanted.name] in wanted.specifier, wanted
 

@@ -14,7 +14,7 @@ elif [ -z "${QUICKSTART_PYTHON:-}" ]; then
   QUICKSTART_PYTHON=$root/.venv/bin/python
   [ -x "$QUICKSTART_PYTHON" ] || "${PYTHON:-python3}" -m venv "$root/.venv"
   if [ ! "$root/.venv/tour" -nt "$root/pyproject.toml" ]; then
-    "$QUICKSTART_PYTHON" -m pip install --quiet --disable-pip-version-check --editable "${root}[tls]"
+    "$QUICKSTART_PYTHON" -m pip install --quiet --disable-pip-version-check --editable "$root"
     # pip installs no manual pages with --editable.
     for page in "$root"/man/*; do
       mkdir -p "$root/.venv/share/man/man${page##*.}"

@@ -8,12 +8,8 @@ local_cluster.py   sets up TLS for a cluster on this machine
 """
 
 import os
-import sys
 from collections.abc import Callable, Collection
 from typing import TYPE_CHECKING
-
-from raftnode.cli_common.errors import UsageError
-from raftnode.cli_common.text import quote
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
@@ -30,18 +26,10 @@ def open_pki_beside(cluster_file: str, lost_authorities: Callable[[], Collection
 
 
 def open_pki(directory: str, lost_authorities: Callable[[], Collection[str]] = tuple) -> "Pki":
-    """Return the pki directory, which need not exist yet. Raises UsageError without the package `cryptography`.
+    """Return the pki directory, which need not exist yet. This loads `cryptography`, which is slow.
 
     `lost_authorities` returns the names of the CAs that must not sign.
     """
-    try:
-        from raftctl.pki.directory import Pki
-    except ModuleNotFoundError as error:
-        if (error.name or "").partition(".")[0] != "cryptography":
-            raise
-        raise UsageError(
-            "cannot issue certificates on this machine",
-            "the Python package cryptography is not installed",
-            f"install it: {quote(sys.executable)} -m pip install 'raftctl[tls]'",
-        ) from error
+    from raftctl.pki.directory import Pki
+
     return Pki(directory, lost_authorities)

@@ -8,8 +8,8 @@
     NAME/           what a node or client needs: ca.crt, and node.crt and node.key, client.crt and client.key, or token;
                     a node's or a gateway's also has a copy of access.toml
 
-Each file, and each NAME as a whole, is either complete or missing. This module needs the package `cryptography`, so
-load it with `open_pki()`.
+Each file, and each NAME as a whole, is either complete or missing. This module loads `cryptography`, which most
+commands do not need, so load it with `open_pki()`.
 """
 
 import os

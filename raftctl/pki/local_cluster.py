@@ -32,11 +32,7 @@ _WARNING: Final = (
 
 def new_pki(plan: ClusterFile) -> "Pki":
     """Return the new cluster's authority, without creating it yet. Raises CommandError if it cannot be created."""
-    try:
-        pki = open_pki_beside(str(plan.path))
-    except CommandError as error:
-        error.next_step += "; or, on a network that you trust, pass --no-tls"
-        raise
+    pki = open_pki_beside(str(plan.path))
     if exists(pki.directory):
         raise RefusedError(
             f"{pki.directory} exists already",

@@ -72,7 +72,7 @@ def make_image(cache: Path) -> Path:
         host("chroot", partial, "bash", "-ec", PREPARE_IMAGE)
         partial.rename(image)
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    extras = [name for extra in ("etcd", "speed", "tls") for name in project["optional-dependencies"][extra]]
+    extras = [name for extra in ("etcd", "speed") for name in project["optional-dependencies"][extra]]
     # Version 0.3.0 and the tests' gRPC client need it.
     extras.append("h2")
     version = host("chroot", image, "/usr/bin/python3", "--version").split()[1]

@@ -38,7 +38,7 @@ def obstacle() -> str:
 def running_node(image: str) -> Iterator[None]:
     """Run Kubernetes, with the project's Dockerfile built as localhost/IMAGE."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    extras = [name for extra in ("etcd", "speed", "tls") for name in project["optional-dependencies"][extra]]
+    extras = [name for extra in ("etcd", "speed") for name in project["optional-dependencies"][extra]]
     Path(os.environ["RAFT_TEST_HELM"]).mkdir(parents=True, exist_ok=True)
     host(NODE, "up", "setuptools", *project["dependencies"], *extras)
     try:

@@ -15,7 +15,7 @@ COPY raftnode /source/raftnode
 COPY raftctl /source/raftctl
 # The environment gets no pip: nothing is installed into it later.
 RUN python -m venv --without-pip /opt/raft \
-    && pip --python /opt/raft/bin/python install --no-cache-dir --disable-pip-version-check "/source[speed,tls,etcd]"
+    && pip --python /opt/raft/bin/python install --no-cache-dir --disable-pip-version-check "/source[speed,etcd]"
 
 FROM python:3.12-slim
 COPY --from=build /opt/raft /opt/raft

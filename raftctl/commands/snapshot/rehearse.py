@@ -4,7 +4,7 @@ Both clusters are read in the same way, a page of keys at a time. The backup end
 log. If a key of the live cluster has a revision up to that entry, the backup must have it with the same content. All
 other keys were written since, each by a later entry.
 
-The temporary cluster has one node, on a free loopback port, with TLS if the extra `tls` is installed.
+The temporary cluster has one node, on a free loopback port, with TLS.
 """
 
 import os
@@ -328,7 +328,7 @@ def _restored(ctx: CommandContext, stored: StoredSnapshot) -> Iterator[Cluster]:
             restore_node(ctx, stored, plan, node, node.data_path)
             with whole_file(os.path.join(node.data_path, data_files.SETTINGS)) as write:
                 write(template(SETTINGS).encode())
-            trust = _secure(ctx, plan)
+            trust = _secure(plan)
             deadline = Deadline(ctx.timeout)
             with uninterrupted():
                 run = raftnode_command("run", "--data-dir", node.data_path)
@@ -358,14 +358,9 @@ def _explain(error: CommandError, children: list[Child]) -> None:
         error.next_step = "free some space, or set TMPDIR to a directory on another disk"
 
 
-def _secure(ctx: CommandContext, plan: ClusterFile) -> TlsConfig | None:
+def _secure(plan: ClusterFile) -> TlsConfig:
     """Give the node certificates, so that no other user of this machine can read the backup's keys from it."""
-    try:
-        pki = new_pki(plan)
-    except UsageError as error:
-        ctx.note(f"while this runs, other users of this machine can read the backup's keys: {error.why}")
-        return None
-    issue_all(pki, plan)
+    issue_all(new_pki(plan), plan)
     return load_credentials(local_credentials(plan))
 
 

@@ -93,7 +93,7 @@ def _cluster_name(ctx: CommandContext, cluster_file: str, name: str | None, auth
 def _rotate(
     ctx: CommandContext, authority: "Pki", step: str, cluster_file: str, *, installs: bool, dry_run: bool
 ) -> None:
-    # This import needs the package `cryptography`, which is there if the authority was found.
+    # This import loads `cryptography`, which help and completion do not need.
     from raftctl.pki.rotation import forget, sign, trust
 
     authority.check_exists()

@@ -3,6 +3,7 @@
 import subprocess
 import sys
 import tomllib
+from pathlib import Path
 
 import pytest
 
@@ -14,6 +15,7 @@ from tests.support.paths import ROOT
 
 UNUSED = {
     "asyncio",
+    "cryptography",
     "raftnode.daemon",
     "raftnode.machine",
     "raftnode.replica",
@@ -54,6 +56,24 @@ def test_a_successful_get_loads_nothing_for_reports_or_errors(cluster: FakeClust
     assert cli("kv put k v").code == 0
     others = {"raftctl.cluster.errors", "raftctl.cluster.view", "raftctl.output.report", "raftnode.client.client"}
     assert loaded("kv get k", UNUSED | others | {"logging", "tomlkit"}) == set()
+
+
+def test_only_a_command_that_works_on_certificates_loads_cryptography(tmp_path: Path) -> None:
+    assert loaded(f"cluster init {tmp_path}/plain --no-tls", {"cryptography"}) == set()
+    assert loaded(f"tls init -f {tmp_path}/plain/cluster.toml", {"cryptography"}) == {"cryptography"}
+
+
+def test_no_command_and_no_part_of_a_node_imports_cryptography_in_advance() -> None:
+    program = """
+import importlib, pkgutil, sys, raftctl.commands, raftnode
+for package in (raftctl.commands, raftnode):
+    for module in pkgutil.walk_packages(package.__path__, package.__name__ + "."):
+        importlib.import_module(module.name)
+print(*sys.modules)
+"""
+    modules = set(subprocess.check_output([sys.executable, "-c", program], text=True).split())
+    assert {"raftctl.commands.tls.init", "raftnode.daemon.server"} <= modules
+    assert "cryptography" not in modules
 
 
 def test_completion_loads_the_command_and_no_more() -> None:

@@ -124,7 +124,6 @@ def test_a_bundle_is_whole(cluster: FakeCluster) -> None:
 
 
 def test_a_token_is_the_only_output(tmp_path: Path, cli: Cli) -> None:
-    pytest.importorskip("cryptography")
     assert cli(f"tls init --name demo --pki {tmp_path / 'pki'}").code == 0
     assert len(piped(f"tls token ci --role reader --file /dev/stdout --pki {tmp_path / 'pki'}").split()) == 1
 

@@ -5,7 +5,6 @@ import re
 import shutil
 import stat
 import subprocess
-import sys
 import time
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -486,19 +485,6 @@ def test_what_a_failure_leaves_is_not_taken_for_whole(cli: Cli, pki: Path, monke
     assert cli("tls renew n1 --pki", str(pki)).code == 2
     assert tree(pki / "n1") == before
     assert [path.name for path in pki.iterdir() if ".part" in path.name] == []
-
-
-def test_without_the_package_a_command_says_how_to_install_it(
-    cli: Cli, pki: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """In three lines; the second command is one that can be pasted."""
-    for name in [name for name in sys.modules if name.startswith(("raftctl.pki.", "cryptography"))]:
-        monkeypatch.delitem(sys.modules, name)
-    monkeypatch.setitem(sys.modules, "cryptography", None)
-    got = cli("tls node n1 --pki", str(pki))
-    assert got.code == 2
-    assert len(got.err.splitlines()) == 3
-    assert "-m pip install 'raftctl[tls]'" in got.err
 
 
 def test_openssl_agrees(cli: Cli, pki: Path) -> None:
