@@ -126,6 +126,76 @@ def test_bootstrap_leaves_the_directory_of_another_node_alone(tmp_path: Path, cl
     assert f"{prefix}/data/n1 belongs to n1, not to n2" in wrong.stderr
 
 
+def without_root(script: str, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
+    """Run a script with the file permissions of an ordinary user."""
+    drop = ["setpriv", "--bounding-set", "-dac_override"] if os.geteuid() == 0 else []
+    words = [*drop, THREE_NODE.parent / script, *arguments, "--python", sys.executable]
+    return subprocess.run(words, capture_output=True, text=True, timeout=120, stdin=subprocess.DEVNULL)
+
+
+def test_a_node_without_a_data_dir_runs_in_the_background(tmp_path: Path, cluster_file: Path) -> None:
+    """The guide's cluster file has none. The machine's copy serves a second run, and the command that stops it."""
+    text = re.sub(r', data_dir = "[^"]*"', "", cluster_file.read_text()) + "# a comment\n"
+    assert "data_dir" not in text
+    cluster_file.write_text(text)
+    copy = tmp_path / "prefix" / "cluster.toml"
+    start = ("scripted-bootstrap.sh", "n1", "--prefix", copy.parent, "--background", "--no-wait")
+    try:
+        first = without_root(*start, "--cluster-file", cluster_file)
+        assert (first.returncode, "started: n1" in first.stderr) == (0, True), first.stderr
+        for options in ((), ("--cluster-file", cluster_file)):
+            again = without_root(*start, *options)
+            assert (again.returncode, "started: nothing" in again.stderr) == (0, True), again.stderr
+    finally:
+        down = subprocess.run(python_module("raftctl", "cluster", "down", "-f", str(copy)), capture_output=True)
+    assert b"stopped: n1" in down.stdout
+    assert (copy.parent / "data/n1/identity.json").exists()
+    assert "# a comment" in copy.read_text()
+    assert cluster_file.read_text() == text
+
+
+@pytest.mark.parametrize(
+    ("data_dir", "closed", "advice"),
+    [
+        ("{}/lib/raftnode", "lib", "delete the data_dir lines"),
+        ("{}/lib/raftnode", "lib/raftnode", "delete the data_dir lines"),
+        ("data/n1", "prefix/data", "as the owner of"),
+        ("data/n1", "prefix", "--prefix"),
+    ],
+)
+def test_bootstrap_says_what_to_do_about_a_directory_that_it_cannot_write(
+    tmp_path: Path, cluster_file: Path, data_dir: str, closed: str, advice: str
+) -> None:
+    """The example's cluster file has /var/lib/raftnode."""
+    cluster_file.write_text(cluster_file.read_text().replace("data/n1", data_dir.format(tmp_path)))
+    (tmp_path / closed).mkdir(0o500, parents=True)
+    prefix = tmp_path / "prefix"
+    done = without_root("three-node/bootstrap.sh", "n1", "--prefix", prefix, "--cluster-file", cluster_file)
+    assert (done.returncode, advice in done.stderr) == (2, True), done.stderr
+    assert not (prefix / "cluster.toml").exists()
+
+
+def test_restore_moves_nothing_if_it_cannot_create_the_new_directory(tmp_path: Path, cluster_file: Path) -> None:
+    document = tomllib.loads(cluster_file.read_text())
+    document["node"] = document["node"][:1]
+    cluster_file.write_text(tomli_w.dumps(document))
+    prefix, backup = tmp_path / "prefix", tmp_path / "backup.snap"
+    options = ("n1", "--prefix", prefix, "--cluster-file", cluster_file)
+    try:
+        assert without_root("scripted-bootstrap.sh", *options, "--background").returncode == 0
+        reach = ["-e", document["node"][0]["address"], "--credentials", str(tmp_path / "pki/admin")]
+        assert raftctl_main.run(["snapshot", "save", str(backup), *reach]) == 0
+    finally:
+        raftctl_main.run(["cluster", "down", "-f", str(prefix / "cluster.toml")])
+    (tmp_path / "lib").mkdir(0o500)
+    document["cluster"]["id"] = "restored"
+    document["node"][0]["data_dir"] = str(tmp_path / "lib/raftnode")
+    cluster_file.write_text(tomli_w.dumps(document))
+    done = without_root("restore.sh", backup, *options)
+    assert (done.returncode, f'data_dir = "{prefix}/data/n1"' in done.stderr) == (2, True), done.stderr
+    assert os.listdir(prefix / "data") == ["n1"]
+
+
 def test_bootstrap_prints_a_unit_and_does_nothing_else(tmp_path: Path, cluster_file: Path) -> None:
     """--print-unit is a systemd unit on standard output; the prefix is not even made."""
     prefix = tmp_path / "pre fix"

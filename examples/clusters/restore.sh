@@ -127,7 +127,9 @@ elif [ -e "$old/identity.json" ]; then
   check_backup
   # The new directory begins with the settings and the certificate.
   rm -rf "$data.new"
-  install -d -m 700 "$data.new"
+  install -d -m 700 "$data.new" ||
+    fail "$(id -un) cannot create $data, the data_dir of $name in $cluster_file" \
+      "run this with sudo, or write data_dir = \"$old\" there; nothing was moved"
   if [ -e "$old/node.toml" ]; then cp -a "$old/node.toml" "$data.new"; fi
   if [[ $tls == "$old"/* ]]; then
     cp -a "$tls" "$data.new/tls"

@@ -34,7 +34,8 @@
 #
 # Without root or systemd:
 #
-#   --prefix DIR         keep the programs in DIR/venv, and the data under DIR (default: $RAFT_PREFIX, or /opt/raft)
+#   --prefix DIR         keep the programs in DIR/venv, and the data in DIR/data/NAME unless the cluster file has a
+#                        data_dir (default: $RAFT_PREFIX, or /opt/raft)
 #   --python PATH        install nothing: this Python has the programs
 #   --background         start a process, which `raftctl cluster down -f PREFIX/cluster.toml` stops
 #   --print-unit         print a systemd unit with these paths, and do nothing else
@@ -153,13 +154,37 @@ fi
 
 # 2. The programs. A run whose ssh connection broke may still be at work, so runs take turns.
 mkdir -p "$prefix" || fail "cannot make $prefix" "choose another place with --prefix, or run this as its owner"
+[ -w "$prefix" ] || [ -e "$prefix/cluster.toml" ] ||
+  fail "$(id -un) cannot write to $prefix" "choose another place with --prefix, or run this as its owner"
+existing=$data
+until [ -e "$existing" ]; do existing=$(dirname "$existing"); done
+if [ "$goal" != install-only ] && [ ! -w "$existing" ]; then
+  [ "$data" != "$prefix/data/$name" ] || fail "$(id -un) cannot write to $data" "run this as the owner of $existing"
+  fail "$(id -un) cannot write to $data, the data_dir of $name in $cluster_file" \
+    "run this with sudo; or, if $name has never run here, delete the data_dir lines from that file to use $prefix/data/$name"
+fi
 exec 9<"$prefix"
 flock --timeout "$timeout" 9 || fail "another $script is at work in $prefix" "wait for it, and run this again"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 install_programs
 if [ "$goal" = install-only ]; then exit 0; fi
-cmp -s "$cluster_file" "$prefix/cluster.toml" || install -m 644 "$cluster_file" "$prefix/cluster.toml"
+cat "$cluster_file" >"$work/cluster.toml"
+if [ $background = yes ]; then
+  # `raftctl cluster up` and `down` need a data_dir for each node, so the machine's copy states this script's default.
+  "$python" -P -c '
+import pathlib, sys, tomllib
+path = pathlib.Path(sys.argv[1])
+text = path.read_text(encoding="utf-8-sig")
+if not all("data_dir" in node for node in tomllib.loads(text)["node"]):
+    import tomlkit  # It keeps the comments. The programs of 0.1.0 lack it.
+    document = tomlkit.parse(text)
+    for node in document["node"]:
+        node.setdefault("data_dir", "data/" + node["name"])
+    path.write_text(tomlkit.dumps(document), encoding="utf-8")
+' "$work/cluster.toml"
+fi
+cmp -s "$work/cluster.toml" "$prefix/cluster.toml" || install -m 644 "$work/cluster.toml" "$prefix/cluster.toml"
 
 # 3. The certificate. One that is there already stays.
 check_certificate() { # its directory, what to do if it is another node's
