@@ -1,11 +1,17 @@
 """Answers gRPC calls with an explanation if the libraries of the extra `etcd` are missing."""
 
+import shlex
+import sys
+from importlib.util import find_spec
+from pathlib import Path
 from typing import Final
 
 from raftnode.gateway.connection import Connection
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
-NO_GRPC: Final = "this gateway serves only JSON; for gRPC, install the extra etcd: pip install '.[etcd]'"
+NO_GRPC: Final = "this gateway serves only JSON; gRPC needs the extra etcd, and the gateway's log says how to add it"
+LIBRARIES: Final = ("ngh2>=0.3,<0.4", "protobuf>=5.29.5")
+"""The extra `etcd`, as in pyproject.toml."""
 
 # A frame begins with its length (3 bytes), type, flags and stream (4 bytes).
 _HEAD_BYTES: Final = 9
@@ -14,6 +20,24 @@ _HEADERS: Final = 1
 _SETTINGS: Final = 4
 _ACK: Final = 1
 _END_STREAM_AND_HEADERS: Final = 5
+
+
+def install_advice() -> str:
+    """Return how to add the extra to this environment, with the tool that manages the environment.
+
+    The command names the libraries, because a package index may have another project under the name raftctl.
+    """
+    environment = Path(sys.prefix)
+    settings = environment / "pyvenv.cfg"
+    if (environment / "pipx_metadata.json").exists():
+        command = ["pipx", "inject", environment.name]
+    elif find_spec("pip"):
+        command = [sys.executable, "-m", "pip", "install"]
+    elif settings.exists() and b"\nuv = " in settings.read_bytes():
+        command = ["uv", "pip", "install", "--python", sys.executable]
+    else:
+        return f"install {' and '.join(LIBRARIES)} into {environment}, and restart the gateway"
+    return f"run this, and restart the gateway: {shlex.join([*command, *LIBRARIES])}"
 
 
 async def refuse_calls(connection: Connection, received: bytes) -> None:

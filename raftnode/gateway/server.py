@@ -21,7 +21,7 @@ from raftnode.gateway.connection import Connection
 from raftnode.gateway.http1 import Http1
 from raftnode.gateway.limits import CONNECTIONS_MAX
 from raftnode.gateway.memory import Memory
-from raftnode.gateway.no_grpc import NO_GRPC, PREFACE, refuse_calls
+from raftnode.gateway.no_grpc import NO_GRPC, PREFACE, install_advice, refuse_calls
 from raftnode.gateway.service import Service
 from raftnode.gateway.sizes import PIECE_BYTES
 from raftnode.gateway.tls import GatewayTls
@@ -137,7 +137,7 @@ class Server:
             self._grpc.add(connection)
             await Http2(connection, self._calls).serve(received)
         else:
-            self._log.line("warn", "gateway.no_grpc", connection.remote, ("reason", NO_GRPC))
+            self._log.line("warn", "gateway.no_grpc", connection.remote, ("reason", NO_GRPC), advice=install_advice())
             await refuse_calls(connection, received)
 
     def _log_closed(self, connection: Connection, cause: str, reason: str) -> None:

@@ -20,6 +20,7 @@ from h2.errors import ErrorCodes
 from raftnode.config.gateway_options import DEFAULTS
 from raftnode.gateway import messages as m
 from raftnode.gateway.limits import HEADER_BYTES_MAX, HELD_BYTES_MAX, SMALL_BYTES, STREAMS_MAX
+from raftnode.gateway.no_grpc import install_advice
 from raftnode.testing.cluster import running_node
 from tests.gateway.frames import Frames, prefixed
 from tests.gateway.processes import WAIT_S, Gateway, running_gateway, streaming, unary, wait_until
@@ -244,14 +245,14 @@ def test_without_the_extra_grpc_is_refused_by_name(node: str, tmp_path: Path, mo
     async def run() -> None:
         async with gateway.channel() as channel:
             for _ in range(2):
-                with pytest.raises(GRPCError, match=r"UNIMPLEMENTED.*\[etcd\]"):
+                with pytest.raises(GRPCError, match=r"UNIMPLEMENTED.*extra etcd"):
                     await unary(channel, "KV/Put", m.PutResponse)(m.PutRequest(b"a"))
 
     monkeypatch.setenv("PYTHONPATH", str(ROOT))
     with running_gateway(tmp_path, node, program=["tests.gateway.without_grpc"]) as gateway:
         asyncio.run(run())
         assert gateway.post("/v3/kv/put", {"key": "YQ=="})[0] == 200
-        assert "[etcd]" in gateway.log.read_text()
+        assert install_advice() in gateway.log.read_text()
 
 
 def test_it_notifies_systemd_and_stops_in_order(node: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
