@@ -176,6 +176,7 @@ def test_bootstrap_says_what_to_do_about_a_directory_that_it_cannot_write(
 
 
 def test_restore_moves_nothing_if_it_cannot_create_the_new_directory(tmp_path: Path, cluster_file: Path) -> None:
+    """After its advice, the restore works, and replaces the machine's cluster file."""
     document = tomllib.loads(cluster_file.read_text())
     document["node"] = document["node"][:1]
     cluster_file.write_text(tomli_w.dumps(document))
@@ -194,6 +195,12 @@ def test_restore_moves_nothing_if_it_cannot_create_the_new_directory(tmp_path: P
     done = without_root("restore.sh", backup, *options)
     assert (done.returncode, f'data_dir = "{prefix}/data/n1"' in done.stderr) == (2, True), done.stderr
     assert os.listdir(prefix / "data") == ["n1"]
+
+    document["node"][0]["data_dir"] = f"{prefix}/data/n1"
+    cluster_file.write_text(tomli_w.dumps(document))
+    done = without_root("restore.sh", backup, *options, "--no-start")
+    assert done.returncode == 0, done.stderr
+    assert (prefix / "cluster.toml").read_text() == cluster_file.read_text()
 
 
 def test_bootstrap_prints_a_unit_and_does_nothing_else(tmp_path: Path, cluster_file: Path) -> None:
