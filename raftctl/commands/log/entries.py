@@ -111,6 +111,7 @@ def range_(
 
     --since and --until take the times of `events list`. They select everything from the first to the last entry that
     may lie in that period. An entry without a time, or with one from a wrong clock, is judged by the entries around it.
+    The search reads only a part of a long log, so after a clock was wrong, it can omit entries without a warning.
 
     With --data-dir, every entry is shown. Those not marked COMMITTED (in JSON, `committed` is null instead of true) may
     still be replaced. If the directory is damaged, the entries before the damage are shown, and the exit code is 3.

@@ -124,6 +124,9 @@ def save(
     FILE appears only when it is on disk and verified. The report, with the index, term, size and SHA-256, goes to
     standard error if FILE is -. `entries_missing` counts the later entries, which may be uncommitted.
 
+    With - or /dev/stdout and >FILE, the shell sets the file's mode, so other users may be able to read the backup. Run
+    `umask 077` first, or name the file.
+
     --keep counts and removes only regular files named CLUSTER-TIME.snap (in UTC) with an intact snapshot of this
     cluster. It never removes the backup with the most entries, because a newer one from a lagging member may lack
     acknowledged writes. See SCHEDULED BACKUPS in raft-operations(7).
