@@ -10,10 +10,11 @@ from typing import TYPE_CHECKING
 
 from raftctl.deploy.clocks import check_signing_clock
 from raftctl.deploy.facts import Facts, IssuedFiles, MachineReport, place_of
+from raftctl.deploy.lineage import access_in
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.standing import binding_records, related_reports
-from raftctl.deploy.state import State
+from raftctl.deploy.state import Deployment, State
 from raftctl.deploy.steps import ADMIN
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, is_due, lifetime_days
 from raftnode.cli_common.advice import Advice, advise, join, raftctl
@@ -21,7 +22,7 @@ from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire import pem
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
-from raftnode.wire.identity import CLIENT, NODE, Identity
+from raftnode.wire.identity import CLIENT, NODE, Caller, Identity
 from raftnode.wire.tls import Certificate, TlsError
 
 if TYPE_CHECKING:
@@ -196,6 +197,65 @@ def authorities_except(authorities: str, names: Collection[str]) -> list[str]:
         return [text for text in pem.certificates(authorities) if subjects_of(text.encode())[0] not in names]
     except ValueError:
         return []
+
+
+def authority_names_in(authorities: str) -> list[str]:
+    """Return the CAs in the text of a ca.crt, the newest last; none if it is empty or damaged."""
+    from raftctl.pki.certificates import subjects_of
+
+    try:
+        return subjects_of(authorities.encode())
+    except ValueError:
+        return []
+
+
+def untrusted_by(pki: "Pki", authorities: str) -> list[Certificate]:
+    """Return the CAs of pki/ that the text of another ca.crt lacks."""
+    from raftctl.pki.certificates import read_certificates
+
+    own = pem.certificates(pki.read(pki.authorities_file).decode("ascii", "replace"))
+    return [read_certificates(text.encode())[0] for text in own if not _blocks(text) & _blocks(authorities)]
+
+
+def recorded_certificates(record: Deployment) -> list[tuple[Certificate, str]]:
+    """Return each intact certificate that a record lists as issued, with its text."""
+    from raftctl.pki.certificates import read_certificates
+
+    found = []
+    for text in record.issued.values():
+        try:
+            certificate = read_certificates(text.encode())[0]
+            if certificate.identity.name:
+                found.append((certificate, text))
+        except (ValueError, TlsError):
+            # One damaged certificate must not hide the others, or prevent a restore.
+            continue
+    return found
+
+
+def recorded_clients(record: Deployment) -> list[tuple[Certificate, str]]:
+    """Return a record's valid certificates of clients. A gateway's is left out, because it is lost with its machine."""
+    from raftctl.pki.certificates import hosts_of
+
+    return [(found, text) for found, text in _valid_clients(record) if not hosts_of(text.encode())]
+
+
+def recorded_gateway_hosts(record: Deployment) -> set[str]:
+    """Return the hosts in a record's valid certificates of gateways."""
+    from raftctl.pki.certificates import hosts_of
+
+    return {host for _, text in _valid_clients(record) for host in hosts_of(text.encode())}
+
+
+def _valid_clients(record: Deployment) -> list[tuple[Certificate, str]]:
+    """Return the certificates of clients and gateways that have not expired, and that the record does not revoke."""
+    access = access_in(record.access)
+    valid = []
+    for found, text in recorded_certificates(record):
+        is_revoked = access.is_revoked(Caller(found.identity, serial=found.serial))
+        if found.identity.kind == CLIENT and found.not_after > time.time() and not is_revoked:
+            valid.append((found, text))
+    return valid
 
 
 def _authorities(pki: "Pki") -> set[str]:

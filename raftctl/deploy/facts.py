@@ -181,6 +181,14 @@ class IssuedFiles(NamedTuple):
     """Whether it must be renewed."""
 
 
+class RecordedClient(NamedTuple):
+    """A client's certificate in a record."""
+
+    name: str
+    serial: str
+    text: str
+
+
 class Inheritance(NamedTuple):
     """What the directory must take over from the records of other copies: see inheritance.py."""
 
@@ -189,6 +197,13 @@ class Inheritance(NamedTuple):
     lost_authorities: tuple[str, ...] = ()
     cluster_ids: tuple[str, ...] = ()
     """The clusters that they know."""
+    clients: tuple[RecordedClient, ...] = ()
+    """The certificates that pki/issued/ lacks. Only a restore takes them over."""
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the directory lacks anything."""
+        return bool(self.revocations or self.lost_authorities or self.clients)
 
 
 @dataclass(frozen=True)
@@ -227,6 +242,8 @@ class Facts:
     """The options from gateway.toml."""
     cannot_sign: CommandError | None = None
     """Why this directory cannot issue a certificate now."""
+    forgotten_ca: CommandError | None = None
+    """Why this directory must not restore a backup: see forgotten_ca.py."""
     inheritance: Inheritance = field(default_factory=Inheritance)
     now: float = 0.0
     """The machines' time at the survey, in seconds since 1970."""
@@ -239,7 +256,7 @@ class Facts:
     @property
     def is_catching_up(self) -> bool:
         """Whether the next plan only brings pki/ up to date."""
-        return bool(self.newer or self.inheritance.revocations or self.inheritance.lost_authorities)
+        return bool(self.newer) or self.inheritance.is_pending
 
     @property
     def level(self) -> int:

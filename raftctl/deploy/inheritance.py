@@ -1,4 +1,4 @@
-"""Takes over the revocations and lost CAs from records that this directory does not descend from.
+"""Takes over the revocations, lost CAs and clients from records that this directory does not descend from.
 
 lineage.py refuses a directory that is behind its own machines. But a record may also come from a machine that was wiped
 or left behind, or lie beside a backup. Adopting that would turn this directory into another deployment's.
@@ -6,10 +6,10 @@ or left behind, or lie beside a backup. Adopting that would turn this directory 
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
-from raftctl.deploy.certificates import shares_authority
-from raftctl.deploy.facts import Facts, Inheritance
+from raftctl.deploy.certificates import recorded_clients, shares_authority
+from raftctl.deploy.facts import Facts, Inheritance, RecordedClient
 from raftctl.deploy.lineage import includes, revocations_in
 from raftctl.deploy.standing import binding_records, related_reports
 from raftctl.deploy.state import Deployment, decode_deployment
@@ -19,35 +19,52 @@ from raftnode.wire.gateway import GATEWAY_SUFFIX
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
 
+BESIDE_BACKUP: Final = "beside the backup"
 
-def find_inheritance(pki: "Pki", facts: Facts, beside_backup: Deployment | None = None) -> Inheritance:
+
+def other_records(facts: Facts, beside_backup: Deployment | None) -> list[tuple[str, Deployment]]:
+    """Return these records, each with where it was found. The most recent one comes first."""
+    records = []
+    for where, record in (*_foreign_records(facts), (BESIDE_BACKUP, beside_backup)):
+        if record and record.state.name == facts.file.name:
+            records.append((where, record))
+    return sorted(records, key=lambda found: found[1].state.stamp.at, reverse=True)
+
+
+def find_inheritance(
+    pki: "Pki", facts: Facts, beside_backup: Deployment | None = None, *, restores: bool = False
+) -> Inheritance:
     """Return what these records have, and the directory lacks."""
-    records = [
-        found for found in (*_foreign_records(facts), beside_backup) if found and found.state.name == facts.file.name
-    ]
+    records = [record for _, record in other_records(facts, beside_backup)]
     cluster_ids = tuple(each for found in records for each in (found.state.cluster_id, *found.state.old_ids))
 
     revocations: set[tuple[str, str]] = set()
     lost: set[str] = set()
-    for record in records if pki.exists else ():
+    clients: set[RecordedClient] = set()
+    trusted = pki.authority_names if pki.exists and records else []
+    for record in records:
         if record.state.stamp.lineage == facts.state.stamp.lineage or shares_authority(pki, record.authorities):
             revocations |= revocations_in(record.access) - pki.access.revocations
-            lost |= set(record.state.lost_authorities).intersection(pki.authority_names)
+            lost |= set(record.state.lost_authorities).intersection(trusted)
+            for found, text in recorded_clients(record) if restores else ():
+                if found.issuer in trusted and not pki.record_of(found.serial).exists():
+                    clients.add(RecordedClient(found.identity.name, found.serial, text))
     if revocations:
         # A restore drill revokes the nodes of production.
         revocations -= {("serial", serial) for serial in _serials_in_use(pki, facts)}
-    return Inheritance(tuple(sorted(revocations)), tuple(sorted(lost - {*facts.state.lost_authorities})), cluster_ids)
+    lost -= set(facts.state.lost_authorities)
+    return Inheritance(tuple(sorted(revocations)), tuple(sorted(lost)), cluster_ids, tuple(sorted(clients)))
 
 
-def _foreign_records(facts: Facts) -> Iterator[Deployment | None]:
+def _foreign_records(facts: Facts) -> Iterator[tuple[str, Deployment | None]]:
     binding = binding_records(facts)
     for host, report in facts.reports.items():
         if host not in binding:
-            yield report.deployment
+            yield f"on {host}", report.deployment
         # Version 0.5.0 may have restored from a stale directory, because it does not see this record.
         spare = decode_deployment(report.spare_record)
         if spare and not includes(facts.state.stamp, spare.state.stamp):
-            yield spare
+            yield f"on {host}", spare
 
 
 def _serials_in_use(pki: "Pki", facts: Facts) -> Iterator[str]:
@@ -64,6 +81,13 @@ def _serials_in_use(pki: "Pki", facts: Facts) -> Iterator[str]:
                     yield read_certificates(service.certificate.encode())[0].serial
         elif is_live:
             yield from (current[name].serial for name in (place.name, place.name + GATEWAY_SUFFIX) if name in current)
+
+
+def add_clients(pki: "Pki", clients: Iterable[RecordedClient]) -> None:
+    """List these certificates as issued, so that a rotation and `tls revoke` know their owners. Raises CommandError."""
+    for client in clients:
+        with pki.changing():
+            pki.add_issued(client.serial, client.text.encode())
 
 
 def add_revocations(pki: "Pki", revocations: Iterable[tuple[str, str]]) -> None:

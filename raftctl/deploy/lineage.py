@@ -98,8 +98,13 @@ def _check_name(facts: Facts) -> None:
 
 
 def revocations_in(text: str) -> set[tuple[str, str]]:
-    """Return the revocations in a machine's access.toml; none if it is invalid, so that a deployment can repair it."""
+    """Return the revocations in a machine's access.toml."""
+    return access_in(text).revocations
+
+
+def access_in(text: str) -> AccessList:
+    """Return a machine's access.toml; an empty list if it is invalid, so that a deployment can repair it."""
     try:
-        return AccessList.parse(Path(ACCESS_FILE), text.encode()).revocations
+        return AccessList.parse(Path(ACCESS_FILE), text.encode())
     except SettingsError:
-        return set()
+        return AccessList()

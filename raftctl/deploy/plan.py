@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from raftctl.deploy.catalog import restore_advice, staged_name
 from raftctl.deploy.clocks import check_clocks
-from raftctl.deploy.facts import Facts, MachineReport, Wishes, place_of
+from raftctl.deploy.facts import Facts, Inheritance, MachineReport, Wishes, place_of
 from raftctl.deploy.founding import FoundingPlanner
 from raftctl.deploy.outsiders import check_steps
 from raftctl.deploy.standing import Standing, Standings, find_standings
@@ -81,7 +81,7 @@ def _choose_plan(facts: Facts, wishes: Wishes, standings: Standings) -> Plan:
         # The nodes may not answer until the directory has these.
         return Plan(replace(state, name=file.name), [DeployStep(Do.FETCH, (), tuple(facts.newer))], continues=True)
     _check_names(facts, wishes)
-    if facts.inheritance.revocations or facts.inheritance.lost_authorities:
+    if facts.inheritance.is_pending:
         if wishes.restore_sha256:
             return _preview_restore(facts, wishes, standings)
         return plan_inheritance(facts)
@@ -93,6 +93,8 @@ def _choose_plan(facts: Facts, wishes: Wishes, standings: Standings) -> Plan:
     if wishes.upgrade:
         check_level(facts.package, facts.backup_level if restores and facts.backup_level else facts.level)
     if restores:
+        if facts.forgotten_ca:
+            raise facts.forgotten_ca
         check_clocks(facts.listed_reports)
         return FoundingPlanner(facts, wishes, standings).restore()
     if unfinished := _unfinished_restore(facts):
@@ -114,12 +116,13 @@ def _choose_plan(facts: Facts, wishes: Wishes, standings: Standings) -> Plan:
 
 def plan_inheritance(facts: Facts) -> Plan:
     """Plan to take over what the records of other copies have. The rest is planned afterward, as it depends on that."""
-    revocations, lost_authorities, _ = facts.inheritance
+    inheritance = facts.inheritance
     names = (
-        *(f"the revocation of {value}" for _, value in revocations),
-        *(f"the loss of {ca}" for ca in lost_authorities),
+        *(f"the revocation of {value}" for _, value in inheritance.revocations),
+        *(f"the loss of {ca}" for ca in inheritance.lost_authorities),
+        *(f"the certificate of {name}" for name in sorted({client.name for client in inheritance.clients})),
     )
-    state = facts.state.with_lost_authorities(lost_authorities)
+    state = facts.state.with_lost_authorities(inheritance.lost_authorities)
     return Plan(state, [DeployStep(Do.INHERIT, (), names)], continues=True)
 
 
@@ -128,7 +131,7 @@ def _preview_restore(facts: Facts, wishes: Wishes, standings: Standings) -> Plan
 
     This plan is only shown. The session carries out `plan_inheritance()`, and then plans the restore again.
     """
-    remaining = facts.inheritance._replace(revocations=(), lost_authorities=())
+    remaining = Inheritance(cluster_ids=facts.inheritance.cluster_ids)
     plan = _choose_plan(dataclasses.replace(facts, inheritance=remaining), wishes, standings)
     (inherit,) = plan_inheritance(facts).steps
     plan.steps.insert(0, inherit)

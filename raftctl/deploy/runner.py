@@ -13,7 +13,7 @@ from raftctl.deploy import backups, certificates, probation
 from raftctl.deploy.clocks import machines_ahead_s
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.founding import committed, voters_digest
-from raftctl.deploy.inheritance import add_revocations
+from raftctl.deploy.inheritance import add_clients, add_revocations
 from raftctl.deploy.machines import LockedOut
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.records import update_records, write_ids
@@ -97,6 +97,7 @@ class Runner:
                     self.say(warning)
             case DeployStep(Do.INHERIT):
                 add_revocations(site.pki, self.facts.inheritance.revocations)
+                add_clients(site.pki, self.facts.inheritance.clients)
             case DeployStep(Do.FIND_RESCUE):
                 find_rescue(site, self.facts)
             case DeployStep(Do.RETIRE):

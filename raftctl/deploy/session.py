@@ -13,6 +13,7 @@ from raftctl.deploy.backups import Backup, comparison, possible_losses, survivor
 from raftctl.deploy.certificates import admin_credentials, check_names, rotation_advice
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.locks import Locks
+from raftctl.deploy.omissions import gateway_advice, omissions
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.plan import make_plan, plan_inheritance
 from raftctl.deploy.publisher import Publisher
@@ -70,6 +71,8 @@ class DeploySession:
             load_cluster_file(str(site.path), data_dirs=False)
         if self._backup and self._shows_backup(plan):
             notes += comparison(site, facts, self._backup)
+        if self._backup and plan.has(Do.COMMIT):
+            notes += omissions(site, self._backup.record, self._wishes)
         if self._wishes.replaces_cluster and plan.has(Do.NEW_ID):
             notes += self._revision_warnings(facts)
         check_names(site.pki, (name for step in plan.steps if step.action is Do.ISSUE for name in step.arguments))
@@ -191,6 +194,8 @@ class DeploySession:
         if self._backup:
             saved = (undo_file(site, old, self._backup.sha256) for old in reversed((*state.old_ids, state.cluster_id)))
             notes += [undo_advice(site, path) for path in saved if path.exists()][:1]
+            if state.source == self._backup.sha256:
+                notes += gateway_advice(site, self._backup.record, self._wishes)
         return notes
 
     def _compare_survivors(self, facts: Facts) -> tuple[Facts, list[str]]:

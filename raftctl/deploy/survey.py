@@ -11,6 +11,7 @@ from raftctl.cluster.view import View
 from raftctl.deploy.certificates import admin_credentials, check_authority, with_certificates
 from raftctl.deploy.clocks import check_signing_clock, machines_ahead_s
 from raftctl.deploy.facts import Facts, MachineReport, Wishes
+from raftctl.deploy.forgotten_ca import find_forgotten_ca
 from raftctl.deploy.inheritance import find_inheritance
 from raftctl.deploy.lineage import check_current
 from raftctl.deploy.plan import existing_cluster
@@ -48,7 +49,10 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str], beside_backup:
     if site.pki.current and not admin_credentials(site.pki):
         # To a clock that is far ahead, all certificates have expired, and the cluster seems to be down.
         check_signing_clock(facts.listed_reports)
-    inheritance = find_inheritance(site.pki, facts, beside_backup)
+    restores = bool(wishes.restore_sha256)
+    if restores:
+        facts = replace(facts, forgotten_ca=find_forgotten_ca(site.pki, facts, beside_backup))
+    inheritance = find_inheritance(site.pki, facts, beside_backup, restores=restores)
     facts = replace(facts, inheritance=inheritance, now=time.time() + machines_ahead_s(facts.listed_reports))
     unrecorded = update_records(facts, dry_run=True) if facts.has_leader else ()
     if not wishes.adopt and Publisher(site, facts, wishes).is_needed:

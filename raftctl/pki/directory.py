@@ -307,8 +307,7 @@ class Pki:
 
     def store(self, identity: Identity, pem: bytes, key: bytes) -> Certificate:
         """Make a certificate the current one of NAME. Raises ValueError if it does not work with this CA."""
-        target, record = self.directory / identity.name, self.directory / ISSUED
-        record.mkdir(0o700, exist_ok=True)
+        target = self.directory / identity.name
         with whole_directory(str(target), replace=True) as part:
             self.write(Path(part, CA_FILE), self.read(self.authorities_file))
             self.write(Path(part, f"{identity.kind}.crt"), pem)
@@ -322,8 +321,13 @@ class Pki:
             except CredentialsError as error:
                 raise ValueError(str(error).replace(part, str(target))) from error
             # Write the record first. Without it, the certificate could not be revoked by its owner's name.
-            self.write(self.record_of(certificate.serial), pem)
+            self.add_issued(certificate.serial, pem)
         return certificate
+
+    def add_issued(self, serial: str, pem: bytes) -> None:
+        """Record that a certificate was issued."""
+        (self.directory / ISSUED).mkdir(0o700, exist_ok=True)
+        self.write(self.record_of(serial), pem)
 
     def install(self, name: str, target: Path) -> None:
         """Copy the files of NAME to a new directory `target`."""

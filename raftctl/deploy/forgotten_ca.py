@@ -1,0 +1,85 @@
+"""Refuses a restore whose pki/ trusts a CA that the deployment has forgotten, perhaps because its key was given away.
+
+lineage.py refuses a stale directory only while a machine still has the record. After a total loss, the evidence is in
+the records that inheritance.py reads. Such a record may be older than the directory, and then lacks a CA because it has
+never seen it. So a CA that a record lacks counts as forgotten only in these cases:
+
+- The record has a certificate from that CA, or lists the CA as lost.
+- The record descends from the directory, and the CA is older than the record.
+- The record lies beside the backup, and the directory has no state that could show which of them is older.
+"""
+
+from typing import TYPE_CHECKING
+
+from raftctl.deploy.certificates import authority_names_in, recorded_certificates, untrusted_by
+from raftctl.deploy.facts import Facts
+from raftctl.deploy.inheritance import BESIDE_BACKUP, other_records
+from raftctl.deploy.lineage import includes
+from raftctl.deploy.state import Deployment, State
+from raftnode.cli_common.errors import RefusedError
+from raftnode.config.access_file import ACCESS_FILE
+from raftnode.config.values import rfc3339
+from raftnode.wire.identity import BACKDATED_S
+
+if TYPE_CHECKING:
+    from raftctl.pki.directory import Pki
+
+
+def find_forgotten_ca(pki: "Pki", facts: Facts, beside_backup: Deployment | None) -> RefusedError | None:
+    """Return the refusal for a restore from this directory; None if no record shows a forgotten CA."""
+    if not pki.exists:
+        return None
+    for where, record in other_records(facts, beside_backup):
+        if not authority_names_in(record.authorities):
+            # The first record of a deployment is older than its CA.
+            continue
+        source = f"the record {where} (cluster {record.state.cluster_id}, {record.state.stamp})"
+        if forgotten := _forgotten_by(record, pki, facts.state):
+            what = f"{pki.authorities_file} trusts a CA that the deployment has forgotten"
+            why = f"{source} no longer trusts {_listed(forgotten)}; a restore would admit its certificates again"
+            return _refusal(what, why, _way_out(pki, facts, record))
+        unknown = [authority.issuer for authority in untrusted_by(pki, record.authorities)]
+        if unknown and where == BESIDE_BACKUP and facts.state == State():
+            what = f"{pki.authorities_file} trusts a CA that the deployment may have forgotten"
+            why = f"{source} lacks {_listed(unknown)}, and the directory has no state that shows which is older"
+            advice = _way_out(pki, facts, record) + "; if your CA has replaced the record's, only a new CA is safe"
+            return _refusal(what, why, advice)
+    return None
+
+
+def _forgotten_by(record: Deployment, pki: "Pki", state: State) -> list[str]:
+    """Return the CAs of pki/ that a record has dropped."""
+    known = {found.issuer for found, _ in recorded_certificates(record)} | set(record.state.lost_authorities)
+    dropped = known.difference(authority_names_in(record.authorities))
+    descends = includes(record.state.stamp, state.stamp)
+    names = []
+    for authority in untrusted_by(pki, record.authorities):
+        is_older = rfc3339(authority.not_before + BACKDATED_S) <= record.state.stamp.at
+        if authority.issuer in dropped or (descends and is_older):
+            names.append(authority.issuer)
+    return names
+
+
+def _way_out(pki: "Pki", facts: Facts, record: Deployment) -> str:
+    """Return how to restore with the record's CA, or with a new one."""
+    if facts.has_leader:
+        return "the cluster that runs trusts it too, so replace it first: see ROTATE THE CA in raft-operations(7)"
+    current = authority_names_in(record.authorities)[-1]
+    advice = (
+        f"copy the key of {current} to {pki.key_file}, and the current ca.crt to {pki.authorities_file} (the clients "
+        'have it, and so has the record, under "authorities"); or, for a new CA and new client certificates, move '
+        f"everything but {ACCESS_FILE} out of {pki.directory}; then repeat the command"
+    )
+    # check_authority() would refuse both ways, because another CA locks these nodes out.
+    if hosts := [place.host for place, report in facts.listed_reports.items() if report.identity]:
+        return f"on {', '.join(hosts)}, stop the node, and move the contents of its data directory away; {advice}"
+    return advice
+
+
+def _listed(names: list[str]) -> str:
+    # A CA's name has a comma.
+    return " and ".join(names)
+
+
+def _refusal(what: str, why: str, advice: str) -> RefusedError:
+    return RefusedError(what, why, advice, code="E_FORGOTTEN_CA")
