@@ -22,9 +22,8 @@ from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.report import Column, list_report
 from raftctl.output.text import format_bytes
 from raftctl.snapshots.files import sha256_of
-from raftnode.cli_common.advice import advise, advise_shell
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, Unreachable
-from raftnode.cli_common.text import quote
 from raftnode.config.settings import SettingsError
 
 COLUMNS: Final = (
@@ -87,13 +86,15 @@ def _remote_notes(path: Path, state: State) -> list[str]:
     if not schedule.remote:
         return []
     folder = schedule.in_folder(state.backup_folder).in_folder("NODE").remote
+    guide = "to choose among the folders, see IF ALL MACHINES ARE GONE in raft-operations(7)"
     if state.cluster_id:
-        return [f"the backups are copied to {folder}"]
+        # A copy of the directory may be older than a restore.
+        return [f"the backups are copied to {folder}, unless a restore elsewhere has replaced this cluster", guide]
     # Only the deployment's state knows whether a restore has moved the copies.
     moved = schedule.in_folder("CLUSTER_ID/NODE").remote
     return [
         f"earlier backups are in {folder}, or in {moved} if the cluster was ever restored on other machines",
-        advise_shell("look for the newest", f"rclone lsl {quote(schedule.remote)}"),
+        guide,
     ]
 
 
