@@ -7,6 +7,7 @@ never seen it. So a CA that a record lacks counts as forgotten only in these cas
 - The record has a certificate from that CA, or lists the CA as lost.
 - The record descends from the directory, and the CA is older than the record.
 - The record lies beside the backup, and the directory has no state that could show which of them is older.
+- The record lies beside the backup, and may continue this deployment although it has another lineage.
 """
 
 from typing import TYPE_CHECKING
@@ -20,6 +21,7 @@ from raftnode.cli_common.errors import RefusedError
 from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.values import rfc3339
 from raftnode.wire.identity import BACKDATED_S
+from raftnode.wire.tls import Certificate
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
@@ -38,13 +40,32 @@ def find_forgotten_ca(pki: "Pki", facts: Facts, beside_backup: Deployment | None
             what = f"{pki.authorities_file} trusts a CA that the deployment has forgotten"
             why = f"{source} no longer trusts {_listed(forgotten)}; a restore would admit its certificates again"
             return _refusal(what, why, _way_out(pki, facts, record))
-        unknown = [authority.issuer for authority in untrusted_by(pki, record.authorities)]
-        if unknown and where == BESIDE_BACKUP and facts.state == State():
+        if where == BESIDE_BACKUP and (doubt := _doubt(record, pki, facts)):
             what = f"{pki.authorities_file} trusts a CA that the deployment may have forgotten"
-            why = f"{source} lacks {_listed(unknown)}, and the directory has no state that shows which is older"
             advice = _way_out(pki, facts, record) + "; if your CA has replaced the record's, only a new CA is safe"
-            return _refusal(what, why, advice)
+            return _refusal(what, f"{source} {doubt}", advice)
     return None
+
+
+def _doubt(record: Deployment, pki: "Pki", facts: Facts) -> str:
+    """Return why a record may have dropped a CA of pki/, although it has no trace of that CA; else ""."""
+    unknown = untrusted_by(pki, record.authorities)
+    if unknown and facts.state == State():
+        names = _listed([authority.issuer for authority in unknown])
+        return f"lacks {names}, and the directory has no state that shows which is older"
+
+    # A restore without the directory begins a lineage. A cluster that runs, such as a drill's, shows that its CA is
+    # still in use.
+    own, recorded = facts.state.stamp, record.state.stamp
+    may_continue = record.state.source and recorded.lineage != own.lineage and recorded.at > own.at
+    older = [authority.issuer for authority in unknown if _is_older(authority, record)]
+    if may_continue and older and not facts.has_leader:
+        return f"lacks {_listed(older)}, and is later than this directory; its deployment may be this one, restored"
+    return ""
+
+
+def _is_older(authority: Certificate, record: Deployment) -> bool:
+    return rfc3339(authority.not_before + BACKDATED_S) <= record.state.stamp.at
 
 
 def _forgotten_by(record: Deployment, pki: "Pki", state: State) -> list[str]:
@@ -54,8 +75,7 @@ def _forgotten_by(record: Deployment, pki: "Pki", state: State) -> list[str]:
     descends = includes(record.state.stamp, state.stamp)
     names = []
     for authority in untrusted_by(pki, record.authorities):
-        is_older = rfc3339(authority.not_before + BACKDATED_S) <= record.state.stamp.at
-        if authority.issuer in dropped or (descends and is_older):
+        if authority.issuer in dropped or (descends and _is_older(authority, record)):
             names.append(authority.issuer)
     return names
 

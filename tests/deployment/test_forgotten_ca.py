@@ -115,6 +115,25 @@ def test_the_record_of_a_drill_or_a_namesake_that_never_saw_the_ca_refuses_nothi
     assert not history.refusal(history.copies["forget"], history.records["forget"].state, record)
 
 
+@pytest.mark.parametrize(
+    ("copied", "seconds_later", "source", "is_refused"),
+    [
+        ("before", 60, "sha", True),
+        ("forget", 60, "sha", False),
+        ("before", -60, "sha", False),
+        ("before", 60, "", False),
+    ],
+)
+def test_a_deployment_that_was_restored_without_its_directory_still_refuses_an_old_copy(
+    history: History, copied: str, seconds_later: int, source: str, is_refused: bool
+) -> None:
+    """Its record has a new lineage, and no certificate of the forgotten CA."""
+    stamp = successor(Stamp(), "rebuilt", "", "alice", rfc3339(time.time() + seconds_later))
+    state = State("new", source, name=history.world.file.name, stamp=stamp)
+    record = replace(history.records["forget"], state=state, issued={})
+    assert bool(history.refusal(history.copies[copied], history.records[copied].state, record)) == is_refused
+
+
 def test_a_directory_without_a_state_may_trust_only_the_cas_of_the_record(history: History) -> None:
     refused = {
         (copied, recorded)
