@@ -242,7 +242,7 @@ def on_the_page(heading: str) -> set[str]:
 def names_in(*parts: str) -> set[str]:
     """Return the dotted names in the code of some packages, without the table of events itself and names of files."""
     paths = [path for part in parts for path in (ROOT / "raftnode" / part).rglob("*.py") if path.stem != "event_types"]
-    return {name for path in paths for name in re.findall(r'"([a-z]+\.(?!(?:crt|key)")[a-z_]+)"', path.read_text())}
+    return {name for path in paths for name in re.findall(r'"([a-z]+\.(?!(?:crt|key|cfg)")[a-z_]+)"', path.read_text())}
 
 
 def test_every_event_and_log_line_is_in_the_reference() -> None:
