@@ -179,3 +179,31 @@ def test_a_member_that_stalls_holds_a_bounded_log(disk):
     member.paused = False
     member.turn()
     writer.cluster.settle(60)
+
+
+def test_a_reload_changes_the_trailing_entries():
+    writer = Writer()
+    writer.node.running.configure(replace(writer.node.settings, snapshot_trailing=3))
+    writer.write(20)
+    writer.back_up()
+    assert writer.trailing == 3
+
+
+def test_a_large_snapshot_raises_the_limit_of_the_held_entries(monkeypatch):
+    monkeypatch.setattr(f"{COMPACTION}.HELD_BYTES", 0)
+    writer, _ = new_member()
+    writer.write(30, pause=0.05)
+    writer.back_up()
+    assert writer.trailing > 30
+
+
+def test_healing_ends_a_hold_and_the_log_is_compacted_again_afterward():
+    writer, member = new_member()
+    member.paused = True
+    writer.write(40)
+    writer.node.fs.flip_bit(segment_path(f"{DATA}/wal", writer.node.storage.segment_numbers()[-2]), 8 * 900)
+    writer.node.running.configure(writer.node.settings)
+    writer.cluster.run_until(lambda: "storage.healed" in writer.node.event_types())
+    writer.write(50, pause=0.05)
+    writer.back_up()
+    assert writer.trailing == 15
