@@ -101,7 +101,7 @@ def readme_session() -> str:
     _tour_and_tests, start, _transcript, _deploy, program = blocks(README)
     assert start.startswith(INSTALL)
     certificates, _start, check, _id = snippets_of("Use cloud-init or Ansible")
-    copy, bootstrap = snippets_of("Use the bootstrap script")
+    copy, bootstrap, _without_root = snippets_of("Use the bootstrap script")
     bootstrap = bootstrap.replace("/usr/share/doc/raftctl/", "")
     context, wait = check.splitlines()
 
