@@ -1,0 +1,145 @@
+"""Real nodes that the test reaches only through forwarded ports, as in containers or through ssh tunnels.
+
+    test, raftctl  ->  forwarded port  ->  member address  <-  the other members
+    test, raftctl  ->  balancer        ->  each member address in turn
+
+This process cannot connect to a member address, because `refusing()` replaces the `connect` of its sockets. All
+addresses are on loopback, so no name is looked up.
+"""
+
+import asyncio
+import contextlib
+import errno
+import itertools
+import os
+import socket
+import threading
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextvars import ContextVar
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+from raftnode.client.connections.guard import load_tls_config
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
+from raftnode.testing.proxy import Proxy
+from raftnode.wire.client import GetStatus, NodeStatus
+from tests.support.certificates import authority
+from tests.support.processes import PATIENT, READY_SECONDS, ProcessCluster, Settings
+
+_is_forwarder = ContextVar("is_forwarder", default=False)
+
+
+@contextlib.contextmanager
+def refusing(is_refused: Callable[[str], bool]) -> Iterator[None]:
+    """Fail each connection of this process to a "host:port" that `is_refused`. Only a forwarder is exempt."""
+    real_connect, real_connect_ex = socket.socket.connect, socket.socket.connect_ex
+
+    def has_no_route(address: Any) -> bool:
+        return isinstance(address, tuple) and not _is_forwarder.get() and is_refused(f"{address[0]}:{address[1]}")
+
+    def connect(own: socket.socket, address: Any) -> None:
+        if has_no_route(address):
+            raise OSError(errno.EHOSTUNREACH, os.strerror(errno.EHOSTUNREACH))
+        real_connect(own, address)
+
+    def connect_ex(own: socket.socket, address: Any) -> int:
+        return errno.EHOSTUNREACH if has_no_route(address) else real_connect_ex(own, address)
+
+    with mock.patch.multiple(socket.socket, connect=connect, connect_ex=connect_ex):
+        yield
+
+
+class Forwarder(Proxy):
+    """Forwards each connection to the next of its targets. Like ssh, it accepts and closes if the target is down."""
+
+    def __init__(self, targets: Sequence[str]) -> None:
+        super().__init__(0, 0, lambda source, target: False)
+        self.lead_to(targets)
+
+    def lead_to(self, targets: Sequence[str]) -> None:
+        """Send new connections to these addresses, beginning with the first."""
+        self._ports = itertools.cycle([int(target.rpartition(":")[2]) for target in targets])
+
+    @property
+    def address(self) -> str:
+        """Where it listens."""
+        return f"127.0.0.1:{self.port}"
+
+    async def admit(self, dialer: int) -> None:
+        """Choose the target of this connection."""
+        _is_forwarder.set(True)
+        self._target_port = next(self._ports)
+
+
+class ForwardedCluster(ProcessCluster):
+    """Nodes with forwarded ports. `addresses` and `endpoints` are the member addresses, which only the nodes reach."""
+
+    def __init__(self, path: Path, size: int, settings: Settings, *, tls: bool) -> None:
+        super().__init__(path, size, settings)
+        self.forwarded: dict[str, str] = {}
+        """Each node's forwarded port, as "host:port"."""
+        self.refused: list[str] = []
+        """The member addresses that this process has tried to connect to, once for each try."""
+        self.credentials: Path | None = None
+        """The directory with an admin's certificate; None: the nodes speak no TLS."""
+        if tls:
+            for name in self.names:
+                authority().issue(self.data_dir(name) / "tls", f"raft://test/node/{name}")
+            self.credentials = authority().issue(path / "admin", "raft://test/client/alice?role=admin")
+            self.trust = load_tls_config(self.credentials, "")
+        self._forwarders: list[Forwarder] = []
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="forwarders", daemon=True)
+        self._thread.start()
+        for name in self.names:
+            self.forwarded[name] = self.forward(name).address
+
+    def ports(self, *names: str) -> str:
+        """Return the forwarded ports of these nodes, as a value for `--endpoints`; without names, of all nodes."""
+        return ",".join(self.forwarded[name] for name in names or self.names)
+
+    def forward(self, *names: str) -> Forwarder:
+        """Open another port. With several names, it is a round-robin balancer."""
+        forwarder = Forwarder([self.addresses[name] for name in names])
+        self._do(forwarder.start())
+        self._forwarders.append(forwarder)
+        return forwarder
+
+    def statuses(self) -> dict[str, NodeStatus]:
+        """Return the status of every node that answers at its forwarded port."""
+        asked = [address for name, address in self.forwarded.items() if name not in self.silent]
+        found = ask_all(asked, GetStatus(0), Deadline(5.0), trust=self.trust)
+        return {answer.status.node_name: answer.status for answer in found.answers.values()}
+
+    def refuses(self, address: str) -> bool:
+        """Whether this is a member address. If so, the try is recorded."""
+        if address not in self.addresses.values():
+            return False
+        self.refused.append(address)
+        return True
+
+    def close(self) -> None:
+        """Kill the nodes, and close the forwarded ports."""
+        self.kill()
+        for forwarder in self._forwarders:
+            self._do(forwarder.stop())
+        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._thread.join()
+        self._loop.close()
+
+    def _do(self, work: Coroutine[Any, Any, None]) -> None:
+        asyncio.run_coroutine_threadsafe(work, self._loop).result(READY_SECONDS)
+
+
+@contextlib.contextmanager
+def forwarded_cluster(
+    path: Path, size: int = 3, settings: Settings = PATIENT, *, tls: bool = False
+) -> Iterator[ForwardedCluster]:
+    """Give a cluster with a leader, and refuse this process's connections to its member addresses."""
+    with contextlib.closing(ForwardedCluster(path, size, settings, tls=tls)) as cluster, refusing(cluster.refuses):
+        cluster.start()
+        cluster.wait_started()
+        cluster.wait_leader()
+        yield cluster
