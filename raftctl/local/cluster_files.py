@@ -173,12 +173,17 @@ def is_of_this_machine(address: str) -> bool:
 
 
 def is_taken(address: str) -> bool:
-    """Return whether a program on this machine listens at this address."""
-    host, port = parse_address(address)
+    """Return whether a program on this machine listens at this address, or at any address of its name."""
     try:
-        socket.create_server((host, port), family=socket.AF_INET6 if ":" in host else socket.AF_INET).close()
-    except OSError as error:
-        return error.errno == errno.EADDRINUSE
+        found = socket.getaddrinfo(*parse_address(address), type=socket.SOCK_STREAM)
+    except OSError:
+        return False
+    for family, _, _, _, target in found:
+        try:
+            socket.create_server(target, family=family).close()
+        except OSError as error:
+            if error.errno == errno.EADDRINUSE:
+                return True
     return False
 
 

@@ -188,9 +188,13 @@ class Runtime:
             on_started()
             # Read these now, because `stop()` may close the server while it begins to serve.
             port, bound = self.port, self.bound
-            await self._listener.serve()
-            self.serving.set()
-            self.log.line("info", "node.listening", address=self._listener.address, port=port, bound=bound)
+            try:
+                await self._listener.serve()
+            except OSError as error:
+                self.on_fatal(error)
+            else:
+                self.serving.set()
+                self.log.line("info", "node.listening", address=self._listener.address, port=port, bound=bound)
         self._schedule_turn()
         try:
             await self._finished

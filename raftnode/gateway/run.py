@@ -124,12 +124,21 @@ async def _serve(service: Service, server: Server, listener: Listener, url: str,
         raise _cannot_listen(listener.address, error) from None
     await _open(service, log)
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(service.run())
+        running = tasks.create_task(service.run())
         copied = tasks.create_task(service.wait_for_copy())
         await asyncio.wait([copied], timeout=COPY_WAIT_S)
-        await listener.serve()
-        tasks.create_task(report_ready(copied))
-        await server.serve(listener)
+        try:
+            await listener.serve()
+        except OSError as error:
+            # The task group would wrap the error in an ExceptionGroup.
+            problem = _cannot_listen(listener.address, error)
+            running.cancel()
+            copied.cancel()
+        else:
+            tasks.create_task(report_ready(copied))
+            await server.serve(listener)
+            return
+    raise problem
 
 
 async def _open(service: Service, log: LogWriter) -> None:

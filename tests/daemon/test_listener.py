@@ -30,12 +30,71 @@ for loop in (asyncio.new_event_loop, new_event_loop):
 """
 
 
-def test_a_node_at_all_addresses_of_a_machine_is_reached_by_both_families() -> None:
-    """Event loops bind [::] for IPv6 only, whatever the system's default is."""
+def run_inside(program: str, *arguments: str) -> tuple[str, str]:
+    """Run a Python program in a new network namespace; return its output and errors."""
     if shutil.which("unshare") is None or shutil.which("ip") is None:
         pytest.skip("unshare and ip are not installed")
     inside = ["unshare", "--net", "--map-root-user", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
     if subprocess.run([*inside, "true"], capture_output=True).returncode != 0:
         pytest.skip("no network namespace can be made here")
-    done = subprocess.run([*inside, sys.executable, "-c", REACH_BOTH], capture_output=True, text=True)
-    assert (done.stdout, done.stderr) == ("7001 0.0.0.0:7001 [::]:7001\n" * 2, "")
+    done = subprocess.run([*inside, sys.executable, "-c", program, *arguments], capture_output=True, text=True)
+    return done.stdout, done.stderr
+
+
+def test_a_node_at_all_addresses_of_a_machine_is_reached_by_both_families() -> None:
+    """Event loops bind [::] for IPv6 only, whatever the system's default is."""
+    assert run_inside(REACH_BOTH) == ("7001 0.0.0.0:7001 [::]:7001\n" * 2, "")
+
+
+LISTEN = """
+import asyncio, socket, sys
+from pathlib import Path
+from raftctl.local.cluster_files import is_taken
+from raftnode.daemon.network.listener import Listener, listen_problem
+
+listen, ips, situation = sys.argv[1:]
+resolve = socket.getaddrinfo
+socket.getaddrinfo = lambda _, *more, **named: [found for ip in ips.split() for found in resolve(ip, *more, **named)]
+
+
+async def main():
+    listener = Listener(listen)
+    if "off" in situation:
+        Path("/proc/sys/net/ipv6/conf/lo/disable_ipv6").write_text("1")
+    busy = ("::1", socket.AF_INET6) if "busy6" in situation else ("127.0.0.1", socket.AF_INET)
+    if "busy" in situation:
+        other = socket.create_server((busy[0], 7001), family=busy[1])
+    assert is_taken(listen) == ("busy" in situation)
+    try:
+        await listener.bind(asyncio.Protocol)
+        if "late" in situation:
+            other = socket.create_server(("127.0.0.1", 7001))
+        await listener.serve()
+    except OSError as error:
+        problem = listen_problem(listen, error)
+        print(problem.code, problem.what.removeprefix("cannot listen on "), end="")
+    print(*listener.bound, end="")
+
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.parametrize(
+    ("listen", "ips", "situation", "expected"),
+    [
+        ("localhost:7001", "::1 127.0.0.1", "off", "127.0.0.1:7001"),
+        ("localhost:7001", "127.0.0.1 ::1", "off", "127.0.0.1:7001"),
+        ("localhost:7001", "127.0.0.1 127.0.0.1 ::1", "", "127.0.0.1:7001 [::1]:7001"),
+        ("[::1]:7001", "::1", "off", "E_LISTEN [::1]:7001"),
+        ("localhost:7001", "::1", "off", "E_LISTEN localhost:7001 ([::1]:7001)"),
+        ("host:7001", "127.0.0.1 10.0.0.1", "", "E_LISTEN host:7001 (10.0.0.1:7001)"),
+        ("localhost:7001", "::1 127.0.0.1", "off, busy", "E_ADDRESS_IN_USE localhost:7001 (127.0.0.1:7001)"),
+        ("localhost:7001", "127.0.0.1 ::1", "busy6", "E_ADDRESS_IN_USE localhost:7001 ([::1]:7001)"),
+        ("localhost:7001", "::1 127.0.0.1", "late", "E_ADDRESS_IN_USE localhost:7001 (127.0.0.1:7001)"),
+    ],
+)
+def test_only_a_missing_loopback_address_is_skipped_and_an_error_names_its_address(
+    listen: str, ips: str, situation: str, expected: str
+) -> None:
+    assert run_inside(LISTEN, listen, ips, situation) == (expected, "")

@@ -176,17 +176,30 @@ check_no_other_data() {
 # Fails unless other machines could reach a new node at its address.
 check_address() {
   "$base_python" -P -c '
-import ipaddress, socket, sys
+import errno, ipaddress, socket, sys
 host, _, port = sys.argv[1].rpartition(":")
 host = host.strip("[]")
+def fail(error, ip=host):
+    where = sys.argv[1] if ip == host else f"{sys.argv[1]} ({ip})"
+    sys.exit(f"a node cannot listen on {where}: {error.strerror}\n  use an address of this machine, with a free port")
 try:
-    family, kind, _, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
-    if ipaddress.ip_address(address[0]).is_loopback and host not in (address[0], "localhost"):
-        sys.exit(f"{host} is {address[0]} on this machine\n  correct /etc/hosts, or use an IP address in the cluster file")
-    with socket.socket(family, kind) as probe:
-        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        probe.bind(address)
+    found = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)
 except OSError as error:
-    sys.exit(f"a node cannot listen on {sys.argv[1]}: {error.strerror}\n  use an address of this machine, with a free port")
+    fail(error)
+first = found[0][4][0]
+if ipaddress.ip_address(first).is_loopback and host not in (first, "localhost"):
+    sys.exit(f"{host} is {first} on this machine\n  correct /etc/hosts, or use an IP address in the cluster file")
+skipped = 0
+for family, kind, _, _, address in found:
+    try:
+        with socket.socket(family, kind) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind(address)
+    except OSError as error:
+        # As a node does, skip an address whose family is turned off, unless no other is left.
+        lacks_loopback = error.errno == errno.EADDRNOTAVAIL and ipaddress.ip_address(address[0]).is_loopback
+        skipped += 1
+        if skipped == len(found) or not (lacks_loopback or error.errno == errno.EAFNOSUPPORT):
+            fail(error, address[0])
 ' "$address" || exit 2
 }

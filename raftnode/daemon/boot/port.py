@@ -97,9 +97,9 @@ def waiting_port(
             check_ports(listener.address, settings.http_listen)
             try:
                 await listener.bind(lambda: InboundConnection(rejector, loop))
+                await listener.serve()
             except OSError as error:
                 raise listen_problem(listener.address, error) from error
-            await listener.serve()
         await http.open(settings.http_listen)
 
     async def close_ports() -> None:

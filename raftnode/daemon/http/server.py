@@ -35,9 +35,9 @@ class HttpServer:
             listener = Listener(address)
             try:
                 await self._bind(listener)
+                await listener.serve()
             except OSError as error:
                 raise listen_problem(address, error, "http") from error
-            await listener.serve()
         self.close()
         self._address, self._listener = address, listener
         self.failures = []

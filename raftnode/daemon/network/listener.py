@@ -17,7 +17,7 @@ from raftnode.config import data_files
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.network.connections import address_text
 from raftnode.storage.forks import keep_from_children
-from raftnode.wire.address import parse_address
+from raftnode.wire.address import is_loopback, parse_address
 
 ACCEPT_QUEUE: Final = 1024
 """How many connections may wait to be accepted."""
@@ -52,29 +52,14 @@ class Listener:
         self._accept = accept
         hosts, port = await listen_addresses(self.address), _split(self.address)[1]
         # Not create_server() with a host: under uvloop it starts threads, and a forked child then crashes at its exit.
-        try:
-            for host in hosts:
-                self._bind(host, port, is_needed=not self._sockets and host == hosts[-1])
-        except OSError:
-            self.close()
-            raise
-
-    def _bind(self, host: str, port: int, *, is_needed: bool) -> None:
-        """Add a socket for an IP address. Unless it `is_needed`, skip a family that the machine does not have."""
-        family = socket.AF_INET6 if ":" in host else socket.AF_INET
-        try:
-            listening = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
-        except OSError as error:
-            if is_needed or error.errno != errno.EAFNOSUPPORT:
-                raise
-            return
-        self._sockets.append(listening)
-        keep_from_children(listening.fileno())
-        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if family == socket.AF_INET6:
-            listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
-        # Only a lookup turns the zone of an address such as fe80::1%eth0 into its number.
-        listening.bind(socket.getaddrinfo(host, port)[0][4] if "%" in host else (host, port))
+        for host in hosts:
+            try:
+                self._sockets.append(_bound_socket(host, port))
+            except OSError as error:
+                is_last_chance = not self._sockets and host == hosts[-1]
+                if is_last_chance or not _is_turned_off(host, error):
+                    self.close()
+                    raise _at((host, port), error) from error
 
     @property
     def port(self) -> int:
@@ -87,7 +72,14 @@ class Listener:
         return [address_text(socket.getsockname()) for socket in self._sockets]
 
     async def serve(self) -> None:
-        """Accept connections from now on."""
+        """Accept connections from now on. Raises OSError if another socket has begun to listen since `bind()`."""
+        for listening in self._sockets:
+            try:
+                listening.listen(ACCEPT_QUEUE)
+            except OSError as error:
+                failed = _at(listening.getsockname(), error)
+                self.close()
+                raise failed from error
         loop = asyncio.get_running_loop()
         servers = 1 if isinstance(loop, asyncio.BaseEventLoop) else UVLOOP_SERVERS
         for listening in self._sockets:
@@ -100,6 +92,7 @@ class Listener:
                 self._servers.append(server)
         for server in self._servers:
             await server.start_serving()
+        # Each server has shortened the queue to its backlog.
         for listening in self._sockets:
             listening.listen(ACCEPT_QUEUE)
 
@@ -125,6 +118,36 @@ class Listener:
             self._sockets.pop().close()
 
 
+def _bound_socket(host: str, port: int) -> socket.socket:
+    """Return a socket that is bound to an IP address. Raises OSError."""
+    family = socket.AF_INET6 if ":" in host else socket.AF_INET
+    listening = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    try:
+        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            listening.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+        # Only a lookup turns the zone of an address such as fe80::1%eth0 into its number.
+        listening.bind(socket.getaddrinfo(host, port)[0][4] if "%" in host else (host, port))
+    except OSError:
+        listening.close()
+        raise
+    keep_from_children(listening.fileno())
+    return listening
+
+
+def _is_turned_off(host: str, error: OSError) -> bool:
+    """Return whether a bind failed because the machine lacks the family, such as ::1 in a container without IPv6.
+
+    Any other missing address may be the one that the members dial, so it must not be skipped.
+    """
+    return error.errno == errno.EAFNOSUPPORT or (error.errno == errno.EADDRNOTAVAIL and is_loopback(host))
+
+
+def _at(address: tuple[object, ...], error: OSError) -> OSError:
+    """Return the error with the socket's address as its `filename`, because a name may have several addresses."""
+    return OSError(error.errno, error.strerror, address_text(address))
+
+
 async def listen_addresses(listen: str) -> list[str]:
     """Return the IP addresses of an address to listen at. Raises OSError if it is unknown.
 
@@ -132,22 +155,26 @@ async def listen_addresses(listen: str) -> list[str]:
     it does not, because the system would choose two different ports.
     """
     host, port = _split(listen)
-    found = await look_up(host, LOOKUP_TIMEOUT)
+    # /etc/hosts may list an address twice.
+    found = list(dict.fromkeys(await look_up(host, LOOKUP_TIMEOUT)))
     return [*found, "0.0.0.0"] if found == ["::"] and port else found
 
 
 def listen_problem(listen: str, error: OSError, section: str = "node") -> CommandError:
     """Return the error if the node cannot listen at `listen`, a setting in this section of node.toml."""
+    what = f"cannot listen on {listen}"
+    if error.filename not in (None, listen):
+        what += f" ({error.filename})"
     if error.errno == errno.EADDRINUSE:
         return ConflictError(
-            f"cannot listen on {listen}",
+            what,
             "the address is already in use by another process",
             "if that is a node that has replaced this one, as after a recovery, leave it running, and never start this "
             f"one again; otherwise stop it, or set {section}.listen in {data_files.SETTINGS}; find it with: ss -ltnp",
             code="E_ADDRESS_IN_USE",
         )
     return ConflictError(
-        f"cannot listen on {listen}",
+        what,
         # The text of asyncio repeats the address. The numbers of failed lookups are negative.
         os.strerror(error.errno).lower() if error.errno and error.errno > 0 else os_reason(error)[0],
         f"set {section}.listen in {data_files.SETTINGS} to an address of this machine",
