@@ -49,7 +49,7 @@ def waiting_member_problem(code: str, name: str, node: Waiting, *, is_removable:
     fact = f"is waiting without data: {reason_of(node)}"
     if node.node_name != name:
         return Problem(code, name, f"at the address of {name}, {escape_text(node.node_name)} {fact}", advice_of(node))
-    if not is_removable:
+    if node.is_cause_known or not is_removable:
         return Problem(code, name, f"{name} {fact}", advice_of(node))
     # The node's own advice has this command without the options that reach this cluster.
     advice = "mount its volume; only if its data is lost, let it join as a new member"

@@ -109,9 +109,11 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         runs = directory.process is not None and directory.process.process is not None
         yield Finding(Severity.WARNING if runs else Severity.CRITICAL, "directory.owner", name, text, command)
     if directory.waiting is not None:
-        reason, wanted = directory.waiting
+        reason, wanted, is_cause_known = directory.waiting
         text = f"the node of {content.data_dir} is waiting without data: {reason}"
-        yield Finding(Severity.CRITICAL, WAITING, name, text, "lsblk -f", evidence=(wanted,) if wanted else ())
+        # A volume that is not mounted looks like a new disk.
+        look = "" if is_cause_known else "lsblk -f"
+        yield Finding(Severity.CRITICAL, WAITING, name, text, look, evidence=(wanted,) if wanted else ())
         return
     if directory.missing is not None:
         state = "has no data" if os.path.isdir(content.data_dir) else "does not exist"

@@ -425,6 +425,8 @@ def _why_down(facts: Facts, member: Member) -> str:
 def _way_out(facts: Facts, member: Member, word: str) -> Step:
     """Return the next step for a member in the state `word`."""
     if member.waiting is not None:
+        if member.waiting.is_cause_known:
+            return _WAIT_FOR_HEALTH
         # A volume that is not mounted looks like a lost disk.
         return Step("lsblk -f", facts.machine_of(member.name)) if member.has_run else _WAIT_FOR_HEALTH
     return _WAYS.get(word, _look_at_events)(facts, member)

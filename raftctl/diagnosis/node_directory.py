@@ -127,8 +127,8 @@ class NodeDirectory:
     is_access_refused: bool = False
     """Whether `settings_problem` is about access.toml."""
     past: PastCheck = field(default_factory=PastCheck)
-    waiting: tuple[str, str] | None = None
-    """If a node waits on the empty directory: why, and what to do."""
+    waiting: tuple[str, str, bool] | None = None
+    """If a node waits on the empty directory: why, what to do, and whether the reason names a fault to correct."""
 
 
 def read_node_directory(data_dir: str) -> NodeDirectory:
@@ -181,14 +181,15 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
     )
 
 
-def _ask_waiting_node(data_dir: str) -> tuple[str, str] | None:
+def _ask_waiting_node(data_dir: str) -> tuple[str, str, bool] | None:
     from raftnode.daemon.reload import request_reload
 
     try:
-        return request_reload(Path(data_dir), PEER_QUERY_TIMEOUT_S).waiting
+        answer = request_reload(Path(data_dir), PEER_QUERY_TIMEOUT_S)
     except CommandError:
         # No node waits there, or this user may not ask it. The finding is then about the empty directory.
         return None
+    return None if answer.waiting is None else (*answer.waiting, answer.is_cause_known)
 
 
 def _check_readable(data_dir: str) -> None:

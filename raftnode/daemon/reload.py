@@ -38,6 +38,8 @@ class Reloaded(msgspec.Struct, frozen=True):
     is_denied: bool = False
     waiting: tuple[str, str] | None = None
     """Why a node without data waits, and what to do. Such a node applies all settings, and lists no changes."""
+    is_cause_known: bool = False
+    """Whether `waiting` names a fault to correct first, such as invalid settings."""
 
 
 async def serve_reloads(data_dir: str, reload: Callable[[], Awaitable[Reloaded]], log: LogWriter) -> None:

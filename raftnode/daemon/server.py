@@ -254,7 +254,10 @@ class Server(Process):
             await asyncio.sleep(self._settings.election_timeout_max)
         address_book = self._replica.address_book
         await check_own_address(
-            address_book.address_of(self._identity.node_id), address_book.others().values(), self._log
+            address_book.address_of(self._identity.node_id),
+            address_book.others().values(),
+            self._log,
+            self._runtime.bound,
         )
 
     async def _watch_data(self, data_dir_check: DataDirCheck) -> None:

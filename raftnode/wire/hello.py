@@ -87,6 +87,8 @@ class Waiting(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Why it waits, for a person; empty: it has not asked the other nodes yet."""
     advice: str = ""
     """What an operator can do."""
+    is_cause_known: bool = False
+    """Whether `reason` names a fault to correct first, such as invalid settings."""
 
 
 class Rejected(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):

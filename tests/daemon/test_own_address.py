@@ -73,3 +73,16 @@ def test_a_dead_name_server_neither_delays_nor_stops_a_node(monkeypatch: pytest.
         assert "the name unanswered was not resolved within 0.01 s" in asyncio.run(warning("unanswered:7001", []))
     finally:
         over.set()
+
+
+@pytest.mark.parametrize(("bound", "warns"), [("127.0.1.1", True), ("0.0.0.0", False)])
+def test_a_loopback_name_needs_a_restart_unless_the_node_listens_elsewhere_too(
+    bound: str, warns: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """node.listen is one of the two corrections, so the warning must end with it."""
+    text = io.StringIO()
+    with socket.create_server(("127.0.1.1", 0)) as server:
+        monkeypatch.setattr("raftnode.client.connections.dialer.socket.getaddrinfo", look_up)
+        port, log = server.getsockname()[1], LogWriter("n1", wall_clock=lambda: 0.0, stream=text)
+        asyncio.run(check_own_address(f"n1:{port}", ["n2:7001"], log, [f"{bound}:{port}"]))
+    assert (bool(text.getvalue()), "restart the node" in text.getvalue()) == (warns, warns)

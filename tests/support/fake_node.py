@@ -126,9 +126,9 @@ class FakeNode:
         """Answer every new connection with this from now on."""
         self._welcome = rejected
 
-    def wait_for_data(self, name: str, reason: str = "", advice: str = "") -> None:
+    def wait_for_data(self, name: str, reason: str = "", advice: str = "", *, is_cause_known: bool = False) -> None:
         """Answer every new connection as a node of the cluster demo that has no data."""
-        waiting = Waiting(name, "demo", f"run-{name}", "", reason=reason, advice=advice)
+        waiting = Waiting(name, "demo", f"run-{name}", "", reason=reason, advice=advice, is_cause_known=is_cause_known)
         self.refuse(Rejected(REJECT_WAITING, f"{name} has no data", waiting=waiting))
 
     @property

@@ -27,6 +27,9 @@ from raftnode.wire.tolerance import MemberState
 
 FOUNDER_ID: Final = 1
 
+BAD_FILES: Final = "cannot use its files"
+"""The objection of a node whose settings, cluster file, TLS files or address are unusable."""
+
 _ABSENT: Final = (MemberState.DOWN, MemberState.REJECTED)
 _IF_LOST: Final = "if the data of a majority is lost, see THE MAJORITY IS LOST in raft-operations(7)"
 _FORMAT_ONCE: Final = "only if the cluster has never run, run 'raftnode format' once on the machine of each voter"
@@ -72,6 +75,8 @@ class Wait:
 
     reason: str
     advice: str
+    is_cause_known: bool = False
+    """Whether the reason names a fault to correct first, so that a missing volume is not the suspect."""
 
 
 @dataclass(frozen=True)
@@ -89,7 +94,11 @@ def decide(file: ClusterFile, me: Waiting, survey: Survey, *, rejoin: bool) -> S
     node = file.node(me.node_name)
     if node is None:
         known = ", ".join(other.name for other in file.nodes)
-        return Wait(f"{file.path} has no node {me.node_name}, only {known}", "add it to the file, or correct --name")
+        return Wait(
+            f"{file.path} has no node {me.node_name}, only {known}",
+            "add it to the file, or correct --name",
+            is_cause_known=True,
+        )
     statuses = list(survey.statuses.values())
     if own := [status for status in statuses if file.describes(status.cluster_name, status.cluster_id)]:
         return _join(node, me, own, survey, rejoin=rejoin)
@@ -115,10 +124,12 @@ def _form(file: ClusterFile, node: ClusterNode, me: Waiting, survey: Survey) -> 
     answers = {other.name: survey.waiting.get(other.address) for other in others} | {node.name: me}
     doubts = [_doubt(each, answers[each.name], me, survey) for each in file.nodes]
     if any(doubts):
-        return Wait(
-            "no leader answers, and a new cluster needs the consent of every node: " + "; ".join(filter(None, doubts)),
-            _advice_on_doubts(file, answers.values()),
-        )
+        reason = "no leader answers, and a new cluster needs the consent of every node: "
+        reason += "; ".join(filter(None, doubts))
+        faulty = [name for name, answer in answers.items() if answer and answer.objection == BAD_FILES]
+        if len(faulty) == sum(map(bool, doubts)):
+            return Wait(reason, f"correct the error in the log of {name_list(faulty)}", is_cause_known=True)
+        return Wait(reason, _advice_on_doubts(file, answers.values()))
     if any(answer is None or answer.objection for answer in answers.values()):
         return Wait("no node has data; they listen for a running cluster before they form one", "wait a few seconds")
     founder, *later = file.voters

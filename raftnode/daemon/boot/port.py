@@ -84,8 +84,8 @@ class Rejector:
 @contextmanager
 def waiting_port(
     listen: str | None, settings: NodeSettings, rejector: Rejector, log: LogWriter, explain: Callable[[], Wait]
-) -> Iterator[None]:
-    """Answer during the block: at `listen` unless it is None, and over HTTP.
+) -> Iterator[Listener | None]:
+    """Answer during the block: at `listen` unless it is None, and over HTTP. Yield the listener of `listen`.
 
     `explain` returns why the node waits. It is called in another thread. Raises CommandError.
     """
@@ -117,7 +117,7 @@ def waiting_port(
         try:
             runner.run(open_ports())
             with running_in_thread(loop):
-                yield
+                yield listener
         finally:
             runner.run(close_ports())
 

@@ -27,13 +27,14 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.settings import NodeSettings, read_values
 from raftnode.core.clock import BOOT_CLOCK
-from raftnode.daemon.boot.decision import FOUNDER_ID, Add, Form, Refuse, Resume, Step, Wait, decide
+from raftnode.daemon.boot.decision import BAD_FILES, FOUNDER_ID, Add, Form, Refuse, Resume, Step, Wait, decide
 from raftnode.daemon.boot.local import answering_locally
 from raftnode.daemon.boot.port import Rejector, waiting_port
 from raftnode.daemon.boot.survey import take_survey
 from raftnode.daemon.boot.witness import Witness
 from raftnode.daemon.join import CHANGE_TIMEOUT_S, JoinRequest, access_of, access_warning, format_member
 from raftnode.daemon.log import LogWriter
+from raftnode.daemon.network.listener import Listener, is_only_local, listen_addresses, loopback_name_advice
 from raftnode.daemon.reload import Reloaded
 from raftnode.daemon.run import is_default
 from raftnode.daemon.start_check import open_security
@@ -42,6 +43,7 @@ from raftnode.daemon.tls.security import OFF, Security
 from raftnode.daemon.tls.watch import reload_failures
 from raftnode.provisioning.format import check_writable, formatting, has_data, leave_template
 from raftnode.storage.data_dir import format_data_dir
+from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import MemberStatus, NodeStatus
 from raftnode.wire.files import open_regular
 from raftnode.wire.hello import REJECT_WAITING, Hello, Rejected
@@ -92,6 +94,10 @@ class _Setup(NamedTuple):
     tls_stamp: tuple[object, ...]
 
 
+def _wait_for_correction(error: CommandError) -> Wait:
+    return Wait(f"{error.what}: {error.why}", error.next_step, is_cause_known=True)
+
+
 class WaitingNode:
     """A node without data. Other threads call `_reject()` and `_explain()`, which assign nothing, and `_reload()`."""
 
@@ -102,9 +108,11 @@ class WaitingNode:
         self._witness = Witness(line.name, os.urandom(8).hex(), BOOT_CLOCK())
         self._port = contextlib.ExitStack()
         self._port_lock = threading.Lock()
-        """Held while the port and the next three attributes change."""
+        """Held while the port and the next four attributes change."""
         self._setup: _Setup | None = None
         """That of the open port; None: it is closed."""
+        self._listener: Listener | None = None
+        """That of the port that was open last; None: the node has no address."""
         self._security = Security(self._file.name)
         """That of the port that was open last."""
         self._trust: TlsConfig | None = None
@@ -130,16 +138,51 @@ class WaitingNode:
                     return
                 self._file = ClusterFile.load_for_boot(self._line.cluster_file)
                 self._update_port()
+                self._follow_name()
             except CommandError as error:
-                self._obstacle = "cannot use its files"
-                self._pause(Wait(f"{error.what}: {error.why}", error.next_step))
+                self._obstacle = BAD_FILES
+                self._pause(_wait_for_correction(error))
                 continue
             self._obstacle = ""
             trust = self._trust
             survey = take_survey(self._file, trust)
             self._witness.note_statuses(self._file, survey.statuses.values())
             me = self._witness.answer(self._file, BOOT_CLOCK())
-            self._take(decide(self._file, me, survey, rejoin=self._line.rejoin), trust)
+            step = decide(self._file, me, survey, rejoin=self._line.rejoin)
+            is_reached = any(answer.run == me.run for answer in survey.waiting.values())
+            self._take(self._check_loopback(step, is_reached=is_reached), trust)
+
+    def _check_loopback(self, step: Step, *, is_reached: bool) -> Step:
+        """Return `step`, or a wait that says so if the other machines cannot reach the port.
+
+        `is_reached`: this process has answered its own survey. A node whose name leads to loopback gets no data,
+        because it would then need a restart. A loopback address that the operator wrote only explains a wait.
+        """
+        with self._port_lock:
+            listener, setup = self._listener, self._setup
+            if listener is None or setup is None:
+                return step
+            bound = ", ".join(listener.bound)
+        if isinstance(step, Refuse) or (isinstance(step, Wait) and step.is_cause_known):
+            return step
+        others = [node.address for node in self._file.nodes if node.name != self._line.name]
+        if not asyncio.run(is_only_local(listener.hosts, others)):
+            return step
+        if not is_loopback(parse_address(listener.address)[0]):
+            advice = loopback_name_advice(listener.address)
+        elif not isinstance(step, Wait):
+            return step
+        elif not setup.settings.listen:
+            advice = f"in the cluster file on every machine, give {self._line.name} an address that the others reach"
+        elif is_reached:
+            # A proxy forwards the node's address to its port.
+            return step
+        else:
+            advice = f"correct node.listen in {self._line.config}"
+        reason = f"{self._line.name} listens at {bound}, which only this machine can reach"
+        if isinstance(step, Wait):
+            reason += f"; {step.reason}"
+        return Wait(reason, f"{advice}; the node needs no restart", is_cause_known=True)
 
     # The port.
 
@@ -159,6 +202,19 @@ class WaitingNode:
             if (setup := self._read_setup()) != self._setup:
                 self._open_port(setup)
 
+    def _follow_name(self) -> None:
+        """Open the port again if its name has other addresses now, as after a correction of /etc/hosts."""
+        if (listener := self._listener) is None:
+            return
+        try:
+            hosts = asyncio.run(listen_addresses(listener.address))
+        except OSError:
+            # The port keeps working while the name server is down.
+            return
+        if set(hosts) != set(listener.hosts):
+            with self._port_lock:
+                self._open_port(self._read_setup())
+
     def _open_port(self, setup: _Setup) -> None:
         """Replace the port. If the files for TLS are unusable, the old one stays open."""
         settings, files = setup.settings, self._tls_files()
@@ -174,19 +230,21 @@ class WaitingNode:
         self._port.close()
         self._witness.note_reopened_port(BOOT_CLOCK())
         rejector = Rejector(settings, security, self._log, self._reject)
-        self._port.enter_context(waiting_port(setup.listen, settings, rejector, self._log, self._explain))
+        port = waiting_port(setup.listen, settings, rejector, self._log, self._explain)
+        self._listener = self._port.enter_context(port)
         self._setup, self._security, self._trust = setup, security, trust
 
     def _reload(self) -> Reloaded:
         """Use the files at once, because the next round may be seconds away."""
-        failures = []
+        failures, wait = [], self._explain()
         try:
             self._update_port()
         except CommandError as error:
-            failures.append(f"{error.what}: {error.why}; {error.next_step}")
-        wait = self._explain()
+            wait = _wait_for_correction(error)
+            failures.append(f"{wait.reason}; {wait.advice}")
         # The advice may be a subclass of str, which msgspec does not encode.
-        return Reloaded(failures=failures, waiting=(wait.reason, str(wait.advice)))
+        waiting = printable(wait.reason), str(printable(wait.advice))
+        return Reloaded(failures=failures, waiting=waiting, is_cause_known=wait.is_cause_known)
 
     def _reject(self, hello: Hello) -> Rejected:
         now, wait = BOOT_CLOCK(), self._wait
@@ -200,11 +258,13 @@ class WaitingNode:
         is_mounted = os.path.lexists(self._line.data_dir / data_files.IDENTITY)
         objection = "has data now" if is_mounted else self._obstacle or answer.objection
         reason, advice = (printable(text)[:TEXT_CHARS_MAX] for text in (wait.reason, wait.advice))
-        return replace(rejected, waiting=replace(answer, objection=objection, reason=reason, advice=advice))
+        answer = replace(answer, objection=objection, reason=reason, advice=advice, is_cause_known=wait.is_cause_known)
+        return replace(rejected, waiting=answer)
 
     def _explain(self) -> Wait:
         wait = self._wait
-        return Wait(printable(wait.reason) or "the node has no data, and is asking the others", printable(wait.advice))
+        reason = printable(wait.reason) or "the node has no data, and is asking the others"
+        return Wait(reason, printable(wait.advice), wait.is_cause_known)
 
     # The steps.
 

@@ -43,6 +43,8 @@ class Listener:
     def __init__(self, address: str) -> None:
         """`address` may have the port 0, for the system to choose."""
         self.address = address
+        self.hosts: list[str] = []
+        """The IP addresses that `bind()` has found for `address`, including those that it skipped."""
         self._sockets: list[socket.socket] = []
         self._servers: list[asyncio.Server] = []
         """Each has a copy of one of the sockets."""
@@ -51,6 +53,7 @@ class Listener:
         """Bind the port. Raises OSError if it is in use, or if the address is unknown or not of this machine."""
         self._accept = accept
         hosts, port = await listen_addresses(self.address), _split(self.address)[1]
+        self.hosts = hosts
         # Not create_server() with a host: under uvloop it starts threads, and a forked child then crashes at its exit.
         for host in hosts:
             try:
@@ -225,24 +228,46 @@ CONNECT_TIMEOUT: Final = 3.0
 ADVICE: Final = "clients cannot reach this node when it is the leader: check the name, the firewall and node.listen"
 
 
-async def check_own_address(address: str, others: Iterable[str], log: LogWriter) -> None:
+async def check_own_address(address: str, others: Iterable[str], log: LogWriter, bound: Iterable[str] = ()) -> None:
     """Log a warning if `address` cannot be reached, or only from this machine although `others` are elsewhere.
 
-    This runs in the background. No lookup takes longer than LOOKUP_TIMEOUT, and no connection than CONNECT_TIMEOUT.
+    `bound` has the socket addresses at which the node listens. This runs in the background. No lookup takes longer
+    than LOOKUP_TIMEOUT, and no connection than CONNECT_TIMEOUT.
     """
-    reason = ""
+    reason, advice = "", ADVICE
     try:
         found = await _look_up(address)
+        hosts = [str(ip) for ip in found]
+        is_name = not is_loopback(parse_address(address)[0])
+        if is_name:
+            # The name may have another address on the other machines, at which the node also listens.
+            hosts += [_split(each)[0] for each in bound]
         if any(ip.is_unspecified for ip in found):
             reason = f"it resolves to {_text(found)}, which stands for all interfaces of the machine itself"
-        elif all(ip.is_loopback for ip in found) and await _any_is_elsewhere(others):
+        elif await is_only_local(hosts, others):
             reason = f"it resolves to {_text(found)}, which only this machine can reach"
+            if is_name:
+                advice = f"{loopback_name_advice(address)}; then restart the node"
         else:
             await _connect(address)
     except OSError as error:
         reason = str(error)
     if reason:
-        log.line("warn", "node.address_unreachable", address=address, reason=reason, advice=ADVICE)
+        log.line("warn", "node.address_unreachable", address=address, reason=reason, advice=advice)
+
+
+async def is_only_local(hosts: Iterable[str], others: Iterable[str]) -> bool:
+    """Return whether these IP addresses are all loopback, although a node of `others` is on another machine."""
+    return all(map(is_loopback, hosts)) and await _any_is_elsewhere(others)
+
+
+def loopback_name_advice(address: str) -> str:
+    """Return the advice for a node whose address has a name that its machine resolves to loopback."""
+    host, port = _split(address)
+    return (
+        f"in /etc/hosts, give {host} the address that the other machines use, or write "
+        f'listen = "0.0.0.0:{port}" under [node] in {data_files.SETTINGS}'
+    )
 
 
 async def _look_up(address: str) -> list[IPAddress]:

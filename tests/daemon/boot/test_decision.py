@@ -7,7 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.daemon.boot.decision import Add, Form, Refuse, Resume, Survey, Wait, decide
+from raftnode.daemon.boot.decision import BAD_FILES, Add, Form, Refuse, Resume, Survey, Wait, decide
 from raftnode.daemon.boot.witness import CALL_SECONDS, LISTEN_SECONDS, Witness
 from raftnode.replica.membership.write_gate import awaited_voters
 from raftnode.wire.client import MemberAction, MemberStatus, NodeStatus
@@ -248,3 +248,11 @@ def test_an_interrupted_join_is_resumed_only_if_every_member_denies_having_met_t
 def test_a_node_that_was_added_as_another_kind_says_so(kind, observers):
     survey = beside(member(3, kind, state="down"))
     assert_waits(step_of(3, survey, file_of(1, 2, 3, observers=observers)), f"the kind {kind}", "correct the file")
+
+
+def test_the_advice_is_about_the_files_of_a_node_if_they_are_the_only_doubt():
+    answers = empty(n2=replace(answer(2), objection=BAD_FILES))
+    step = step_of(1, Survey(waiting=answers))
+    assert (step.advice, step.is_cause_known) == ("correct the error in the log of n2", True)
+    del answers[at(3)]
+    assert_waits(step_of(1, Survey(waiting=answers)), "mount")

@@ -12,6 +12,9 @@ import pytest
 import tomli_w
 from msgspec.structs import replace
 
+from raftctl.cluster.waiting import WAITING
+from raftctl.diagnosis.directories import diagnose_directories
+from raftctl.diagnosis.node_directory import read_node_directory
 from raftnode import commands
 from raftnode.cli_common.errors import Unreachable, UsageError
 from raftnode.client.deadline import Deadline
@@ -261,3 +264,80 @@ def test_a_survey_finds_a_leader_that_the_file_lacks(cluster, address, tmp_path,
     monkeypatch.setattr(survey, "SURVEY_SECONDS", READY_SECONDS)
     file = ClusterFile.load_for_boot(write_file(tmp_path, {"n2": cluster.nodes[2].address, "n4": address}))
     assert survey.take_survey(file, None).statuses[cluster.nodes[1].address].role == "leader"
+
+
+@pytest.fixture
+def hosts(monkeypatch):
+    """The names that this machine resolves. No node answers, and none is dialed."""
+    names, resolve = {"own": "127.0.1.1", "far": "192.0.2.1"}, socket.getaddrinfo
+
+    def look_up(host, *more, **named):
+        return resolve(names.get(host, host), *more, flags=socket.AI_NUMERICHOST, **named)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    monkeypatch.setattr(waiting, "take_survey", lambda file, trust: Survey())
+    return names
+
+
+@pytest.mark.parametrize(
+    ("own", "listen", "bound", "advice"),
+    [
+        ("own", "", "127.0.1.1", "in /etc/hosts, give own"),
+        ("127.0.0.1", "", "127.0.0.1", "in the cluster file"),
+        ("192.0.2.4", "127.0.0.1", "127.0.0.1", "correct node.listen"),
+    ],
+)
+def test_a_node_that_only_its_machine_reaches_says_where_it_listens(
+    node, hosts, tmp_path, log, own, listen, bound, advice
+):
+    (port,) = free_ports(1)
+    write_file(tmp_path, {"n1": "far:7001", "n4": f"{own}:{port}"})
+    node._file = ClusterFile.load_for_boot(tmp_path / "cluster.toml")
+    write_settings(tmp_path, listen and f'[node]\nlisten = "{listen}:{port}"\n')
+    run_rounds(node)
+    assert f"n4 listens at {bound}:{port}, which only this machine can reach" in log.getvalue()
+    answer = node._reject(CLIENT).waiting
+    assert (answer.is_cause_known, answer.advice.startswith(advice), "mount" in answer.advice) == (True, True, False)
+
+
+def test_a_node_follows_its_name_and_keeps_its_port_if_the_lookup_fails(node, hosts, tmp_path):
+    (port,) = free_ports(1)
+    write_file(tmp_path, {"n1": "127.0.0.1:7001", "n4": f"own:{port}"})
+
+    def lose_the_name():
+        del hosts["own"]
+
+    def correct_the_name():
+        socket.create_connection(("127.0.1.1", port)).close()
+        assert not node._reject(CLIENT).waiting.is_cause_known
+        hosts["own"] = "127.0.0.1"
+
+    run_rounds(node, lose_the_name, correct_the_name, lambda: socket.create_connection(("127.0.0.1", port)).close())
+
+
+def test_the_doctor_suspects_the_volume_only_if_no_fault_is_known(node, hosts, tmp_path):
+    def finding():
+        (found,) = (f for f in diagnose_directories([read_node_directory(str(tmp_path / "data"))]) if f.code == WAITING)
+        return found
+
+    def spoil():
+        assert reload_error(tmp_path) == ""
+        assert finding().next == "lsblk -f"
+        write_settings(tmp_path, "[raft]\ntypo = 1\n")
+        check()
+
+    def check():
+        found = finding()
+        assert (found.next, "raft.typo" in found.text, "mount" in str(found.evidence)) == ("", True, False)
+
+    write_settings(tmp_path, "")
+    run_rounds(node, spoil, check)
+
+
+def test_a_node_forms_no_cluster_until_its_name_is_corrected(node, hosts, tmp_path, monkeypatch):
+    """The first voter reaches all others, and as the only member it would have no reason to warn."""
+    write_file(tmp_path, {"n4": f"own:{free_ports(1)[0]}", "n1": "far:7001"})
+    monkeypatch.setattr(waiting, "decide", lambda *_, rejoin: Form(make_configuration([1])))
+    run_rounds(node)
+    assert not has_data(tmp_path / "data")
+    assert "listens at 127.0.1.1" in node._explain().reason

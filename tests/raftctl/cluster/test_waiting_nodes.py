@@ -116,3 +116,11 @@ def test_a_last_attempt_without_time_does_not_make_a_waiting_node_look_hung() ->
     run(nodes.survey(Deadline(5)))
     run(nodes.survey(Deadline(0)))
     assert run(nodes.no_leader(Deadline(0), "")).failures == {"n1:1": waits}
+
+
+@pytest.mark.parametrize("command", ["status", "doctor"])
+def test_a_waiting_member_with_a_known_fault_gets_its_own_advice(cli: Cli, cluster: FakeCluster, command: str) -> None:
+    cluster.nodes[3].wait_for_data("n3", "raft.typo is no setting", "correct node.toml", is_cause_known=True)
+    got = cli(command)
+    assert "correct node.toml" in got.out + got.err
+    assert not any(word in got.out + got.err for word in ("mount", "lsblk", "remove"))
