@@ -98,3 +98,27 @@ def test_only_a_missing_loopback_address_is_skipped_and_an_error_names_its_addre
     listen: str, ips: str, situation: str, expected: str
 ) -> None:
     assert run_inside(LISTEN, listen, ips, situation) == (expected, "")
+
+
+ASK = """
+import socket
+from pathlib import Path
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import ask_all
+from raftnode.wire.client import GetStatus
+from tests.support.fake_node import HANG_UP, FakeNode
+
+Path("/proc/sys/net/ipv6/conf/lo/disable_ipv6").write_text("1")
+with FakeNode(lambda _request: HANG_UP) as node:
+    node.wait_for_data("n1")
+    both = [*socket.getaddrinfo("127.0.0.1", None, type=1), *socket.getaddrinfo("::1", None, type=1)]
+    socket.getaddrinfo = lambda *_, **__: both
+    address = node.address.replace("127.0.0.1", "localhost")
+    found = ask_all([address, "localhost:1"], GetStatus(0), Deadline(10))
+    print(address in found.waiting, found.failures["localhost:1"].refused)
+"""
+
+
+def test_without_ipv6_the_outcome_at_localhost_is_that_of_its_other_address() -> None:
+    """The error of ::1 hid the answers of waiting nodes, so they never formed a cluster."""
+    assert run_inside(ASK) == ("True True\n", "")

@@ -78,7 +78,7 @@ class Dialer:
             found = self._lookup.result()
             if found is None:
                 return None
-            self._targets = _alternate(found)
+            self._targets = _alternate(_without_missing_loopback(found))
             self._end_lookup()
         self._looked_at = time.monotonic()
         poll = select.poll()
@@ -125,6 +125,18 @@ class Dialer:
         self._end_lookup()
         while self._dialing:
             self._dialing.popitem()[1].close()
+
+
+def _without_missing_loopback(targets: list[Target]) -> list[Target]:
+    """Leave out ::1 if IPv6 is off, because its error would hide the outcome at the name's other addresses."""
+    others = [target for target in targets if target[1][0] != "::1"]
+    if others and len(others) < len(targets):
+        try:
+            with socket.socket(socket.AF_INET6, socket.SOCK_DGRAM) as probe:
+                probe.bind(("::1", 0))
+        except OSError:
+            return others
+    return targets
 
 
 def _alternate(targets: list[Target]) -> list[Target]:
