@@ -1,10 +1,15 @@
 """Where a node listens, in a network namespace of the test: nothing outside of it can connect."""
 
+import asyncio
 import shutil
 import subprocess
 import sys
 
 import pytest
+
+from raftnode.cli_common.errors import ConflictError
+from raftnode.daemon.network.listener import check_free
+from tests.support.processes import free_ports
 
 REACH_BOTH = """
 import asyncio, socket, sys
@@ -122,3 +127,9 @@ with FakeNode(lambda _request: HANG_UP) as node:
 def test_without_ipv6_the_outcome_at_localhost_is_that_of_its_other_address() -> None:
     """The error of ::1 hid the answers of waiting nodes, so they never formed a cluster."""
     assert run_inside(ASK) == ("True True\n", "")
+
+
+def test_one_port_for_members_and_http_is_refused_under_two_names() -> None:
+    (port,) = free_ports(1)
+    with pytest.raises(ConflictError, match=f"cannot listen on 127.0.0.1:{port} for HTTP"):
+        asyncio.run(check_free(f"localhost:{port}", f"127.0.0.1:{port}"))

@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import errno
 import ipaddress
+import itertools
 import os
 import socket
 from collections.abc import Callable, Iterable
@@ -187,6 +188,7 @@ def listen_problem(listen: str, error: OSError, section: str = "node") -> Comman
 
 async def check_free(listen: str, http_listen: str | None) -> None:
     """Raise the error of `listen_problem()` if a node could not listen at these addresses. Nothing is accepted."""
+    bound: dict[str, list[str]] = {"node": [], "http": []}
     for section, address in (("node", listen), ("http", http_listen)):
         if address is not None:
             listener = Listener(address)
@@ -194,7 +196,12 @@ async def check_free(listen: str, http_listen: str | None) -> None:
                 await listener.bind(asyncio.Protocol)
             except OSError as error:
                 raise listen_problem(address, error, section) from error
+            if _split(address)[1]:
+                bound[section] = listener.bound
             listener.close()
+    # Two names may lead to the same address.
+    for own, http in itertools.product(bound["node"], bound["http"]):
+        check_ports(own, http)
 
 
 def check_ports(listen: str, http_listen: str | None) -> None:
