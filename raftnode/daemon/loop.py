@@ -362,6 +362,10 @@ class Runtime:
     is_writable: Callable[[Any], bool] = staticmethod(InboundConnection.is_writable)
     caller: Callable[[Any], Caller | None] = staticmethod(attrgetter("caller"))
 
+    def is_dialed(self) -> bool:
+        """Return whether another member is connected to this node, and so reaches it at its address."""
+        return not self._inbound.peers.keys().isdisjoint(self._links)
+
     def set_members(self, addresses: dict[int, str]) -> None:
         """Keep a connection to each of these nodes, and to no other."""
         self.members_changed.set()

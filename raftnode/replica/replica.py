@@ -427,6 +427,10 @@ class Replica:
         """Forget the waiting requests of a disconnected client. Its writes and proposed changes go on."""
         self.requests.forget(client)
 
+    def is_connected_to(self, peer: NodeId) -> bool:
+        """Return whether this node's connection to a member is open."""
+        return peer in self._connectivity.connected
+
     def peer_connected(self, peer: NodeId) -> None:
         """Note that the connection dialed to `peer` is open."""
         self._connectivity.opened(peer)

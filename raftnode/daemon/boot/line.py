@@ -6,6 +6,7 @@ from pathlib import Path
 from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.streams import occupy_standard_descriptors
 from raftnode.config import data_files
+from raftnode.daemon.boot.file_address import MOVE, other_address
 from raftnode.daemon.boot.member import BootedDaemon, removed_error
 from raftnode.daemon.boot.outline import listed_data_dir, other_cluster
 from raftnode.daemon.boot.waiting import BootLine, WaitingNode
@@ -14,6 +15,7 @@ from raftnode.daemon.run import node_log, run_node
 from raftnode.provisioning.format import existing_identity, has_data
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.provisioning.peer_records import has_recorded_removal
+from raftnode.storage.address_overrides import own_address, read_overrides
 
 
 def boot_node(
@@ -39,7 +41,24 @@ def boot_node(
                 WaitingNode(line, log).get_data()
         _check_identity(line)
     daemon = partial(BootedDaemon, cluster_file=cluster_file, credentials=line.credentials, is_listed=is_listed)
-    return run_node(data_dir, config, daemon)
+    try:
+        return run_node(data_dir, config, daemon)
+    except ConflictError as error:
+        if error.code in ("E_LISTEN", "E_ADDRESS_IN_USE"):
+            error.details = (*error.details, *_ignored_address(line))
+        raise
+
+
+def _ignored_address(line: BootLine) -> list[str]:
+    """Return a line for a node that cannot listen at the cluster's address, if the file has another one for it."""
+    identity = existing_identity(line.data_dir)
+    if identity is None or line.read_settings().listen:
+        return []
+    address = own_address(identity, read_overrides(str(line.data_dir)))
+    if not (listed := other_address(line.cluster_file, identity, address)):
+        return []
+    both = f"{line.cluster_file} gives {line.name} the address {listed}, but the cluster has {address}"
+    return [f"{both}; if the node has moved, {MOVE}"]
 
 
 def _check_identity(line: BootLine) -> None:

@@ -1,6 +1,7 @@
 """A node that runs from the boot line. Unlike a bare `raftnode run`, it finishes its own join, and exits if removed."""
 
 import asyncio
+import time
 from collections.abc import Callable, Set
 from pathlib import Path
 from typing import Final
@@ -11,6 +12,7 @@ from raftnode.client.errors import ClientError, Refused
 from raftnode.config.cluster_file import ClusterFile, move_away
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.core.errors import StorageError
+from raftnode.daemon.boot.file_address import Contacts, FileAddress
 from raftnode.daemon.boot.joining import Join
 from raftnode.daemon.boot.outline import start_problem
 from raftnode.daemon.host import SettingsSource
@@ -29,6 +31,9 @@ CHECK_SECONDS: Final = 0.25
 
 RETRY_SECONDS: Final = 2.0
 """The pause after a failed request for the vote, because the leader records each attempt."""
+
+FILE_SECONDS: Final = 2.0
+"""How often the node compares its address with that in the cluster file. The members connect before the first time."""
 
 
 def removed_error(identity: NodeIdentity, path: Path) -> RefusedError:
@@ -98,7 +103,9 @@ class BootedDaemon(Daemon):
         return super().attach(runtime, replica, on_settings)
 
     async def serving(self, replica: Replica) -> None:
-        await asyncio.gather(super().serving(replica), self._finish_join(), self._stop_if_removed())
+        await asyncio.gather(
+            super().serving(replica), self._finish_join(), self._stop_if_removed(), self._watch_address()
+        )
 
     def stopped(self) -> None:
         if self._replica.is_removed:
@@ -109,6 +116,17 @@ class BootedDaemon(Daemon):
             await asyncio.sleep(CHECK_SECONDS)
         if not self._replica.is_stopping:
             self._runtime.stop()
+
+    async def _watch_address(self) -> None:
+        """Log if the file has another address for this node. Both the file and the members can change at any time."""
+        book, runtime = self._replica.address_book, self._runtime
+        file_address = FileAddress(self._cluster_file, book.identity, self._log)
+        while True:
+            await asyncio.sleep(FILE_SECONDS)
+            reached = [address for peer, address in book.others().items() if self._replica.is_connected_to(peer)]
+            contacts = Contacts(book.address_of(book.identity.node_id), runtime.is_dialed(), reached)
+            own = runtime.security.credentials
+            file_address.check(contacts, time.monotonic(), None if own is None else Path(own.directory).absolute())
 
     def _read_file(self) -> None:
         try:
