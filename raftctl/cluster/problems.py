@@ -11,7 +11,7 @@ from raftnode.wire.address import cannot_connect
 from raftnode.wire.client import MemberStatus, NodeStatus
 from raftnode.wire.codes import dial_refusal
 from raftnode.wire.counted import counted
-from raftnode.wire.hello import DISTRUST
+from raftnode.wire.hello import DISTRUST, REJECT_CLUSTER, REJECT_NODE
 from raftnode.wire.tolerance import MemberState
 
 
@@ -72,7 +72,7 @@ def followed_leader(statuses: Sequence[NodeStatus]) -> int | None:
     return None
 
 
-def _has_reached(status: NodeStatus, member: int) -> bool:
+def has_reached(status: NodeStatus, member: int) -> bool:
     """Return whether a member has just answered over this node's connection to it.
 
     Only a leader has this proof. The connections of other nodes are idle, and a dead one looks open for a while.
@@ -83,6 +83,30 @@ def _has_reached(status: NodeStatus, member: int) -> bool:
     if listed.state is not None:
         return listed.state not in (MemberState.DOWN, MemberState.REJECTED)
     return listed.last_contact_ms is not None and 0 <= listed.last_contact_ms <= CONTACT_MS
+
+
+def cannot_reach(status: NodeStatus, member: int) -> bool:
+    """Return whether a node reports that it does not reach a member at its address.
+
+    A member that refuses the node, or is refused by it, was reached. A leader reports a silent member at once, even
+    while a dead connection still looks open.
+    """
+    if member in status.cannot_dial:
+        return dial_refusal(status, member) in ("", REJECT_CLUSTER, REJECT_NODE)
+    listed = next((m for m in status.members if m.id == member), None)
+    if listed is None or status.role != "leader" or listed.state == MemberState.REJECTED:
+        return False
+    return not has_reached(status, member)
+
+
+def is_out_of_reach(member: int, statuses: Iterable[NodeStatus]) -> bool:
+    """Return whether other nodes have answered, and none of them reaches a member at its address.
+
+    Only this justifies the advice to change an address. A connection from raftctl's machine may fail although the
+    members' connections work, for example behind NAT.
+    """
+    others = [status for status in statuses if status.node_id != member]
+    return bool(others) and all(cannot_reach(status, member) for status in others)
 
 
 def reach_table(names: Mapping[int, str], statuses: Sequence[NodeStatus]) -> list[str]:
@@ -100,7 +124,7 @@ def reach_table(names: Mapping[int, str], statuses: Sequence[NodeStatus]) -> lis
         is_silent = peer not in answered and any(m.id == peer and m.state == MemberState.DOWN for m in status.members)
         if peer in status.cannot_dial or is_silent:
             return "no"
-        return "yes" if _has_reached(status, peer) else "?"
+        return "yes" if has_reached(status, peer) else "?"
 
     header = ["FROM", *(f"to {name}" for name in names.values())]
     rows = [[name, *(cell(node, peer) for peer in names)] for node, name in names.items()]
@@ -134,7 +158,7 @@ def connection_problems(
             # A reason may contain text from another program at that address.
             text = escape_text(cannot_connect(list(unable), whom, member.address, unable.values()))
             refused = all(dial_refusal(status, member.id) for status in statuses if member.id in status.cannot_dial)
-            able = [s.node_name for s in statuses if s.node_id != member.id and _has_reached(s, member.id)]
+            able = [s.node_name for s in statuses if s.node_id != member.id and has_reached(s, member.id)]
             if refused:
                 advice = ""
             elif able:

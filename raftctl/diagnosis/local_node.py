@@ -9,13 +9,22 @@ import os
 import socket
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from raftctl.cluster.fetch import NodeReport
 from raftctl.cluster.health import build_view
-from raftctl.cluster.problems import COPIED, COPY_ADVICE, HEARD_MS, describe_copies, hosts_of
+from raftctl.cluster.problems import (
+    COPIED,
+    COPY_ADVICE,
+    HEARD_MS,
+    describe_copies,
+    has_reached,
+    hosts_of,
+    is_out_of_reach,
+)
 from raftctl.cluster.split import describe_side, find_sides, split_headline
 from raftctl.diagnosis import nodes, settings
 from raftctl.diagnosis.damage import find_damaged_files
@@ -32,7 +41,7 @@ from raftctl.diagnosis.members import member_findings
 from raftctl.diagnosis.node_directory import NodeDirectory, NodeProcess, read_settings
 from raftctl.diagnosis.remedies import Manual, Target, find_remedies
 from raftctl.diagnosis.votes import two_clusters
-from raftctl.local.cluster_files import is_of_this_machine
+from raftctl.local.cluster_files import is_of_this_machine, is_surely_here
 from raftctl.local.credentials import load_credentials
 from raftctl.recovery.survivors import voters_of
 from raftnode.cli_common.advice import Advice, Arguments, advise, raftctl, render
@@ -62,6 +71,9 @@ from raftnode.wire.hello import (
     REJECT_TLS_NOT_YET,
 )
 
+if TYPE_CHECKING:
+    from raftnode.client.connections.tls import TlsConfig
+
 ASK_S: Final = 1.0
 """How long a node on this machine has for an answer."""
 
@@ -87,11 +99,17 @@ class RunningNode:
     failure: str = ""
     """Why it did not give its status."""
     unreachable: str = ""
-    """Why it does not answer at `known_address`; empty: it does, or this was not tried."""
+    """Why it does not answer at `known_address`, if the members do not reach it there either; else empty."""
+    unconfirmed: str = ""
+    """Why it does not answer this machine at `known_address`, if no member could be asked about that; else empty."""
+    is_gone: bool = False
+    """Whether it does not give its status because its machine has lost the address at which it listens."""
     is_announced: bool = False
     """Whether `raftctl member update` set `known_address` while the node was cut off from the others."""
     barred: Mapping[int, str] = field(default_factory=dict)
-    """Why other members cannot connect to it, by their ids. Checked only if the node has no leader."""
+    """Why other members cannot connect to it, by their ids. Not checked if the node follows a leader."""
+    answers_here: bool = True
+    """False: this machine has tried `known_address`, and has not reached the node there."""
     credentials: str = ""
     """The directory of the credentials for asking it; empty: without TLS."""
     others: Sequence[MemberStatus] = ()
@@ -146,7 +164,8 @@ def ask_running_node(directory: NodeDirectory) -> RunningNode | None:
         answer = asked.answers.get(address)
         if answer is None:
             reason = asked.reasons.get(address) or "no answer in time"
-            return RunningNode(address, known, failure=reason, credentials=credentials)
+            is_gone = _has_lost_address(directory, process, address, trust)
+            return RunningNode(address, known, failure=reason, is_gone=is_gone, credentials=credentials)
         status = answer.status
         if (status.cluster_id, status.node_id) != (process.cluster_id, process.node_id):
             reason = f"{status.node_name} of cluster {status.cluster_name} answers there"
@@ -193,10 +212,34 @@ def ask_running_node(directory: NodeDirectory) -> RunningNode | None:
     if status.role == "leader":
         # Only the other members can see that two processes run as one member.
         asked = ask_all([m.address for m in others], GetStatus(0), Deadline(ASK_S), trust=trust)
-        told += [answer.status for answer in asked.answers.values()]
+        told += [a.status for a in asked.answers.values() if a.status.cluster_id == status.cluster_id]
     barred = {s.node_id: s.cannot_dial[node] for s in told if node in s.cannot_dial and not dial_refusal(s, node)}
     found = replace(found, barred=barred, silent=silent, is_cut_off=is_cut_off, copied_on=hosts_of(node, told))
-    return replace(found, unreachable=failures.get(known, ""))
+    return _with_own_failure(found, node, failures[known], told) if known in failures else found
+
+
+def _with_own_failure(found: RunningNode, node: int, failure: str, told: Sequence[NodeStatus]) -> RunningNode:
+    """Note that this machine does not reach the node at its address. The members' statuses decide what that means."""
+    found = replace(found, answers_here=False)
+    if any(status.node_id != node for status in told):
+        return replace(found, unreachable=failure) if is_out_of_reach(node, told) else found
+    if not found.is_in_touch and is_surely_here(found.known_address):
+        # The members would connect to this very machine.
+        return replace(found, unreachable=failure)
+    return replace(found, unconfirmed=failure)
+
+
+def _has_lost_address(directory: NodeDirectory, process: NodeProcess, address: str, trust: "TlsConfig | None") -> bool:
+    """Return whether the address at which a silent node listens is gone. A node in a container has other addresses."""
+    if is_of_this_machine(address):
+        return False
+    # The process of another user is hidden, so only its leader can tell.
+    with suppress(OSError):
+        if os.readlink(f"/proc/{process.process}/ns/net") != os.readlink("/proc/self/ns/net"):
+            return False
+    asked = ask_all(_other_voters(directory, process), GetStatus(0, probe=True), Deadline(ASK_S), trust=trust)
+    statuses = [answer.status for answer in asked.answers.values()]
+    return not any(s.cluster_id == process.cluster_id and has_reached(s, process.node_id) for s in statuses)
 
 
 def ask_occupant(directory: NodeDirectory) -> RunningNode | None:
@@ -305,13 +348,15 @@ def diagnose_running(directory: NodeDirectory, node: RunningNode) -> Iterator[Fi
         return
     if node.unreachable:
         yield _moved(process, node, status)
-    elif not node.is_in_touch and node.barred:
+    elif node.barred and not (node.is_in_touch and node.answers_here):
         yield _barred(node, status)
     elif not node.is_in_touch:
         yield _without_leader(node, status)
     elif status.cannot_dial:
         text = "; ".join(_cannot_dial(node, status))
         yield Finding(Severity.WARNING, "connection.failed", status.node_name, text, _ask_all_command(node))
+    if node.unconfirmed:
+        yield _unconfirmed(node, status)
     if node.leader is not None:
         yield from _seen_by_leader(process, node, status, node.leader)
     if node.details is not None:
@@ -347,7 +392,7 @@ def _silent(directory: NodeDirectory, process: NodeProcess, node: RunningNode) -
             "only its data and node.toml were examined; if its program gives credentials=, add that directory to the "
             "next command: --credentials DIR"
         )
-    if not is_of_this_machine(node.address):
+    if node.is_gone:
         others = _other_voters(directory, process)
         port = parse_address(node.address)[1]
         new, reach = own_address(others, port) or f"HOST:{port}", _at(others) + _with(node)
@@ -453,19 +498,33 @@ def _moved(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Findi
             return finding.with_step(edit)
         evidence.append(f"if it should answer at {node.known_address}: in its {data_files.SETTINGS}, {listen}")
     if is_alone:
-        evidence.append("no other member answers; when one of them is the leader: " + command)
+        evidence.append(f"no other member answers; when one of them leads, and cannot connect to {name}: " + command)
         command = _ask_all_command(node)
     evidence.append(f"if there is no leader, see MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}")
     return Finding(Severity.CRITICAL, "address.unreachable", name, text, command, evidence=tuple(evidence))
 
 
+def _unconfirmed(node: RunningNode, status: NodeStatus) -> Finding:
+    """Only this machine is known not to reach the node at its address, which proves nothing."""
+    name = status.node_name
+    text = f"this machine cannot reach {name} at {node.known_address}: {node.unconfirmed}"
+    evidence = (
+        "this is normal behind NAT, and no other member could be asked; run the next command on another machine",
+        f"only if its address has changed, see MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
+    )
+    look = raftctl("status -e", node.known_address, *_with(node))
+    return Finding(Severity.NOTE, "address.unconfirmed", name, text, look, evidence=evidence)
+
+
 def _barred(node: RunningNode, status: NodeStatus) -> Finding:
-    """The node answers this machine at its address, but not the others, so something between them blocks that."""
+    """Some members cannot connect to the node, but this machine or another member can: something blocks them."""
     name = status.node_name
     members = [m.name or str(m.id) for m in node.others if m.id in node.barred]
     text = cannot_connect(members, name, node.known_address, list(node.barred.values()))
-    evidence = (f"{name} answers there on this machine: check the firewall here, and the network between them",)
-    return Finding(Severity.CRITICAL, "address.barred", name, text, "nft list ruleset", name, evidence=evidence)
+    works = f"{name} answers there on this machine" if node.answers_here else "not every member reports that"
+    evidence = (f"{works}: check the firewall here, and the network between them",)
+    severity = Severity.WARNING if node.is_in_touch else Severity.CRITICAL
+    return Finding(severity, "address.barred", name, text, "nft list ruleset", name, evidence=evidence)
 
 
 def _listen_at(address: str) -> str:
@@ -490,6 +549,9 @@ def _without_leader(node: RunningNode, status: NodeStatus) -> Finding:
     name, evidence = status.node_name, _cannot_dial(node, status)
     problems = build_view([status]).problems
     evidence += [problem.text for problem in problems if problem.code == "election.state"]
+    if node.unconfirmed:
+        # Notes are folded beside a critical finding.
+        evidence.append(f"if the members' addresses have changed, see MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}")
     if node.is_cut_off:
         host = parse_address(node.others[0].address)[0]
         text = f"{name} cannot reach any other member: check the network of this machine first"

@@ -18,6 +18,7 @@ from raftctl.cluster.problems import (
     SETTLED_MS,
     SNAPSHOT_FAILED,
     Problem,
+    is_out_of_reach,
     reach_table,
     replaced_data,
 )
@@ -31,7 +32,7 @@ from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.values import rfc3339
 from raftnode.wire import legacy
-from raftnode.wire.address import parse_address, parse_member_address, same_address
+from raftnode.wire.address import is_loopback, normal_address, parse_address, parse_member_address, same_address
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.codes import JoinState
 
@@ -101,6 +102,7 @@ def find_moved_members(facts: Facts) -> Iterator[Finding]:
     lost = {node for status in statuses for node in status.cannot_dial}
     # If other nodes can connect to a member, its different address is only this machine's view.
     found = [m for m in facts.view.members if m.name in facts.elsewhere and not _is_reached(m, statuses)]
+    found = [m for m in found if not _is_tunnel(facts.elsewhere[m.name], m)]
     if facts.view.leader is not None or not any(m.id in lost for m in found):
         return
     places = ", ".join(f"{m.name} answers at {facts.elsewhere[m.name]}, not at {m.address}" for m in found)
@@ -120,6 +122,11 @@ def find_moved_members(facts: Facts) -> Iterator[Finding]:
             f"full procedure: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
         ),
     )
+
+
+def _is_tunnel(address: str, member: Member) -> bool:
+    """Return whether a member of another machine has answered at an address that only this machine can use."""
+    return is_loopback(normal_address(address)[0]) and not is_loopback(normal_address(member.address)[0])
 
 
 def _is_reached(member: Member, statuses: Sequence[NodeStatus]) -> bool:
@@ -231,7 +238,11 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     if word in _EVIDENCE:
         evidence += _EVIDENCE[word](facts, member)
     evidence += _local_process(facts, member, word)
-    finding = Finding(_severity(facts, member, word), main.code, name, text, evidence=tuple(evidence))
+    severity = _severity(facts, member, word)
+    if main.code == "leader.unreachable":
+        severity = Severity.WARNING
+        evidence.append(f"no member reports that problem; if {name} has another address from here, add that to -e")
+    finding = Finding(severity, main.code, name, text, evidence=tuple(evidence))
     return finding.with_step(_way_out(facts, member, word))
 
 
@@ -520,7 +531,7 @@ def _check_connections(facts: Facts, member: Member) -> Step:
     """If no node can connect to a member, examine its own machine, else the network from a node that cannot."""
     statuses = [m.status for m in facts.view.members if m.status is not None and m.id != member.id]
     unable = [status for status in statuses if member.id in status.cannot_dial]
-    if address := _right_address(facts, member):
+    if is_out_of_reach(member.id, statuses) and (address := _right_address(facts, member)):
         # The leader makes the change itself, so the command must ask it at its real address.
         reach = ("-e", address) if member.role == "leader" else ()
         return Step(raftctl("member update", member.name, "--address", address, *reach))

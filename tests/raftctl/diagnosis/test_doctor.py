@@ -746,6 +746,26 @@ def test_a_leader_at_a_wrong_address_is_asked_where_it_is() -> None:
     assert (found.severity, found.subject, found.next) == ("critical", "n1", command)
 
 
+@pytest.mark.parametrize("unable", [(), (2,)])
+def test_a_leader_that_a_member_reaches_keeps_its_address(unable: tuple[int, ...]) -> None:
+    """It listens at its inner address, behind NAT."""
+    statuses = [m.status for m in make_view().members if m.status is not None][1:]
+    for position, status in enumerate(statuses):
+        lost = {1: "connection refused"} if status.node_id in unable else {}
+        statuses[position] = msgspec.structs.replace(status, cannot_dial=lost, leader_contact_ms=50)
+    process = NodeProcess("/d 1", 1, CLUSTER_ID, "10.0.0.1:1", 42, False, listen="10.0.0.7:1")
+    view = build_view(statuses, {"10.0.0.1:1"}, failures={"10.0.0.1:1": "connection refused"})
+    (found,) = diagnose(replace(healthy(), view=view, processes={"n1": process}), HEALTH)
+    assert (found.severity == "critical", "member update" in found.next) == (bool(unable), False)
+
+
+def test_the_end_of_a_tunnel_is_not_a_new_address() -> None:
+    members = [wire.MemberStatus(i, f"n{i}", f"10.0.0.{i}:1", "voter") for i in (1, 2, 3)]
+    statuses = [make_status(i, members, cannot_dial={3 - i: "timed out", 3: "refused"}) for i in (1, 2)]
+    facts = replace(healthy(), view=build_view(statuses), elsewhere={f"n{i}": f"localhost:{i}" for i in (1, 2)})
+    assert "members.moved" not in [found.code for found in diagnose(facts)]
+
+
 def test_all_moved_members_are_named_before_each_is_missed() -> None:
     """Nodes that have just started do not know yet whom they cannot connect to."""
     members = [wire.MemberStatus(i, f"n{i}", f"10.0.0.{i}:1", "voter", 0, 0, "", 0, False) for i in (1, 2, 3)]

@@ -126,6 +126,54 @@ def test_a_node_that_the_others_look_for_elsewhere_is_moved(cli: Cli, here: Here
     assert found["next"] == f"raftctl member update n1 --address {here.node.address} -e {leader.address},{GONE}"
 
 
+OUTER = "127.0.0.1:2"
+"""The address of a node behind NAT, to which its own machine cannot connect."""
+
+
+@pytest.mark.parametrize(
+    ("unable", "found"),
+    [
+        ((), []),
+        ((3,), [("warning", "address.barred")]),
+        ((2, 3), [("critical", "address.unreachable")]),
+    ],
+)
+def test_a_leader_is_to_move_only_if_no_member_reaches_it(
+    cli: Cli, here: Here, unable: tuple[int, ...], found: list[tuple[str, str]]
+) -> None:
+    """Its inner address would isolate a leader behind NAT."""
+
+    def follower(node: int) -> FakeNode:
+        status = make_status(node, [], leader_id=1, cannot_dial={1: "timed out"} if node in unable else {})
+        return FakeNode(lambda _: wire.StatusResult(0, status), node_id=node, cluster_id=CLUSTER_ID)
+
+    with follower(2) as n2, follower(3) as n3:
+        here.fields, here.own_address, here.others = {"role": "leader"}, OUTER, [n2.address, n3.address]
+        done, _ = examine(cli, here)
+    assert [(f["severity"], f["code"]) for f in done.json["findings"]] == found
+    assert ("member update" in done.out) == (unable == (2, 3))
+
+
+@pytest.mark.parametrize(("fields", "critical"), [({"role": "leader"}, None), ({}, "leader.none")])
+def test_silent_members_do_not_show_that_an_address_is_wrong(
+    cli: Cli, here: Here, monkeypatch: pytest.MonkeyPatch, fields: dict[str, Any], critical: str | None
+) -> None:
+    monkeypatch.setattr(local_node, "is_surely_here", lambda address: False, raising=False)
+    here.fields, here.own_address = fields, OUTER
+    done, found = examine(cli, here)
+    assert (found.get("code"), "member update" in done.out) == (critical, False)
+    assert done.json["findings"][-1]["code"] == "address.unconfirmed"
+
+
+def test_a_wiped_node_behind_nat_joins_with_its_outer_address(cli: Cli, here: Here, leader: FakeNode) -> None:
+    """A member that refuses it has reached it."""
+    here.own_address = here.announced = OUTER
+    here.fields = {"cannot_dial": {2: "it was wiped"}, "cannot_dial_codes": {2: REJECT_INSTANCE}}
+    here.seen = {"cannot_dial": {1: "it was wiped"}, "cannot_dial_codes": {1: REJECT_INSTANCE}}
+    _, found = examine(cli, here)
+    assert f"--address {OUTER} " in found["evidence"][1]
+
+
 def test_a_node_that_was_moved_is_to_listen_there(cli: Cli, here: Here, leader: FakeNode) -> None:
     """After `member update`, its own log still has the old address: only the others know the new one."""
     here.announced = GONE
@@ -319,6 +367,16 @@ def test_an_address_that_the_machine_has_lost_is_named(cli: Cli, here: Here, mon
     _, found = examine(cli, here)
     assert found["code"] == "address.gone"
     assert "raftctl member update n1 --address " in found["evidence"][1]
+
+
+def test_a_node_in_a_container_has_not_lost_its_address(cli: Cli, here: Here, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The host does not have the container's addresses."""
+    here.node.close()
+    readlink = os.readlink
+    monkeypatch.setattr(local_node, "is_of_this_machine", lambda address: False)
+    monkeypatch.setattr(os, "readlink", lambda path: "net:[1]" if path == "/proc/self/ns/net" else readlink(path))
+    done, _ = examine(cli, here)
+    assert [found["code"] for found in done.json["findings"]] == ["node.silent"]
 
 
 def test_a_node_with_damaged_files_is_not_to_be_restarted(cli: Cli, here: Here) -> None:
