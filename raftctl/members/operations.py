@@ -1,21 +1,23 @@
 """Operations on one member: change its kind or address, transfer leadership, remove it, or check a stop."""
 
-from collections.abc import Sequence
+import enum
 from typing import Any, Final, NamedTuple
 
 from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.fetch import LEADER_S, POLL_S, as_leader_sees
+from raftctl.cluster.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
 from raftctl.cluster.health import build_view
+from raftctl.cluster.problems import SETTLED_MS, is_out_of_reach
 from raftctl.cluster.view import DOWN, Member, View
 from raftctl.members.catch_up import check_foreign_node
 from raftctl.members.change import ALL_CHECKS, Checks, MemberChange, wait_everywhere
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
+from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError, Unreachable
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.cli_common.text import name_list
+from raftnode.client.deadline import Deadline
 from raftnode.wire.address import same_address
 from raftnode.wire.client import (
     LAGGING_ENTRIES,
@@ -156,30 +158,84 @@ def make_move(change: MemberChange, view: View, member: Member) -> bool:
         raise RefusedError(error.what, error.why, way_out, code=error.code) from error
 
 
-def wait_for_move(change: MemberChange, member: Member, address: str) -> bool:
-    """Wait until the others know the new address. Return whether the member answers there."""
+class Reach(enum.Enum):
+    """Whether a member is reached at its address."""
+
+    YES = enum.auto()
+    NO = enum.auto()
+    UNKNOWN = enum.auto()
+    """This machine does not reach it there, and no other member has reported on it in time."""
+
+
+def wait_for_move(change: MemberChange, member: Member, address: str) -> Reach:
+    """Wait until the others know the new address. Return whether the member is reached there."""
 
     def knows(status: NodeStatus) -> bool:
         # The member itself gets the change when the others reach it at its new address.
         return status.node_id == member.id or change.holds(build_view([status]))
 
     wait_everywhere(change.ctx, change.cluster, knows, change.what)
-    return answers_at(change.cluster, member, address)
+    return reach_at(change.cluster, member, address)
 
 
-def answers_at(cluster: Cluster, member: Member, address: str) -> bool:
-    """Return whether a member answers at its new address. Wait up to ANSWER_S: it may not listen there yet."""
-    wait_limit = cluster.deadline.capped(ANSWER_S)
-    while silent_members(cluster, [member._replace(address=address)]):
-        if not wait_limit.pause(POLL_S):
-            return False
-    return True
+def reach_at(cluster: Cluster, member: Member, address: str) -> Reach:
+    """Return whether this machine or the other members reach a member at its new address.
+
+    Only a leader can prove that it does. A follower reports a failed connection within SETTLED_MS, so if the leader
+    itself has moved and this machine does not reach it, the answer takes that long.
+    """
+    grace, settled = Deadline(ANSWER_S), Deadline(SETTLED_MS / 1000)
+    while not _answers(cluster, member, address):
+        # At first, the member may not listen there yet, and a report may still be about its old address.
+        if grace.passed:
+            is_settled = settled.passed
+            reports = _reports_about(cluster, member, address)
+            leaders = [status for status in reports if status.role == "leader"]
+            if not reports:
+                return Reach.UNKNOWN
+            if is_out_of_reach(member.id, leaders or reports):
+                return Reach.NO
+            if leaders or is_settled:
+                break
+        if not cluster.deadline.pause(POLL_S):
+            return Reach.UNKNOWN
+    return Reach.YES
 
 
-def silent_members(cluster: Cluster, members: Sequence[Member]) -> list[Member]:
-    """Return the members that do not answer at their addresses. This may include the leader."""
-    answers = cluster.ask([m.address for m in members], GetStatus(0), cluster.deadline.capped(ANSWER_S)).answers
-    return [m for m in members if m.address not in answers or answers[m.address].status.node_id != m.id]
+def _answers(cluster: Cluster, member: Member, address: str) -> bool:
+    answer = cluster.ask([address], GetStatus(0), cluster.deadline.capped(ANSWER_S)).answers.get(address)
+    return answer is not None and answer.status.node_id == member.id
+
+
+def _reports_about(cluster: Cluster, member: Member, address: str) -> list[NodeStatus]:
+    """Return the statuses of the other members that dial a member at `address`."""
+    try:
+        statuses, _ = cluster.statuses(ROUND_S)
+    except Unreachable:
+        # The only endpoint may have been the member's old address.
+        return []
+    others = [status for status in statuses if status.node_id != member.id]
+    return [s for s in others if any(m.id == member.id and m.address == address for m in s.members)]
+
+
+def unreached_voters(view: View) -> list[Member]:
+    """Return the voters that the leader does not reach, and the leader if no other member reaches it."""
+    assert view.leader is not None, "the view is the leader's"
+    statuses = [m.status for m in view.members if m.status is not None]
+    found = []
+    for voter in (m for m in view.members if m.kind == "voter"):
+        if is_out_of_reach(voter.id, statuses if voter.role == "leader" else [view.leader]):
+            found.append(voter)
+    return found
+
+
+def unknown_reach(member: Member) -> tuple[str, str, str]:
+    """Return the fact, the reason and the advice for `Reach.UNKNOWN`."""
+    return (
+        f"{member.name} does not answer this machine at {member.address}",
+        "this is normal behind NAT, and no other member has confirmed or denied that the address works",
+        advise(f"check on the machine of {member.name}", "doctor --data-dir DIR"),
+    )
 
 
 def listen_step(member: Member) -> str:

@@ -19,13 +19,15 @@ from raftctl.local.removed_nodes import unlisted_nodes
 from raftctl.members.catch_up import certificate_hint, change_when_caught_up
 from raftctl.members.change import effect_text, say_how_to_revoke, say_if_access_differs
 from raftctl.members.operations import (
+    Reach,
     change_of,
     hand_over,
     listen_lines,
     make_move,
     moving,
     removal_question,
-    silent_members,
+    unknown_reach,
+    unreached_voters,
     wait_for_move,
     wait_for_new_leader,
 )
@@ -317,13 +319,17 @@ def _move(ctx: CommandContext, cluster: Cluster, view: View, member: Member, add
 
     Members move one at a time: if several were out of reach, the next leader might not reach a quorum.
     """
-    silent = silent_members(cluster, [m for m in view.members if m.kind == "voter"])
+    silent = unreached_voters(view)
     if silent and member not in silent:
         raise _not_moved(ctx, silent[0])
     change = moving(ctx, cluster, view, member, address)
     make_move(change, view, member)
-    if not wait_for_move(change, member, address):
-        raise _not_moved(ctx, member._replace(address=address))
+    reach, moved = wait_for_move(change, member, address), member._replace(address=address)
+    if reach is Reach.NO:
+        raise _not_moved(ctx, moved)
+    if reach is Reach.UNKNOWN:
+        what, why, check = unknown_reach(moved)
+        raise UnknownOutcomeError(what, why, check + "; then repeat: " + ctx.command_line(), code="E_NOT_MOVED")
 
 
 def _not_moved(ctx: CommandContext, member: Member) -> UnknownOutcomeError:

@@ -12,11 +12,13 @@ from raftctl.local.contexts import check_member_address
 from raftctl.members.change import DRY_RUN, WAIT
 from raftctl.members.operations import (
     MEMBER,
-    answers_at,
+    Reach,
     listen_lines,
     listen_step,
     make_move,
     moving,
+    reach_at,
+    unknown_reach,
     wait_for_move,
 )
 from raftctl.offline.data_dir import members_record, storage_errors
@@ -132,9 +134,14 @@ def update(
                 ctx.note(f"the address of {found.name} would change from {found.address} to {address}")
             return
         changed = make_move(change, view, found)
-        answers = wait_for_move(change, found, address) if wait else answers_at(cluster, found, address)
+        reach = wait_for_move(change, found, address) if wait else reach_at(cluster, found, address)
         moved = found._replace(address=address)
-        if not answers:
+        next_step = ""
+        if reach is Reach.UNKNOWN:
+            what, why, next_step = unknown_reach(moved)
+            ctx.note(what, why, next_step)
+        elif reach is Reach.NO:
+            next_step = listen_step(moved)
             ctx.note(*listen_lines(moved))
             if changed:
                 back = ctx.command_line(address=found.address)
@@ -145,6 +152,6 @@ def update(
         id=found.id,
         address=address,
         previous_address=found.address,
-        answers=answers,
-        next="" if answers else listen_step(moved),
+        answers=reach is Reach.YES,
+        next=next_step,
     )
