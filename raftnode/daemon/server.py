@@ -258,6 +258,7 @@ class Server(Process):
             address_book.others().values(),
             self._log,
             self._runtime.bound,
+            self._runtime.is_dialed,
         )
 
     async def _watch_data(self, data_dir_check: DataDirCheck) -> None:

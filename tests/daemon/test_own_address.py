@@ -47,6 +47,14 @@ def test_a_node_warns_where_the_others_cannot_reach_it(
     assert expected in line
 
 
+def test_a_node_that_a_member_reaches_need_not_reach_itself() -> None:
+    """Behind NAT, its machine may have no route to the outer address."""
+    text = io.StringIO()
+    log = LogWriter("n1", wall_clock=lambda: 0.0, stream=text)
+    asyncio.run(check_own_address("127.0.0.1:1", [], log, is_dialed=lambda: True))
+    assert text.getvalue() == ""
+
+
 def test_a_node_that_can_be_reached_warns_of_nothing() -> None:
     """A cluster on one machine may use its loopback addresses."""
 

@@ -234,12 +234,23 @@ CONNECT_TIMEOUT: Final = 3.0
 
 ADVICE: Final = "clients cannot reach this node when it is the leader: check the name, the firewall and node.listen"
 
+UNCONFIRMED_ADVICE: Final = (
+    "this is normal behind NAT; only if the members cannot connect to this node either, check the name, the firewall "
+    "and node.listen; see: raftctl doctor"
+)
 
-async def check_own_address(address: str, others: Iterable[str], log: LogWriter, bound: Iterable[str] = ()) -> None:
+
+async def check_own_address(
+    address: str,
+    others: Iterable[str],
+    log: LogWriter,
+    bound: Iterable[str] = (),
+    is_dialed: Callable[[], bool] = lambda: False,
+) -> None:
     """Log a warning if `address` cannot be reached, or only from this machine although `others` are elsewhere.
 
-    `bound` has the socket addresses at which the node listens. This runs in the background. No lookup takes longer
-    than LOOKUP_TIMEOUT, and no connection than CONNECT_TIMEOUT.
+    `bound` has the socket addresses at which the node listens. `is_dialed` returns whether a member is connected to
+    it. This runs in the background. No lookup takes longer than LOOKUP_TIMEOUT, and no connection than CONNECT_TIMEOUT.
     """
     reason, advice = "", ADVICE
     try:
@@ -258,7 +269,8 @@ async def check_own_address(address: str, others: Iterable[str], log: LogWriter,
         else:
             await _connect(address)
     except OSError as error:
-        reason = str(error)
+        if not is_dialed():
+            reason, advice = str(error), UNCONFIRMED_ADVICE
     if reason:
         log.line("warn", "node.address_unreachable", address=address, reason=reason, advice=advice)
 
