@@ -21,9 +21,13 @@ T = TypeVar("T")
 
 
 class Reconnector:
-    """Asks for the next part of a stream, and waits as long as necessary if the cluster stops answering."""
+    """Asks for the next part of a stream, and waits as long as necessary if the cluster stops answering.
 
-    def __init__(self, ctx: CommandContext, cluster: Cluster) -> None:
+    `prepare` is called before each further try.
+    """
+
+    def __init__(self, ctx: CommandContext, cluster: Cluster, prepare: Callable[[], None] = lambda: None) -> None:
+        self._prepare = prepare
         self._ctx = ctx
         self._cluster = cluster
 
@@ -35,6 +39,8 @@ class Reconnector:
         away = False
         while True:
             try:
+                if away:
+                    self._prepare()
                 answer = call()
             except CommandError as error:
                 if not isinstance(error, OUTAGE_ERRORS):

@@ -25,6 +25,7 @@ from msgspec.structs import astuple, replace
 from raftctl.cluster.connection import Cluster, command_error
 from raftctl.output.progress import ProgressReporter
 from raftctl.output.text import bytes_field, escape_key
+from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import failed_error
@@ -99,7 +100,8 @@ class Side:
     node_id: int
     name: str
     """A name that no other side has."""
-    address: str
+    address: MemberAddress
+    """No other node can answer there, so none is compared with itself."""
     differs: bool = False
     unchecked: str = ""
     """Why it could not be compared to the end."""
@@ -176,16 +178,6 @@ class Comparison:
     def active(self) -> list[Side]:
         """The members that are still compared, in their original order."""
         return [s for s in self.sides if not s.differs and not s.unchecked]
-
-    def identify(self) -> None:
-        """Check the identity of the node at each member's address, so that no other node is compared instead."""
-        answers = self._ask(self.active, GetStatus(0))
-        for side in self.active:
-            answer = answers[side.name]
-            if not isinstance(answer, StatusResult):
-                side.unchecked = f"it did not identify itself at {side.address}"
-            elif answer.status.node_id != side.node_id:
-                side.unchecked = f"node {answer.status.node_id} answers at its address {side.address}"
 
     def compare_logs(self, first: int, last: int) -> None:
         """Compare the entries `first`..`last`, which all members have committed."""

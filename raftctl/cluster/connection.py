@@ -175,6 +175,11 @@ class Cluster:
         """Try this address first for requests that any node can answer."""
         self._dispatcher.start_at(address)
 
+    def start_at_leader(self, within_s: float) -> None:
+        """Try the leader first for such requests. It may take `within_s` seconds to find it."""
+        self.leader_status(within_s)
+        self.start_at(self._dispatcher.leader)
+
     @property
     def node(self) -> str:
         """The address of the node that answered the last `call_any()`, or the one of `start_at()`."""

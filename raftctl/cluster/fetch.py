@@ -110,16 +110,18 @@ def take_details(cluster: Cluster, members: Sequence[Member]) -> dict[int, NodeD
 
     Raises Unreachable if none does, or NotAllowedError if the caller may not ask them.
     """
-    found, failures, denial = ask_details(cluster, [m.address for m in members if m.status], cluster.deadline)
+    found, failures, denial = ask_details(cluster, [m.route for m in members if m.status], cluster.deadline)
     if not found and denial is not None:
         raise command_error(failed_error(denial))
+    if len(members) == 1 and members[0].is_unforwarded:
+        raise members[0].unreachable("its settings are read from the node itself")
     if not found:
         raise Unreachable(
             f"{members[0].name} did not report its settings" if len(members) == 1 else "no node reported its settings",
             "; ".join(f"{address}: {reason}" for address, reason in failures.items()) or "it returns no status either",
             advise("check which nodes are up, and their versions", "status -o wide"),
         )
-    return {m.id: found[m.address].details for m in members if m.address in found}
+    return {m.id: found[m.route].details for m in members if m.status and m.route in found}
 
 
 POLL_S: Final = 0.1

@@ -35,6 +35,7 @@ from raftctl.cluster.waiting import forming_problems, joining_problems, waiting_
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise
 from raftnode.client.connections.membership import find_leader
+from raftnode.client.dispatch.discovery import address_of_member
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
 from raftnode.wire.client import MemberStatus, NodeStatus, StatusResult
@@ -86,18 +87,20 @@ def build_view(
     foreign_ids: Mapping[str, str] | None = None,
     waiting: Mapping[str, Waiting] | None = None,
     others: Sequence[NodeStatus] = (),
+    answered_at: Mapping[int, str] | None = None,
 ) -> View:
     """Return the view of the cluster from the answers. There must be at least one.
 
-    `refused` has the addresses where no program listens: a member there is down, even if the leader has just heard from
-    it. At `foreign`, another cluster answers; at `denied`, a node that refuses this client; at `unreached`, not even a
+    `refused` has the addresses where no program listens: a member there is down, unless the leader has checked it.
+    At `foreign`, another cluster answers; at `denied`, a node that refuses this client; at `unreached`, not even a
     machine. `failures` has the reason for each address without a status. The nodes in `heard` run, although they did
     not answer. `now` is the time of the answers; None: they are new. `foreign_ids` has the other clusters' ids.
     `waiting` has the nodes without data. `others` has further answers, which may show a second cluster with this name.
+    `answered_at` has the members that have answered only at another address than their own, by id.
     """
     silent = FailedProbes(refused, foreign or {}, failures or {}, unreached, denied, foreign_ids or {}, waiting or {})
     leader = find_leader(statuses)
-    source = leader or max(statuses, key=lambda s: (s.configuration_index, s.term))
+    source = _source(statuses)
     own = {s.node_id: s for s in statuses}
     commit = max(s.commit_index for s in statuses)
     replaced = replaced_problems(statuses)
@@ -122,6 +125,10 @@ def build_view(
     if alone:
         # All members may be healthy.
         members = tuple(m if m.status else m._replace(state="unreachable", up=False, reason="") for m in members)
+    if answered_at:
+        members = tuple(m._replace(answered_at=answered_at.get(m.id, "")) for m in members)
+    if _is_outside(members):
+        members = tuple(_seen_from_outside(m, statuses, leader, silent) for m in members)
     rejected = {m.id for m in members if m.state == REJECTED}
     welcome = [m for m in source.members if m.id not in rejected | without_data]
     # Leave out wiped and removed nodes: the others refuse them, which says nothing about the network.
@@ -163,6 +170,29 @@ def build_view(
     )
 
 
+def _source(statuses: Sequence[NodeStatus]) -> NodeStatus:
+    """Return the status whose list of members counts."""
+    return find_leader(statuses) or max(statuses, key=lambda s: (s.configuration_index, s.term))
+
+
+def _is_outside(members: Sequence[Member]) -> bool:
+    """Return whether the members' own addresses do not lead to them from here, as behind NAT or a tunnel."""
+    if any(m.up and m.is_closed and m.status is None for m in members):
+        return True
+    return all(m.answered_at for m in members if m.status is not None) and any(m.answered_at for m in members)
+
+
+def _seen_from_outside(
+    member: Member, statuses: Sequence[NodeStatus], leader: NodeStatus | None, silent: FailedProbes
+) -> Member:
+    """Return a member of such a cluster. If it is silent here, only its peers can call it down."""
+    if member.status is not None or member.waiting is not None or member.address in silent.denied:
+        return member
+    if leader is None and member.state == DOWN and not any(member.id in s.cannot_dial for s in statuses):
+        member = member._replace(state="unreachable")
+    return member._replace(is_closed=False, is_unforwarded=member.state == "unreachable")
+
+
 def _waiting_outside(members: Sequence[Member], waiting: Mapping[str, Waiting]) -> dict[str, Waiting]:
     """Return the waiting nodes that are not at a member's address. One process may answer at several addresses."""
     seen = {member.waiting.run for member in members if member.waiting}
@@ -176,6 +206,10 @@ def _waiting_outside(members: Sequence[Member], waiting: Mapping[str, Waiting]) 
 
 def view_of(statuses: Sequence[NodeStatus], answers: Answers[StatusResult], now: float | None = None) -> View:
     """Return the view from the answers and the failures of the silent addresses; `now` is that of `build_view`."""
+    answered_at = {}
+    for member in _source(statuses).members:
+        if (address := address_of_member(answers, member.id, member.address)) != member.address:
+            answered_at[member.id] = address
     return build_view(
         statuses,
         answers.not_listening,
@@ -189,6 +223,7 @@ def view_of(statuses: Sequence[NodeStatus], answers: Answers[StatusResult], now:
         waiting=answers.waiting,
         # `statuses` has one node for each id, but two clusters may use the same ids.
         others=[*(answer.status for answer in answers.answers.values()), *answers.foreign_statuses],
+        answered_at=answered_at,
     )
 
 
@@ -216,7 +251,9 @@ def _member(
         up = not cut_off and state != FULL
     else:
         foreign = listed.address in silent.foreign
-        heard = heard and listed.address not in silent.refused and listed.address not in silent.waiting
+        # A leader that gives a state has just checked the member, so a closed address is closed only from here.
+        is_gone = listed.address in silent.refused and listed.state is None
+        heard = heard and not is_gone and listed.address not in silent.waiting
         state = FOREIGN if foreign else "unreachable" if heard else _fault(listed) or DOWN
         if state == DOWN and listed.address in silent.denied:
             state = "unreachable"

@@ -53,14 +53,13 @@ def verify_members(cluster: Cluster, timeout: float, progress: ProgressReporter)
     view, target = _await_members(cluster, progress)
     view = _with_own_names(view)
     members = sorted(view.members, key=lambda m: m.role != "leader")
-    sides = [Side(m.id, m.name, m.address, unchecked=_why_not_comparable(m, target)) for m in members]
+    sides = [Side(m.id, m.name, m.route, unchecked=_why_not_comparable(m, target)) for m in members]
     # The cluster continued while some members caught up, so compare everything that all of them have now.
     target = min((r for m in members if (r := _reached(m)) >= target), default=target)
     comparison = Comparison(cluster, sides, timeout, progress)
     mismatches = [_mismatches(view, member) for member in members]
     comparison.differences += [m.difference for found in mismatches for m in found if not m.may_be_lag]
     comparison.differences += _wrong_identities(view)
-    comparison.identify()
     comparison.compare_logs(max(m.status.first_log_index for m in members if m.status is not None), target)
     (comparison.compare_machines if view.is_embedded else comparison.compare_keys)()
     for side, found in zip(sides, mismatches, strict=True):
@@ -102,7 +101,7 @@ def _with_own_names(view: View) -> View:
 def _why_awaited(view: View, member: Member, target: int) -> str:
     """Return why to keep waiting for a member; "" if it has caught up or is down."""
     if member.status is None:
-        return f"{member.name} does not answer" if member.up else ""
+        return member.absence if member.up else ""
     return "; ".join(m.difference.text for m in _mismatches(view, member)) or _why_not_comparable(member, target)
 
 
@@ -143,7 +142,7 @@ def _mismatches(view: View, member: Member) -> list[_Mismatch]:
     newest = max(status.configuration_index, leader.configuration_index)
     is_changing = can_catch_up and newest > min(status.commit_index, leader.commit_index)
     if _membership(status) != _membership(leader):
-        look = raftctl("member list -e", member.address)
+        look = raftctl("member list -e", member.route)
         text = f"{name} and {leader.node_name} list different members: see " + look
         found.append(_Mismatch(Difference("configuration", (name,), text), is_changing))
     elif _lacks_configuration(status, leader) or _lacks_configuration(leader, status):

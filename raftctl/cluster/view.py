@@ -10,8 +10,9 @@ from raftctl.cluster.problems import (
 from raftctl.cluster.split import SPLIT
 from raftctl.cluster.waiting import waiting_record
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import NotFound, UsageError
+from raftnode.cli_common.errors import NotFound, Unreachable, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
+from raftnode.client.connections.member_address import MemberAddress, forwarding_advice
 from raftnode.wire.client import Joining, NodeStatus, QuotaStatus
 from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import MemberState
@@ -71,12 +72,30 @@ class Member(NamedTuple):
     """Whether no program listens at its address."""
     waiting: Waiting | None = None
     """The answer of the node without data that waits at its address. The member is then not up."""
+    answered_at: str = ""
+    """Where it has answered, if that is not its `address`: for example, at a forwarded port."""
+    is_unforwarded: bool = False
+    """Whether it may be up, but neither its own address nor an endpoint leads to it from here."""
+
+    @property
+    def route(self) -> MemberAddress:
+        """The address for requests to this member. No other node can answer them."""
+        name = self.name if self.status is None else self.status.node_name
+        return MemberAddress(self.answered_at or self.address, self.id, name, self.address)
+
+    def unreachable(self, why: str) -> Unreachable:
+        """Return the error for a command that needs this member, and has no answer from it."""
+        if self.is_unforwarded:
+            return Unreachable(f"cannot reach {self.name} from here", why, forwarding_advice(self.address))
+        return Unreachable(f"{self.name} does not answer", why, advise("check which nodes are up", "status"))
 
     @property
     def condition(self) -> str:
         """Its state for a sentence. A node may still run if its address is closed or its machine does not answer."""
         if self.waiting is not None:
             return "waiting without data"
+        if self.is_unforwarded:
+            return f"unreachable from here ({forwarding_advice(self.address)})"
         if self.state == DOWN and self.is_closed:
             return "down or listening on another address"
         if self.state == DOWN and self.is_unreached:
@@ -120,7 +139,7 @@ class Member(NamedTuple):
         """Why it has no `status`, in a few words."""
         if self.state == FOREIGN:
             return f"another cluster answers at the address of {self.name}"
-        if self.waiting is not None:
+        if self.waiting is not None or self.is_unforwarded:
             return f"{self.name} is {self.condition}"
         return f"{self.name} does not answer"
 
@@ -237,8 +256,9 @@ class View(NamedTuple):
     @property
     def without_leader(self) -> str:
         """The text for a cluster whose `leader` is None."""
-        if name := self.unreachable_leader:
-            return f"{name} is the leader, but is unreachable"
+        for member in self.members if self.leader is None else ():
+            if member.role == "leader":
+                return f"{member.name} is the leader, but is {member.condition}"
         return "no reachable node is the leader" if may_work_unseen(self.members, self.quorum) else "there is no leader"
 
     def record(self) -> dict[str, Any]:

@@ -19,6 +19,8 @@ from raftctl.output.table import plain_lines
 from raftctl.output.text import escape_text, format_bytes
 from raftnode import __version__
 from raftnode.cli_common.text import printable
+from raftnode.client.connections.member_address import MemberAddress
+from raftnode.client.dispatch.discovery import address_of_member
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import GetStatus, StatusResult
@@ -120,18 +122,17 @@ def _gather(
     Nodes are read in the order in which they answered, so that a slow node gets the time that the others leave.
     """
     listed = {member.id: member.address for member in view.members}
-    answered: dict[int, list[str]] = {}
+    answered: dict[int, str] = {}
     for address, answer in asked.answers.items():
-        answered.setdefault(answer.status.node_id, []).append(address)
+        answered.setdefault(answer.status.node_id, address)
     nodes: list[BundledNode] = []
-    for node_id, addresses in answered.items():
-        # A member's own address may not be reachable from here, for example through a tunnel.
-        own = listed.get(node_id) or addresses[0]
-        where = own if own in addresses else addresses[0]
+    for node_id, first in answered.items():
+        own = listed.get(node_id) or first
+        where = address_of_member(asked, node_id, own)
         status = asked.answers[where].status
         report(f"reading from {status.node_name}")
         node = BundledNode(node_id, status.node_name, own)
-        gatherer.add(node, where, status, len(answered) - len(nodes))
+        gatherer.add(node, MemberAddress(where, node_id, node.name, own), status, len(answered) - len(nodes))
         nodes.append(node)
     return sorted(nodes, key=lambda node: node.id)
 

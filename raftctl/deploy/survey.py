@@ -114,10 +114,10 @@ def _pending_settings(site: Site, facts: Facts) -> dict[str, tuple[str, ...]]:
         if (wanted := site.settings[place.name]) and place.host in facts.reports
     }
     if pending and facts.view:
-        answering = [member.address for member in facts.view.members if member.status]
+        answering = {member.name: member.route for member in facts.view.members if member.status}
         with site.cluster(facts.cluster_id, site.endpoints) as cluster:
-            found, _, _ = ask_details(cluster, answering, cluster.deadline.capped(ROUND_S))
+            found, _, _ = ask_details(cluster, answering.values(), cluster.deadline.capped(ROUND_S))
         for place, keys in pending.items():
-            if place.address in found:
-                keys.update(found[place.address].details.waiting_settings)
+            if report := found.get(answering.get(place.name, "")):
+                keys.update(report.details.waiting_settings)
     return {place.name: tuple(sorted(keys)) for place, keys in pending.items()}

@@ -337,7 +337,7 @@ def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, No
             f"{view.name}, not {pki.cluster}",
             f"name a node of {pki.cluster} with -e",
         )
-    answering = {member.id: member.address for member in view.members if member.status is not None}
+    answering = {member.id: member.route for member in view.members if member.status is not None}
     described, _, _ = ask_details(cluster, answering.values(), cluster.deadline.capped(ROUND_S))
     details = {member: described[address].details for member, address in answering.items() if address in described}
     directories, tls_dirs = known_directories(details), known_tls_directories(details)

@@ -51,13 +51,13 @@ def gather(
     view = view_of(statuses, asked, cluster.now)
     answered_at = _time_of_answer(view, begun, cluster.now)
     members = {m.id for m in view.members}
-    places = {a.status.node_name: address for address, a in asked.answers.items() if a.status.node_id in members}
+    places = {m.status.node_name: m.route for m in view.members if m.status is not None}
+    removed = {a: answer.status for a, answer in asked.answers.items() if answer.status.node_id not in members}
     # Ask for the details first, because they show why nodes are slow, and slow nodes may leave no time for the rest.
-    found, silent, denial = ask_details(cluster, asked.answers, cluster.deadline.capped(DETAILS_S))
+    found, silent, denial = ask_details(cluster, [*places.values(), *removed], cluster.deadline.capped(DETAILS_S))
     nodes = {name: found[address] for name, address in places.items() if address in found}
     streams = _ask_events(cluster, places)
     refused = _refused_as_removed(chain.from_iterable(streams), rfc3339(cluster.now - REFUSED_S))
-    removed = {a: answer.status for a, answer in asked.answers.items() if answer.status.node_id not in members}
     late = dict(_ask_removed(cluster, refused, removed))
     removed |= late
     found |= ask_details(cluster, late, cluster.deadline.capped(REMOVED_S))[0]
@@ -175,7 +175,8 @@ def _ask_events(cluster: Cluster, places: Mapping[str, str]) -> list[list[EventR
         for address, answer in found.answers.items():
             events[address] += answer.events
         # A page also ends where events are missing, so only an unchanged cursor is the end.
-        cursors = {a: answer.cursor for a, answer in found.answers.items() if answer.cursor != cursors[a]}
+        ends = {address: answer.cursor for address, answer in found.answers.items()}
+        cursors = {route: ends[route] for route, cursor in cursors.items() if ends.get(route, cursor) != cursor}
     return list(events.values())
 
 

@@ -218,13 +218,9 @@ class EventStream:
         """
         view = view or fetch_view(self._cluster, ROUND_S)
         members = view.members if self._node is None else [find_one_member(view, self._node)]
-        self._sources = {m.address: m for m in members if m.status is not None}
+        self._sources = {m.route: m for m in members if m.status is not None}
         if not self._sources:
-            raise Unreachable(
-                f"{members[0].name} does not answer",
-                members[0].reason or "its events are read from the node itself",
-                advise("check which nodes are up", "status"),
-            )
+            raise members[0].unreachable(members[0].reason or "its events are read from the node itself")
         for member in members:
             if member.status is None and member.id not in self._silent:
                 self._say(f"{member.absence}: its events are missing until it answers")
@@ -259,11 +255,11 @@ class EventStream:
             found, late = self._ask_page(waiting)
             for failed in found.failed.values():
                 raise command_error(failed_error(failed))
-            more = {address: waiting[address] for address in found.answers if self._take(waiting[address], found)}
+            more = {route: m for route, m in waiting.items() if route in found.answers and self._take(m, found)}
             is_any_read = is_any_read or len(more) < len(found.answers)
             for address in found.failures.keys() - late:
                 self._lose(address, found.failures[address], is_last=not is_any_read)
-            slow |= {address: waiting[address] for address in late}
+            slow |= {route: member for route, member in waiting.items() if route in late}
             waiting = more
         # Ask for this last, because a node of 0.1.0 hangs up.
         self._compare_clocks()
@@ -328,10 +324,7 @@ class EventStream:
 
     def _take(self, source: Member, found: Answers[EventsResult]) -> bool:
         """Store a node's events. Return whether it may have more."""
-        answer, node = found.answers[source.address], source.id
-        if not answer.cursor.startswith(f"{node}:"):
-            # Another node has taken its place since: see `find_members()`.
-            return False
+        answer, node = found.answers[source.route], source.id
         position = parse_cursor(answer.cursor)[node]
         if node not in self._read:
             self._since[node] = self.new_nodes_since

@@ -208,14 +208,16 @@ class MemberSource(LogSource):
     """A member's log. Without `only`, other members may give parts of it."""
 
     def __init__(self, ctx: CommandContext, cluster: Cluster, view: View, member: Member, *, only: bool = True) -> None:
-        self.log = MemberLog(ctx, cluster, member.address if only else "")
+        self.log = MemberLog(ctx, cluster, member.route if only else "")
         self._cluster = cluster
         self._ctx = ctx
         self._first_member = member
-        self._by_address = {} if only else {m.address: m for m in view.members}
+        self._by_address: dict[str, Member] = {} if only else {m.route: m for m in view.members}
         if not only:
-            cluster.start_at(member.address)
+            cluster.start_at(str(member.route))
         self.cluster_id = view.cluster_id
+        if member.is_unforwarded:
+            raise member.unreachable("its log is read from the node itself")
         if member.status is None:
             # The member may still answer. If not, this raises the reason.
             self.first_index, self.last_index = self.log.extent(min(SILENT_S, ctx.timeout))
@@ -230,6 +232,15 @@ class MemberSource(LogSource):
     @property
     def _member(self) -> Member:
         return self._by_address.get(self._cluster.node, self._first_member)
+
+    def find_again(self) -> None:
+        """Continue with the member that has this name now, because a node that joins again gets a new id."""
+        if not self.log.address:
+            return
+        self._cluster.deadline = Deadline(self._ctx.timeout)
+        for member in fetch_view(self._cluster, ROUND_S).members:
+            if member.name == self.node and member.status is not None:
+                self._first_member, self.log.address = member, member.route
 
     def read(self, first: int, last: int) -> Iterator[LogEntryView]:
         return self.log.read(first, last)
@@ -262,7 +273,7 @@ class MemberLog:
     def __init__(self, ctx: CommandContext, cluster: Cluster, address: str) -> None:
         self._ctx = ctx
         self._cluster = cluster
-        self._address = address
+        self.address = address
         self._report = reading_reporter()
         self.requests = 0
 
@@ -272,7 +283,7 @@ class MemberLog:
         request = GetLog(0, first, last, wait_ms, level=FEATURE_LEVEL, summaries=False, may_pause=True)
         while True:
             self._cluster.deadline = Deadline((timeout or self._ctx.timeout) + wait_ms / 1000)
-            result = self._cluster.call_any(request, self._address)
+            result = self._cluster.call_any(request, self.address)
             if not result.is_indexing:
                 break
             self._report(f"the node is indexing its archive for entry {first}")
@@ -296,7 +307,7 @@ class MemberLog:
             indexes = [view.entry.index for view in entries]
             if not indexes or indexes != list(range(first, first + len(indexes))):
                 raise InternalError(
-                    f"{self._address or 'a node'} did not return the entries from {first} on",
+                    f"{self.address or 'a node'} did not return the entries from {first} on",
                     f"it reported that it has the entries up to {last}",
                     "repeat the command, or ask another member with --node",
                 )
@@ -305,7 +316,7 @@ class MemberLog:
 
     def snapshots(self) -> list[SnapshotInfo]:
         self._cluster.deadline = Deadline(self._ctx.timeout)
-        return self._cluster.call_any(ListSnapshots(0), self._address).snapshots
+        return self._cluster.call_any(ListSnapshots(0), self.address).snapshots
 
 
 class DirectorySource(LogSource):

@@ -51,7 +51,7 @@ def checked(
                 progress.at(piece.offset + len(piece.data))
             reader.finish()
         except Malformed as error:
-            file, advice = f"{snapshot.file} at {member.address}", "save from another member with --from"
+            file, advice = f"{snapshot.file} at {member.route}", "save from another member with --from"
             damage = damaged(file, error.offset, error.reason, advice, is_newer_format=error.is_newer_format)
             raise SnapshotUnavailable(f"the snapshot of {member.name} is damaged", damage) from error
     found = reader.head and (reader.head.index, reader.head.term)
@@ -96,7 +96,7 @@ def read_pieces(
             raise SnapshotUnavailable(f"{member.name} has replaced its snapshot", changed)
         if piece.offset != offset or not piece.data or zlib.crc32(piece.data) != piece.checksum:
             bad = InternalError(
-                f"{member.address} sent an invalid snapshot chunk",
+                f"{member.route} sent an invalid snapshot chunk",
                 f"at byte {offset} of {snapshot.file}",
                 "repeat the command, or save from another member with --from",
             )

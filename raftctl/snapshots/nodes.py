@@ -57,11 +57,11 @@ def every_answer(chosen: list[Member], found: Answers[T]) -> dict[str, T]:
 
 def missing_answer(member: Member, found: Answers[Any]) -> CommandError | None:
     """Return the error for a member that failed or did not answer; None if it did."""
-    failure = found.failures.get(member.address)
+    failure = found.failures.get(member.route)
     if failure is not None:
-        return Unreachable(f"{member.name} does not answer", str(failure), advise("check which nodes are up", "status"))
-    if member.address in found.failed:
-        return command_error(failed_error(found.failed[member.address]))
+        return member.unreachable(str(failure))
+    if member.route in found.failed:
+        return command_error(failed_error(found.failed[member.route]))
     return None
 
 
@@ -146,12 +146,12 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
     """
     wait_limit: Deadline | None = None
     while True:
-        found, silent = ask_watched(cluster, [member.address], request)
-        if member.address in found.answers:
-            return found.answers[member.address]
-        failed = found.failed.get(member.address)
+        found, silent = ask_watched(cluster, [member.route], request)
+        if member.route in found.answers:
+            return found.answers[member.route]
+        failed = found.failed.get(member.route)
         if failed is None:
-            failure = found.failures[member.address]
+            failure = found.failures[member.route]
             if isinstance(failure, ConnectionDenied):
                 # The copies of access.toml may differ.
                 raise SnapshotUnavailable(f"{member.name} rejects this client", command_error(denied_error(failure)))
@@ -172,11 +172,8 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
         if wait_limit is None:
             wait_limit = cluster.deadline.capped(max(resume_s - (SILENT_S if silent else 0.0), 0.0))
         if not wait_limit.pause():
-            raise MemberLost(
-                f"{member.name} does not answer",
-                why,
-                advise("check which nodes are up", "status") + "; repeating the command is safe",
-            )
+            lost = member.unreachable(why)
+            raise MemberLost(lost.what, why, lost.next_step + "; repeating the command is safe")
 
 
 def snapshot_from_any_member(

@@ -71,7 +71,7 @@ def _from_log(ctx: CommandContext, key: bytes, revisions: list[int]) -> dict[int
             if not may_read_log(cluster.call_any, named=cluster.uses_tls):
                 return found
             log = MemberLog(ctx, cluster, "")
-            cluster.start_at(cluster.leader_status(ctx.timeout).address)
+            cluster.start_at_leader(ctx.timeout)
             first, last = log.extent()
             for _, near in groupby((each for each in revisions if first <= each <= last), lambda each: each // NEAR):
                 wanted = set(near)

@@ -234,7 +234,7 @@ def tail(
         ranges = _last_ranges(ctx, member, chosen, from_, count)
         if follow:
             ranges.append((max(from_ or 0, member.last_index + 1), WHOLE_MAX))
-        ask = Reconnector(ctx, cluster).ask if follow else _ask_once
+        ask = Reconnector(ctx, cluster, member.find_again).ask if follow else _ask_once
         _show(ctx, member, chosen, _pages(member.log, ranges, ask, follow=follow))
 
 

@@ -351,7 +351,7 @@ def _refused_files(cluster: Cluster, member: Member) -> tuple[tuple[str, ...], l
         return (), []
     if member.status.reload_failures:
         return tuple(member.status.reload_failures), []
-    reports, failures, _ = ask_details(cluster, [member.address], cluster.deadline.capped(ROUND_S))
+    reports, failures, _ = ask_details(cluster, [member.route], cluster.deadline.capped(ROUND_S))
     unchecked = f"warning: the settings of {member.name} were not checked: "
     found = []
     for report in reports.values():
@@ -379,7 +379,7 @@ def _check_can_lead(member: Member, leader: NodeStatus) -> None:
 
 def _check_room(cluster: Cluster, member: Member) -> None:
     """Raise RefusedError if a member's disk is full. It may look down to the leader if it cannot store the term."""
-    asked = cluster.ask([member.address], GetStatus(0), cluster.deadline.capped(ROUND_S))
+    asked = cluster.ask([member.route], GetStatus(0), cluster.deadline.capped(ROUND_S))
     if any(answer.status.storage_state == FULL for answer in asked.answers.values()):
         raise RefusedError(
             f"the disk of {member.name} is full",

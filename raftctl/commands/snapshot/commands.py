@@ -59,17 +59,15 @@ def list_snapshots(
     with ctx.cluster() as cluster:
         view = fetch_view(cluster, ROUND_S)
         chosen = choose(view, node, all_=not node)
-        asked = cluster.ask([m.address for m in chosen], ListSnapshots(0), cluster.deadline)
+        asked = cluster.ask([m.route for m in chosen], ListSnapshots(0), cluster.deadline)
         reasons = {m.id: m.absence for m in view.members if m not in chosen}
         if not node and not cluster.is_recorded and asked.answers:
             # A member may have stopped since it gave its status.
-            reasons |= {m.id: m.absence for m in chosen if m.address in asked.failures}
-            reasons |= {
-                m.id: f"{m.name}: {asked.failed[m.address].message}" for m in chosen if m.address in asked.failed
-            }
+            reasons |= {m.id: m.absence for m in chosen if m.route in asked.failures}
+            reasons |= {m.id: f"{m.name}: {asked.failed[m.route].message}" for m in chosen if m.route in asked.failed}
             chosen = [m for m in chosen if m.id not in reasons]
         found = every_answer(chosen, asked)
-    snapshots = [snapshot_record(m.name, s) for m in chosen for s in found[m.address].snapshots]
+    snapshots = [snapshot_record(m.name, s) for m in chosen for s in found[m.route].snapshots]
     for member in view.members:
         if not node and member.id in reasons:
             ctx.note(f"{reasons[member.id]}: its snapshots are not listed")
@@ -188,10 +186,10 @@ def _take(
     Raises that error if there is no answer.
     """
     with reported(f"taking a snapshot on {', '.join(m.name for m in chosen)}"):
-        found, _ = ask_watched(cluster, [m.address for m in chosen], TriggerSnapshot(0))
+        found, _ = ask_watched(cluster, [m.route for m in chosen], TriggerSnapshot(0))
     errors: list[CommandError] = []
     for member in chosen:
-        failure = found.failures.get(member.address)
+        failure = found.failures.get(member.route)
         if failure is not None and failure.sent:
             errors.append(_unknown(member, str(failure), raftctl("snapshot list --node", member.name)))
         elif (error := missing_answer(member, found)) is not None:
@@ -199,9 +197,7 @@ def _take(
         else:
             try:
                 with reported(f"{member.name} is taking a snapshot"):
-                    found.answers[member.address] = retake_if_stale(
-                        cluster, member, barrier, found.answers[member.address]
-                    )
+                    found.answers[member.route] = retake_if_stale(cluster, member, barrier, found.answers[member.route])
             except MemberLost as lost:
                 errors.append(_unknown(member, lost.why, raftctl("snapshot list --node", member.name)))
             except SnapshotUnavailable as cause:
@@ -210,7 +206,7 @@ def _take(
     errors.sort(key=lambda error: not isinstance(error, UnknownOutcomeError))
     if errors:
         errors[0].details = [f"{error.what}: {error.why}" for error in errors[1:]]
-    taken = [(m, found.answers[m.address]) for m in chosen if m.address in found.answers]
+    taken = [(m, found.answers[m.route]) for m in chosen if m.route in found.answers]
     if not taken:
         raise errors[0]
     return taken, errors[0] if errors else None
@@ -222,11 +218,7 @@ def _would_trigger(ctx: CommandContext, chosen: list[Member]) -> None:
     for member in chosen:
         status = member.status
         if status is None:
-            raise Unreachable(
-                f"{member.name} does not answer",
-                f"it is {member.condition}",
-                advise("check which nodes are up", "status"),
-            )
+            raise member.unreachable(f"it is {member.condition}")
         found.append((member.name, status.applied_index, status.applied_index > status.snapshot_index))
     names = [name for name, _, changes in found if changes]
     would = f"would take a snapshot on: {', '.join(map(escape_text, names)) or 'no member'}"

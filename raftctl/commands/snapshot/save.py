@@ -400,7 +400,7 @@ def _confirm(ctx: CommandContext, cluster: Cluster, member: Member, snapshot: Sn
     """Tell the node that its snapshot was saved, by reading at its end: the node then records the backup."""
     cluster.deadline = Deadline(min(ctx.timeout, CONFIRM_S))
     try:
-        cluster.call_any(ReadSnapshot(0, snapshot.index, snapshot.term, snapshot.size_bytes, 1), member.address)
+        cluster.call_any(ReadSnapshot(0, snapshot.index, snapshot.term, snapshot.size_bytes, 1), member.route)
     except CommandError as error:
         ctx.note(f"the backup is intact, but {member.name} may not have recorded the event snapshot.saved: {error.why}")
 

@@ -8,5 +8,6 @@ sockets.py            socket options, and the reasons why sockets fail
 failure_detector.py   decides when a silent node has failed
 long_poll.py          requests that wait at their node
 guard.py              admits only the nodes of one cluster; membership.py has its members
+member_address.py     an address that admits only one member
 tls.py                the client's credentials, and the nodes that it accepts
 """

@@ -14,6 +14,7 @@ from raftnode.client.connections.dialer import WELCOME_S, Dialer
 from raftnode.client.connections.failure_detector import FailureDetector
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.member_address import is_expected
 from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.connections.sockets import RECEIVE_BYTES, host_and_port, os_reason, send_promptly
 from raftnode.client.deadline import Deadline
@@ -34,7 +35,8 @@ class Connection:
     """
 
     def __init__(self, address: str, guard: ClusterGuard) -> None:
-        self.address = address
+        # After its Welcome, the connection may serve requests that are not for one member.
+        self.address = str(address)
         self.socket: socket.socket | None = None
         self._protocol = ClientProtocol(guard, address)
         self._detector = FailureDetector(self._protocol)
@@ -49,6 +51,11 @@ class Connection:
     def is_welcomed(self) -> bool:
         """Whether the node has sent its Welcome."""
         return self._protocol.welcome is not None
+
+    def serves(self, address: str) -> bool:
+        """Return whether the node that has sent its Welcome is the one that `address` expects, if it expects one."""
+        welcome = self._protocol.welcome
+        return welcome is not None and is_expected(address, welcome.node_id)
 
     @property
     def in_flight(self) -> int:
@@ -303,7 +310,7 @@ class ConnectionPool:
             except IndexError:
                 # Another thread took the last one.
                 return None
-            if time.monotonic() - kept_at < UNCHECKED_REUSE_S or connection.is_idle():
+            if (time.monotonic() - kept_at < UNCHECKED_REUSE_S or connection.is_idle()) and connection.serves(address):
                 return connection
             connection.close()
         return None

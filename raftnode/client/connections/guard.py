@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from raftnode import __version__
+from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.connections.membership import Membership
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed, UnknownProtocol
 from raftnode.client.stats import ClientStats, log_warning
@@ -104,7 +105,7 @@ class ClusterGuard:
         return Hello(PROTOCOL_VERSION, self.cluster_id, token="" if self.trust is None else self.trust.token)
 
     def admit(self, address: str, body: bytes) -> Welcome:
-        """Return a node's Welcome. Raises FrameError; ConnectionFailed if it refuses or is of another cluster."""
+        """Return a node's Welcome. Raises FrameError; ConnectionFailed if it refuses or is not the expected node."""
         answer = decode_hello_answer(body)
         if isinstance(answer, Rejected):
             if answer.code == REJECT_CLUSTER and self.cluster_id:
@@ -125,6 +126,8 @@ class ClusterGuard:
         if not self.cluster_id:
             self._welcomed_ids.append(answer.cluster_id)
         self.check(address, answer)
+        if isinstance(address, MemberAddress) and answer.node_id != address.node_id:
+            raise address.other_node(f"{answer.node_name or 'a node'} (id {answer.node_id})")
         self.stats.connected(address, answer.node_id)
         return answer
 

@@ -51,7 +51,7 @@ LARGE_BYTES: Final = 8 * 1024
 
 
 class ClientProtocol:
-    """One connection's requests in flight. `address` is only for the text of errors."""
+    """One connection's requests in flight. `address` is for the guard, and for the text of errors."""
 
     def __init__(self, guard: ClusterGuard, address: str) -> None:
         self.address = address

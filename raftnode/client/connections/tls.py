@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
 from raftnode.client.stats import log_warning
 from raftnode.wire.client import MemberStatus
@@ -87,7 +88,7 @@ class TlsConfig:
             self._members = {m.address: m.name for m in members if m.address and m.name}
 
     def check(self, address: str, certificate: Certificate) -> None:
-        """Raise ConnectionDenied or TlsError unless this is the certificate of a node that may be at `address`."""
+        """Raise ConnectionFailed or TlsError unless this is the certificate of a node that may be at `address`."""
         owner = certificate.identity
         expected = self._members.get(address, owner.name)
         reason, is_foreign = "", False
@@ -99,6 +100,8 @@ class TlsConfig:
             reason = f"its certificate is for {owner.name}, but member {expected} has the address"
         if reason:
             raise ConnectionDenied(address, reason, REJECT_TLS_NAME, owner=owner.name, foreign=is_foreign)
+        if isinstance(address, MemberAddress) and owner.name != address.name:
+            raise address.other_node(f"a node with the certificate of {owner.name}")
         now = time.time()
         try:
             certificate.check_dates(now, EXPIRY_GRACE_S)

@@ -381,6 +381,15 @@ class KnownNodes:
         return NoLeader(deadline.seconds, last_error, [a.status for a in found.answers.values()], found.failures)
 
 
+def address_of_member(found: StatusAnswers, node_id: int, listed: str) -> str:
+    """Return where to ask a member: where it has answered, if possible at `listed`, the address that its peers use.
+
+    A member that has not answered gets `listed`.
+    """
+    answered = [address for address, answer in found.answers.items() if answer.status.node_id == node_id]
+    return listed if listed in answered or not answered else answered[0]
+
+
 def confirmed_leader(found: StatusAnswers) -> str:
     """Return the address of the leader, if it has answered itself; "": none."""
     leader = find_leader([answer.status for answer in found.answers.values()])

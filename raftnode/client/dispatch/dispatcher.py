@@ -112,6 +112,11 @@ class Dispatcher:
         """The endpoints for another client of this cluster: the given ones, and the members added since."""
         return list(dict.fromkeys([*self._nodes.endpoints, *self.network.guard.membership.added]))
 
+    @property
+    def leader(self) -> str:
+        """The address at which the last known leader is asked; "": unknown."""
+        return self._leader
+
     async def survey(self, deadline: Deadline, *, probe: bool = False) -> StatusAnswers:
         """Ask known members, and the members that they name, for their status. Raises as `KnownNodes.survey` does."""
         return self._note_leader(await self._nodes.survey(deadline, probe=probe))
