@@ -14,7 +14,7 @@ from raftnode.client.dispatch.blocking import BlockingNetwork, pause, run
 from raftnode.client.dispatch.dispatcher import Dispatcher, WriteOutcome
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ClientError, NoNodeAnswers
-from raftnode.wire.client import GetStatus, NodeStatus, Request, StatusResult
+from raftnode.wire.client import GetStatus, MemberState, NodeStatus, Request, StatusResult
 
 if TYPE_CHECKING:
     from raftnode.client.connections.tls import TlsConfig
@@ -131,8 +131,12 @@ class Cluster:
         if not statuses:
             silence = NoNodeAnswers(found.failures)
             raise command_error(silence) from silence
-        if probe and not self.is_recorded and not any(status.role == "leader" for status in statuses.values()):
-            self._look_for_leader(found, began, deadline)
+        if probe and not self.is_recorded:
+            leaders = [status for status in statuses.values() if status.role == "leader"]
+            if not leaders:
+                self._look_for_leader(found, began, deadline)
+            for leader in leaders:
+                found.heard |= _heard_within(leader, time.monotonic() - began) - statuses.keys()
         return [statuses[i] for i in sorted(statuses)], found
 
     def _look_for_leader(self, found: Answers[StatusResult], began: float, deadline: Deadline) -> None:
@@ -206,6 +210,16 @@ class Cluster:
     def write(self, command: bytes) -> WriteOutcome:
         """Have the state machine apply `command` exactly once."""
         return _run(self._dispatcher.write(command, self.deadline))
+
+
+def _heard_within(leader: NodeStatus, seconds: float) -> set[int]:
+    """Return the ids of the members that the leader has found up, and has heard from in the last `seconds`."""
+    heard = set()
+    for member in leader.members:
+        contact_ms = member.last_contact_ms
+        if member.state == MemberState.UP and contact_ms is not None and 0 <= contact_ms < seconds * 1000:
+            heard.add(member.id)
+    return heard
 
 
 def _run(coroutine: Coroutine[Any, Any, T], address: str = "") -> T:

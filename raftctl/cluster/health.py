@@ -91,16 +91,18 @@ def build_view(
 ) -> View:
     """Return the view of the cluster from the answers. There must be at least one.
 
-    `refused` has the addresses where no program listens: a member there is down, unless the leader has checked it.
+    `refused` has the addresses where no program listens: a member there is down, unless it is in `heard`.
     At `foreign`, another cluster answers; at `denied`, a node that refuses this client; at `unreached`, not even a
     machine. `failures` has the reason for each address without a status. The nodes in `heard` run, although they did
     not answer. `now` is the time of the answers; None: they are new. `foreign_ids` has the other clusters' ids.
     `waiting` has the nodes without data. `others` has further answers, which may show a second cluster with this name.
     `answered_at` has the members that have answered only at another address than their own, by id.
     """
+    source = _source(statuses)
+    closed_here = {m.address for m in source.members if m.id in heard and m.address in refused}
+    refused = set(refused) - closed_here
     silent = FailedProbes(refused, foreign or {}, failures or {}, unreached, denied, foreign_ids or {}, waiting or {})
     leader = find_leader(statuses)
-    source = _source(statuses)
     own = {s.node_id: s for s in statuses}
     commit = max(s.commit_index for s in statuses)
     replaced = replaced_problems(statuses)
@@ -127,7 +129,7 @@ def build_view(
         members = tuple(m if m.status else m._replace(state="unreachable", up=False, reason="") for m in members)
     if answered_at:
         members = tuple(m._replace(answered_at=answered_at.get(m.id, "")) for m in members)
-    if _is_outside(members):
+    if closed_here or _are_forwarded(members):
         members = tuple(_seen_from_outside(m, statuses, leader, silent) for m in members)
     rejected = {m.id for m in members if m.state == REJECTED}
     welcome = [m for m in source.members if m.id not in rejected | without_data]
@@ -175,17 +177,16 @@ def _source(statuses: Sequence[NodeStatus]) -> NodeStatus:
     return find_leader(statuses) or max(statuses, key=lambda s: (s.configuration_index, s.term))
 
 
-def _is_outside(members: Sequence[Member]) -> bool:
-    """Return whether the members' own addresses do not lead to them from here, as behind NAT or a tunnel."""
-    if any(m.up and m.is_closed and m.status is None for m in members):
-        return True
-    return all(m.answered_at for m in members if m.status is not None) and any(m.answered_at for m in members)
+def _are_forwarded(members: Sequence[Member]) -> bool:
+    """Return whether members have answered, but none at its own address."""
+    answering = [m for m in members if m.status is not None]
+    return bool(answering) and all(m.answered_at for m in answering)
 
 
 def _seen_from_outside(
     member: Member, statuses: Sequence[NodeStatus], leader: NodeStatus | None, silent: FailedProbes
 ) -> Member:
-    """Return a member of such a cluster. If it is silent here, only its peers can call it down."""
+    """Return a member as seen from behind NAT or a tunnel. If it is silent here, only its peers can call it down."""
     if member.status is not None or member.waiting is not None or member.address in silent.denied:
         return member
     if leader is None and member.state == DOWN and not any(member.id in s.cannot_dial for s in statuses):
@@ -251,9 +252,7 @@ def _member(
         up = not cut_off and state != FULL
     else:
         foreign = listed.address in silent.foreign
-        # A leader that gives a state has just checked the member, so a closed address is closed only from here.
-        is_gone = listed.address in silent.refused and listed.state is None
-        heard = heard and not is_gone and listed.address not in silent.waiting
+        heard = heard and listed.address not in silent.refused and listed.address not in silent.waiting
         state = FOREIGN if foreign else "unreachable" if heard else _fault(listed) or DOWN
         if state == DOWN and listed.address in silent.denied:
             state = "unreachable"
