@@ -25,9 +25,11 @@ from raftnode.cli_common.errors import (
 )
 from raftnode.cli_common.text import name_list
 from raftnode.client import errors as client
+from raftnode.client.connections.member_address import forwarding_advice
+from raftnode.client.dispatch.discovery import unforwarded_leader_fact
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
-from raftnode.wire.client import ErrorCode, NodeStatus
+from raftnode.wire.client import ErrorCode, MemberStatus, NodeStatus
 from raftnode.wire.codes import Refusal
 
 CHECK_EFFECT: Final = "check whether it took effect before trying again"
@@ -76,6 +78,12 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
                 "no node answers",
                 error.reason,
                 advise("check that the nodes are running and that the addresses are correct", "config explain"),
+            )
+        case client.NoLeader(unforwarded_leader=MemberStatus() as leader):
+            return NoLeaderError(
+                unforwarded_leader_fact(leader),
+                f"the other members hear from it at {leader.address}, but it did not answer there or at an endpoint",
+                forwarding_advice(leader.address),
             )
         case client.NoLeader():
             return _no_leader(error)

@@ -27,7 +27,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Self, TypeVar
 
 from raftnode.wire import legacy
-from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, NodeStatus
+from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, MemberStatus, NodeStatus
 from raftnode.wire.codes import refusal_of
 from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, REJECT_TLS_REQUIRED, Waiting
 from raftnode.wire.kv import KeyValue
@@ -161,12 +161,22 @@ class NoLeader(NotDone):
     """Nodes answered, but no leader accepted the request within `seconds`.
 
     `said` is the last error message of a node ("": none). `statuses` and `failures` show the last known state of
-    the nodes. `statuses` is empty if all nodes have stopped since they answered.
+    the nodes. `statuses` is empty if all nodes have stopped since they answered. `unforwarded_leader` is the leader
+    if it runs, but this client reaches the cluster through forwarded ports, of which none leads to it.
     """
 
+    # The pickles of earlier releases lack it.
+    unforwarded_leader: MemberStatus | None = None
+
     def __init__(
-        self, seconds: float, said: str, statuses: Sequence[NodeStatus], failures: Mapping[str, ConnectionFailed]
+        self,
+        seconds: float,
+        said: str,
+        statuses: Sequence[NodeStatus],
+        failures: Mapping[str, ConnectionFailed],
+        unforwarded_leader: MemberStatus | None = None,
     ) -> None:
+        self.unforwarded_leader = unforwarded_leader
         self.seconds = seconds
         self.said = said
         self.statuses = list(statuses)

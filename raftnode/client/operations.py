@@ -302,7 +302,7 @@ class Operations:
         """
         deadline = self._store.deadline(timeout)
         with self._store.stats:
-            found = await self._store.dispatcher.survey(deadline, probe=True)
+            found = await self._store.dispatcher.statuses(deadline)
             if not found.answers:
                 raise NoNodeAnswers(found.failures)
         statuses = {a.status.node_id: a.status for a in found.answers.values()}

@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.member_address import forwarding_advice
 from raftnode.client.connections.membership import find_leader
 from raftnode.client.deadline import TRY_S_MIN, Deadline
 from raftnode.client.dispatch.fanout import HEAD_START_S, Answers, Round
@@ -29,7 +30,7 @@ from raftnode.client.errors import (
     denied_error,
 )
 from raftnode.wire.address import same_address
-from raftnode.wire.client import STATUS_PROBE_S, GetStatus, NodeStatus, Request, StatusResult
+from raftnode.wire.client import STATUS_PROBE_S, GetStatus, MemberStatus, NodeStatus, Request, StatusResult
 
 T = TypeVar("T")
 StatusAnswers = Answers[StatusResult]
@@ -54,6 +55,9 @@ CONNECT_ROUND_TRIPS: Final = 5
 
 SKIP_S: Final = (5.0, 60.0)
 """How long `ask_others()` skips a silent address: if a node has answered there before, and if none has."""
+
+LEADER_HEARD_MS: Final = 500
+"""A leader that does not answer this client still runs if a follower has heard from it within this time."""
 
 NEVER_MS: Final = -1
 """The `last_contact_ms` of a member that the leader has not heard from."""
@@ -114,6 +118,10 @@ class KnownNodes:
         """How long the last status request to a single node took."""
         self._reached: set[str] = set()
         """The known addresses where a node has answered."""
+        self.forwarded: set[str] = set()
+        """The addresses of the members that last answered only elsewhere: for example, at a forwarded port."""
+        self._unforwarded_leader: MemberStatus | None = None
+        """The leader, if the last search showed that it runs, and that no endpoint leads to it."""
         self._skipped: dict[str, Deadline] = {}
         """The silent addresses, each with the time at which `ask_others()` tries it again."""
         self._has_answered = False
@@ -211,6 +219,26 @@ class KnownNodes:
             failures |= {address: failure for address, failure in self._failures.items() if failure.waiting}
         self._failures = {a: f for a, f in failures.items() if a in known and a not in found.answers}
         self._note_reached(found.answers)
+        self._note_forwarded(found)
+
+    def _note_forwarded(self, found: StatusAnswers) -> None:
+        forwarded = set(self.forwarded)
+        for status in (answer.status for answer in found.answers.values()):
+            if address_of_member(found, status.node_id, status.address) == status.address:
+                forwarded.discard(status.address)
+            else:
+                forwarded.add(status.address)
+        self.forwarded = forwarded.intersection(self._network.guard.membership.addresses)
+
+    def all_answered(self, found: StatusAnswers) -> bool:
+        """Return whether every member has answered somewhere, and every endpoint has answered or failed.
+
+        The members' own addresses then add nothing, and behind forwarded ports they may drop all packets.
+        """
+        statuses = [answer.status for answer in found.answers.values()]
+        members = {member.id for status in statuses for member in status.members}
+        answered = {status.node_id for status in statuses}
+        return bool(members) and members <= answered and all(map(found.is_settled, self.endpoints))
 
     async def _ask(
         self,
@@ -229,7 +257,7 @@ class KnownNodes:
         limit = deadline.capped(left - min(UNPROBED_SURVEY_S, left / 4)) if probe else deadline
         round_ = _SurveyRound(self._network.guard, self._known, limit, enough=is_enough, head_start=head_start)
         found = await self._network.ask_all(round_, GetStatus(0, probe))
-        if probe and not _suffices(found) and not self._is_unclear(found):
+        if probe and not _suffices(found) and not is_enough(found):
             await self._ask_again(found, deadline)
         return found
 
@@ -329,7 +357,7 @@ class KnownNodes:
 
         def enough(answers: StatusAnswers) -> bool:
             if not found(answers):
-                return False
+                return self.all_answered(answers)
             if self._verify_deadline is None:
                 self._verify_deadline = Deadline(min(DIAL_S, deadline.remaining() / 4))
             return self._verify_deadline.passed or self.endpoints_verified(
@@ -345,6 +373,34 @@ class KnownNodes:
         if not self._has_answered and hopeless and all(hopeless):
             raise NoNodeAnswers(answers.failures)
         return answers
+
+    async def look_for_leader(self, deadline: Deadline, *, quick: bool) -> StatusAnswers | None:
+        """Ask the nodes once, and return their answers if they show where to try the leader. See `look_for()`."""
+
+        def is_clear(found: StatusAnswers) -> bool:
+            failure = found.failures.get(reported_leader(found))
+            return confirmed_leader(found) != "" or isinstance(failure, ConnectionDenied)
+
+        has_time = deadline.remaining() >= TRY_S_MIN
+        found = await self.look_for(deadline, is_clear, quick=quick)
+        if has_time or not deadline.passed:
+            self._unforwarded_leader = self._find_unforwarded_leader(found)
+        reported = reported_leader(found)
+        # A leader that has answered only at a forwarded port will not answer at its own address now.
+        return found if is_clear(found) or (reported and reported not in self.forwarded) else None
+
+    def _find_unforwarded_leader(self, found: StatusAnswers) -> MemberStatus | None:
+        """Return the leader if its followers hear from it, but this client reaches only them, at other addresses."""
+        address = reported_leader(found)
+        if not self.forwarded or address in self._reached:
+            return None
+        statuses = [answer.status for answer in found.answers.values()]
+        for status in statuses:
+            is_heard = status.leader_contact_ms is not None and status.leader_contact_ms <= LEADER_HEARD_MS
+            has_answered = any(other.node_id == status.leader_id for other in statuses)
+            if status.leader_address == address and is_heard and not has_answered:
+                return next((member for member in status.members if member.id == status.leader_id), None)
+        return None
 
     def endpoints_verified(
         self, found: StatusAnswers, unreached_deadline: Deadline | None = None, *, by_leader: bool = False
@@ -373,12 +429,21 @@ class KnownNodes:
             return NoNodeAnswers({a: ConnectionFailed(a, "no answer") for a in self._known} | self._failures)
         if not self._explain_s:
             now = last_error or reason if self._statuses else "no node answers any more"
-            return NoLeader(deadline.seconds, now, list(self._statuses.values()), self._failures)
+            leader = self._unforwarded_leader if self._statuses else None
+            if leader is not None:
+                now = f"{unforwarded_leader_fact(leader)}; {forwarding_advice(leader.address)}"
+            return NoLeader(deadline.seconds, now, list(self._statuses.values()), self._failures, leader)
         found = await self.survey(Deadline(self._explain_s))
         await self._ask_foreign_ids(found, deadline)
         if not found.answers:
             return NoNodeAnswers(found.failures)
-        return NoLeader(deadline.seconds, last_error, [a.status for a in found.answers.values()], found.failures)
+        statuses = [answer.status for answer in found.answers.values()]
+        return NoLeader(deadline.seconds, last_error, statuses, found.failures, self._find_unforwarded_leader(found))
+
+
+def unforwarded_leader_fact(leader: MemberStatus) -> str:
+    """Return the text for a leader that runs, but to which no endpoint leads."""
+    return f"{leader.name} is the leader, but cannot be reached from here"
 
 
 def address_of_member(found: StatusAnswers, node_id: int, listed: str) -> str:

@@ -121,6 +121,10 @@ class Dispatcher:
         """Ask known members, and the members that they name, for their status. Raises as `KnownNodes.survey` does."""
         return self._note_leader(await self._nodes.survey(deadline, probe=probe))
 
+    async def statuses(self, deadline: Deadline) -> StatusAnswers:
+        """Return a `survey()` with a probe, as soon as every member has answered at any address."""
+        return self._note_leader(await self._nodes.survey(deadline, enough=self._nodes.all_answered, probe=True))
+
     def _note_leader(self, found: StatusAnswers) -> StatusAnswers:
         """Remember the leader if it answered, and no silent endpoint may belong to another cluster."""
         leader = confirmed_leader(found)
@@ -217,7 +221,9 @@ class Dispatcher:
                 elif answer.code is ErrorCode.NOT_LEADER:
                     self._lose_leader(address)
                     if answer.leader_address:
-                        self._leader = answer.leader_address
+                        # Behind forwarded ports, that address is only for the members. A search finds the port.
+                        if not self._nodes.forwarded:
+                            self._leader = answer.leader_address
                         redirects += 1
                         if redirects <= QUICK_REDIRECTS and not deadline.passed:
                             continue
@@ -257,15 +263,11 @@ class Dispatcher:
         If several callers need the leader at the same time, only one of them asks.
         """
 
-        def is_clear(found: StatusAnswers) -> bool:
-            failure = found.failures.get(reported_leader(found))
-            return confirmed_leader(found) != "" or isinstance(failure, ConnectionDenied)
-
         async def search() -> StatusAnswers | None:
             is_first, backoff = quick, Backoff()
             while True:
-                found = await self._nodes.look_for(deadline, is_clear, quick=is_first)
-                if confirmed_leader(found) or reported_leader(found):
+                found = await self._nodes.look_for_leader(deadline, quick=is_first)
+                if found is not None:
                     return found
                 is_first = False
                 if not await self._sleep(backoff, deadline):

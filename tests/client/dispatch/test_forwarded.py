@@ -1,0 +1,131 @@
+"""Nodes that answer only at forwarded ports. The addresses in their list of members never answer this client."""
+
+import asyncio
+import contextlib
+import pickle
+import socket
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from raftctl.cluster.connection import Cluster
+from raftnode.cli_common.errors import NoLeaderError
+from raftnode.client import AsyncClient, Client, NoLeader
+from raftnode.client.connections.dialer import DIAL_S
+from raftnode.client.deadline import Deadline
+from raftnode.wire import client as wire
+from tests.support.fake_node import FakeCluster
+
+Call = Callable[..., Any]
+
+
+@pytest.fixture(autouse=True)
+def silent_addresses(nodes: FakeCluster) -> Iterator[None]:
+    """Give the members addresses at which a connection hangs."""
+    with contextlib.ExitStack() as stack:
+        ports = [stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for _ in nodes.members]
+        nodes.members = [replace(m, address=f"127.0.0.1:{port}") for m, port in zip(nodes.members, ports, strict=True)]
+        yield
+
+
+@pytest.fixture(params=[Client, AsyncClient])
+def connect(request: pytest.FixtureRequest) -> Iterator[Callable[[str], Call]]:
+    """Give a function that makes a client of either kind, as a function that calls its methods by name."""
+    with asyncio.Runner() as runner, contextlib.ExitStack() as stack:
+
+        def connect(endpoints: str) -> Call:
+            client = request.param(endpoints)
+
+            def call(method: str, *arguments: Any) -> Any:
+                result = getattr(client, method)(*arguments)
+                return runner.run(result) if asyncio.iscoroutine(result) else result
+
+            stack.callback(call, "close")
+            return call
+
+        yield connect
+
+
+@contextlib.contextmanager
+def waiting_for(silent_addresses: int) -> Iterator[None]:
+    began = time.monotonic()
+    yield
+    assert (time.monotonic() - began) // DIAL_S == silent_addresses
+
+
+def test_a_redirect_leads_to_the_port_of_the_new_leader(nodes: FakeCluster, connect: Callable[[str], Call]) -> None:
+    call = connect(nodes.endpoints)
+    with waiting_for(0):
+        for nodes.leader in (2, 3, 1):
+            call("put", "key", "value")
+
+
+def test_a_redirect_to_a_port_of_another_member_is_not_followed_in_a_circle(
+    nodes: FakeCluster, connect: Callable[[str], Call]
+) -> None:
+    """The nodes run on the loopback of another machine, and the tunnels use the same ports in another order."""
+    nodes.members = [replace(m, address=nodes.nodes[(m.id + 1) % 3 + 1].address) for m in nodes.members]
+    call = connect(nodes.endpoints)
+    for nodes.leader in (1, 2, 3):
+        call("put", "key", "value")
+
+
+def test_a_search_ends_when_every_member_has_answered(nodes: FakeCluster, connect: Callable[[str], Call]) -> None:
+    def elect(node: int, request: Any) -> None:
+        if nodes.count(wire.GetStatus) > len(nodes.members):
+            nodes.leader = 2
+
+    nodes.leader, nodes.interfere = 0, elect
+    with waiting_for(0):
+        connect(nodes.endpoints)("put", "key", "value")
+
+
+def test_the_status_is_complete_when_every_member_has_answered(
+    nodes: FakeCluster, connect: Callable[[str], Call]
+) -> None:
+    with waiting_for(0):
+        assert [status.node_id for status in connect(nodes.endpoints)("status")] == [1, 2, 3]
+
+
+def test_the_address_of_a_dead_leader_is_tried_only_during_the_search(
+    nodes: FakeCluster, connect: Callable[[str], Call]
+) -> None:
+    call = connect(nodes.endpoints)
+    call("put", "key", "value")
+    nodes.stop(1)
+    election = Deadline(DIAL_S / 2)
+
+    def elect(node: int, request: Any) -> None:
+        nodes.leader = 2 if election.passed else 1
+
+    nodes.interfere = elect
+    with waiting_for(1):
+        call("put", "key", "value")
+
+
+def test_the_error_names_the_leaders_address_to_forward(nodes: FakeCluster, connect: Callable[[str], Call]) -> None:
+    with pytest.raises(NoLeader) as failed:
+        connect(nodes.nodes[2].address)("put", "key", "value")
+    for error in (failed.value, pickle.loads(pickle.dumps(failed.value))):
+        assert "n1 is the leader, but cannot be reached from here" in str(error)
+        assert f"forward a port to {nodes.members[0].address}" in str(error)
+
+
+def test_the_error_of_a_command_names_the_leaders_address_to_forward(nodes: FakeCluster) -> None:
+    with Cluster([nodes.nodes[2].address], Deadline(2.0)) as cluster, pytest.raises(NoLeaderError) as failed:
+        cluster.write(b"")
+    assert failed.value.what == "n1 is the leader, but cannot be reached from here"
+    assert f"forward a port to {nodes.members[0].address}" in failed.value.next_step
+
+
+def test_no_port_is_missing_for_a_leader_that_its_followers_do_not_hear(
+    nodes: FakeCluster, connect: Callable[[str], Call], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plain = nodes.status
+    monkeypatch.setattr(nodes, "status", lambda node: replace(plain(node), leader_contact_ms=3000))
+    with pytest.raises(NoLeader) as failed:
+        connect(nodes.nodes[2].address)("put", "key", "value")
+    assert "forward" not in str(failed.value)
