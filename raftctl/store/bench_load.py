@@ -20,6 +20,7 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, Unreachable
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientError, NotAllowed, failed_error
 from raftnode.wire.client import Answer, Consistency, ErrorCode, Failed, OpenSession, Read, Request, Write
@@ -89,6 +90,8 @@ class Nodes:
         self._addresses = list(addresses)
         self._everywhere = everywhere
         self._leader = self._addresses[0]
+        self._routes: dict[str, str] = {each.listed: each for each in addresses if isinstance(each, MemberAddress)}
+        """Where to ask each member, by the address that a redirect names."""
 
     def choose(self, turn: int) -> Connection:
         """Return a new connection, not started yet. `turn` is its number, plus the number of nodes that it has left."""
@@ -99,7 +102,7 @@ class Nodes:
     def leave(self, address: str, leader: str = "") -> None:
         """Remember that a node does not lead, and which leader it named."""
         if leader:
-            self._leader = leader
+            self._leader = self._routes.get(leader, leader)
         elif address == self._leader:
             at = self._addresses.index(address) if address in self._addresses else -1
             self._leader = self._addresses[(at + 1) % len(self._addresses)]

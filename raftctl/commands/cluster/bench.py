@@ -28,6 +28,7 @@ from raftctl.store.requests import CONSISTENCY, read
 from raftnode.cli_common.errors import CommandError, NotAllowedError
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.member_address import MemberAddress
 from raftnode.wire.counted import counted
 from raftnode.wire.kv import VALUE_BYTES_MAX, List, ListResult
 
@@ -104,9 +105,10 @@ def bench(
     load = Load(
         op, consistency, connections, depth, seconds, keys, b"x" * value_bytes, processes=min(processes, connections)
     )
-    others = [member.address for member in view.members if member.up and member.address != view.leader.address]
+    leader_id = view.leader.node_id
+    reached = sorted((member for member in view.members if member.status), key=lambda member: member.id != leader_id)
     guard = ClusterGuard(view.cluster_id, trust=ctx.trust)
-    nodes = Nodes([view.leader.address, *others], guard, everywhere=op == "get" and consistency == "local")
+    nodes = Nodes([member.route for member in reached], guard, everywhere=op == "get" and consistency == "local")
     settled = removed = False
 
     def left() -> tuple[str, str, str]:
@@ -159,7 +161,9 @@ def _remove_keys(ctx: CommandContext, guard: ClusterGuard, keys: int, *, settled
         with ctx.cluster() as cluster:
             while True:
                 # Another node may lead now.
-                each_key(delete_each, keys, Nodes([cluster.leader_status(ctx.timeout).address], guard))
+                leader = cluster.leader_status(ctx.timeout)
+                route = MemberAddress(cluster.dispatcher().leader, leader.node_id, leader.node_name, leader.address)
+                each_key(delete_each, keys, Nodes([route], guard))
                 if settled or not read(cluster, List(PREFIX, limit=1), ListResult, "linearizable")[0].items:
                     return
     except NotAllowedError:

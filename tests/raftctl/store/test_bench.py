@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from raftctl.store import bench_load as load
 from raftctl.store.bench_figures import Figures, histogram_lines
@@ -16,6 +17,7 @@ from raftnode.wire.kv import ListResult, decode_result
 from raftnode.wire.kv import encode as encode_query
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import HANG_UP, FakeCluster, Reply
+from tests.support.processes import free_ports
 from tests.support.terminal import Terminal
 
 BENCH = "cluster bench --connections 2 --depth 3 --value-bytes 8 --seconds 0.2"
@@ -54,7 +56,8 @@ def test_bench_measures_and_leaves_nothing_behind(cluster: FakeCluster, cli: Cli
     assert cluster.count(wire.Read) == (record["operations"] if op == "get" else 0)
 
 
-def test_the_leader_may_change(cluster: FakeCluster, cli: Cli) -> None:
+@pytest.mark.parametrize("is_forwarded", [False, True])
+def test_the_leader_may_change(cluster: FakeCluster, cli: Cli, is_forwarded: bool) -> None:
     """The load goes on at the new one, whether the old one says so or is gone; what was lost is counted by kind."""
 
     def move(_node: int, request: Any) -> Reply | None:
@@ -65,6 +68,9 @@ def test_the_leader_may_change(cluster: FakeCluster, cli: Cli) -> None:
             return HANG_UP
         return None
 
+    if is_forwarded:
+        closed = (f"127.0.0.1:{port}" for port in free_ports(len(cluster.members)))
+        cluster.members = [replace(member, address=next(closed)) for member in cluster.members]
     cluster.leader = 1
     cluster.interfere = move
     record = cli("cluster bench --connections 1 --depth 2 --seconds 1 -o json").json
