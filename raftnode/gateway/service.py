@@ -42,6 +42,8 @@ class Service:
         self.options = options
         self.store: Store
         self._connect, self._node, self._url, self._log = connect, node, url, log
+        self._member_address = node
+        """The node's address in the list of members. It differs from `node` behind a forwarded port."""
         self.outage = Outage()
         self._is_healthy = True
         self._was_denied = False
@@ -57,6 +59,7 @@ class Service:
             status = (await client.call(GetStatus(0), timeout=TIMEOUT_S)).status
             if status.cluster_id == unless:
                 return False
+            self._member_address = status.address or self._node
             self.store = await Store.open(client, status, self._member(status, status.node_id), self._url, self.options)
             cleanup.pop_all()
         return True
@@ -142,7 +145,7 @@ class Service:
                 self._log("warn", "gateway.reloaded", cluster_id=new.status.cluster_id, revision=new.watches.latest)
 
     def _member(self, status: NodeStatus, default: int) -> int:
-        return next((each.id for each in status.members if each.address == self._node), default)
+        return next((each.id for each in status.members if each.address == self._member_address), default)
 
     async def _check_health(self) -> None:
         """Tell an outage of the cluster from a fault of this gateway, which must not end a stream for good."""

@@ -21,6 +21,7 @@ from raftnode.wire.leases import LEASE_LEVEL
 from tests.gateway.services import Gateways, Service, error_of, keys, put, until, with_gateways
 from tests.support.fake_node import FakeCluster, FakeNode
 from tests.support.paths import ROOT
+from tests.support.processes import free_ports
 
 
 @with_gateways
@@ -85,11 +86,20 @@ async def test_a_gateway_restores_its_url_after_another_has_replaced_it(
     assert (await service.member_list(ANONYMOUS, MemberListRequest())).members[0].clientURLs == ["http://g1"]
 
 
+@pytest.mark.parametrize("is_forwarded", [False, True])
 @with_gateways
-async def test_a_gateway_follows_its_node_to_a_new_id(gateways: Gateways, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_gateway_follows_its_node_to_a_new_id(
+    gateways: Gateways, monkeypatch: pytest.MonkeyPatch, is_forwarded: bool
+) -> None:
     """A node that has lost its disk joins again with the same address."""
     monkeypatch.setattr(service_module, "CHECK_S", 0.02)
-    service, members = await gateways.start(3), gateways.cluster.members
+    members, plain = gateways.cluster.members, gateways.cluster.status
+    if is_forwarded:
+        members[2] = replace(members[2], address=f"127.0.0.1:{free_ports(1)[0]}")
+    monkeypatch.setattr(
+        gateways.cluster, "status", lambda node: replace(plain(node), address=members[node - 1].address)
+    )
+    service = await gateways.start(3)
     members[2] = replace(members[2], id=4)
     await until(lambda: "gateway.reloaded" in gateways.events)
     found = await service.member_list(ANONYMOUS, MemberListRequest())
