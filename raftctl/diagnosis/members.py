@@ -238,11 +238,9 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     if word in _EVIDENCE:
         evidence += _EVIDENCE[word](facts, member)
     evidence += _local_process(facts, member, word)
-    severity = _severity(facts, member, word)
     if main.code == "leader.unreachable":
-        severity = Severity.WARNING
         evidence.append(f"no member reports that problem; if {name} has another address from here, add that to -e")
-    finding = Finding(severity, main.code, name, text, evidence=tuple(evidence))
+    finding = Finding(_severity(facts, member, word), main.code, name, text, evidence=tuple(evidence))
     return finding.with_step(_way_out(facts, member, word))
 
 
