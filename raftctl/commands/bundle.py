@@ -65,6 +65,9 @@ def create(
         found = {answer.status.node_id: answer.status for answer in asked.answers.values()}
         statuses = [found[node_id] for node_id in sorted(found)]
         view = view_of(statuses, asked, created)
+        for member in view.members:
+            if member.is_unforwarded:
+                ctx.note(member.absence)
         if dry_run:
             names = [status.node_name for status in statuses]
             _emit(ctx, file, {}, names, _silent(view, asked, []))

@@ -5,6 +5,7 @@ from typing import Any
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
+from raftctl.cluster.health import view_of
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text
 from raftnode import __version__
@@ -41,17 +42,19 @@ def _nodes(ctx: CommandContext) -> list[dict[str, Any]]:
         return []
     try:
         with ctx.cluster() as cluster:
-            statuses, _ = cluster.statuses(probe=False)
+            statuses, asked = cluster.statuses(probe=False)
     except CommandError as error:
         ctx.note(f"the nodes' versions are not known: {error.what}: {error.why}")
         if advice := ctx.context_advice(error):
             ctx.note(advice)
         return []
+    unforwarded = {member.id: member.absence for member in view_of(statuses, asked).members if member.is_unforwarded}
     members = max(statuses, key=lambda status: (status.configuration_index, status.term)).members
     # A removed node may still run. A node that has just joined has no list of members yet.
     statuses = [s for s in statuses if not members or s.node_id in {member.id for member in members}]
     answered = {status.node_id for status in statuses}
     for member in members:
         if member.id not in answered:
-            ctx.note(f"{escape_text(member.name or str(member.id))} does not answer: its version is not known")
+            absence = unforwarded.get(member.id, f"{member.name or member.id} does not answer")
+            ctx.note(f"{escape_text(absence)}: its version is not known")
     return [{"name": status.node_name, "id": status.node_id, "version": status.version} for status in statuses]

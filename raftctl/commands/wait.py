@@ -172,6 +172,8 @@ def _health_differs(view: View, wanted: str) -> str:
 
 def _why_unknown(view: View) -> str:
     """Return why it is not known which members are up. The first node of a new cluster says what it waits for."""
+    if any(member.role == "leader" and member.is_unforwarded for member in view.members):
+        return f"{view.without_leader}, so it is not known which members are up"
     return view.reasons[0] if view.is_new else UNKNOWN_UP
 
 

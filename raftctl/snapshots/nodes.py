@@ -47,7 +47,8 @@ def choose(view: View, node: tuple[str, ...], *, all_: bool) -> list[Member]:
 
 def every_answer(chosen: list[Member], found: Answers[T]) -> dict[str, T]:
     """Return the answers of these members. Raises CommandError for one that failed or did not answer."""
-    if found.failures and not found.answers and not found.failed:
+    is_silent = bool(found.failures) and not found.answers and not found.failed
+    if is_silent and not any(member.is_unforwarded for member in chosen):
         raise command_error(NoNodeAnswers(found.failures))
     for member in chosen:
         if (error := missing_answer(member, found)) is not None:

@@ -48,6 +48,9 @@ def info(ctx: CommandContext, *, data_dir: Annotated[str | None, DATA_DIR] = Non
         return
     with ctx.cluster() as cluster:
         view = fetch_view(cluster)
+    for member in view.members:
+        if member.is_unforwarded:
+            ctx.note(member.absence)
     logs = [{"node": m.name, "id": m.id, "state": m.state} | _log_state(m) for m in view.members]
     ctx.output.emit(
         list_report("log.info", {"logs": logs}, "logs", "log.state", INFO_COLUMNS + PAST_COLUMNS, name="node")

@@ -50,6 +50,7 @@ from raftnode.cli_common.errors import (
     Unreachable,
     UsageError,
 )
+from raftnode.client.connections.member_address import forwarding_advice
 from raftnode.client.deadline import Deadline
 from raftnode.storage.snapshot_file import BlockReader
 from raftnode.wire.client import (
@@ -348,7 +349,7 @@ def _from_any_member(
     try:
         return member, fetch(member)
     except MemberLost as error:
-        error.next_step = other
+        error.next_step = f"{forwarding_advice(member.address)}; or " + other if member.is_unforwarded else other
         raise
     except SnapshotUnavailable as cause:
         is_full = cause.error.code == "E_NO_SPACE"

@@ -68,6 +68,9 @@ def status(
         view, now = fetch_view(cluster), cluster.now
     present = present_access(ctx.authority)
     ctx.output.emit(nodes_report(view, present))
+    for member in view.members:
+        if member.is_unforwarded:
+            ctx.note(member.absence)
     statuses = [member.status for member in view.members if member.status is not None]
     for problem in (*certificate_problems(statuses, now), *reload_problems(statuses)):
         ctx.note(problem.text)
