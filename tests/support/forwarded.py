@@ -23,6 +23,7 @@ from unittest import mock
 from raftnode.client.connections.guard import load_tls_config
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
+from raftnode.testing.nodes import start_module
 from raftnode.testing.proxy import Proxy
 from raftnode.wire.client import GetStatus, NodeStatus
 from tests.support.certificates import authority
@@ -106,6 +107,36 @@ class ForwardedCluster(ProcessCluster):
         self._do(forwarder.start())
         self._forwarders.append(forwarder)
         return forwarder
+
+    def disconnect(self, forwarder: Forwarder) -> None:
+        """Break the open connections of a port, which stays open."""
+        self._do(forwarder.stop())
+        self._do(forwarder.start(forwarder.port))
+
+    def join(self, name: str, *options: str) -> None:
+        """Make the cluster take in a new node from the inside, and forward a port to it."""
+        if self.credentials is not None:
+            authority().issue(self.data_dir(name) / "tls", f"raft://test/node/{name}")
+        super().join(name, *options)
+        self.forwarded[name] = self.forward(name).address
+
+    def rejoin(self, name: str) -> None:
+        """Give a node an empty disk, and start it with the boot line. It becomes a member with a new id."""
+        self.kill(name)
+        directory = self.data_dir(name)
+        lost = directory.rename(directory.with_name(f"lost-{name}"))
+        directory.mkdir(0o700)
+        for kept in ("node.toml", "tls"):
+            if (lost / kept).exists():
+                (lost / kept).rename(directory / kept)
+        line = "raftnode", "run", "--cluster-file", str(self.cluster_file), "--name", name, "--rejoin"
+        self._processes[name] = start_module(*line, log=self.log_file(name))
+
+    def forget(self, name: str) -> None:
+        """Kill a node that was removed, and leave it out of `ports()`."""
+        self.kill(name)
+        self.names.remove(name)
+        del self.addresses[name], self.forwarded[name]
 
     def statuses(self) -> dict[str, NodeStatus]:
         """Return the status of every node that answers at its forwarded port."""
