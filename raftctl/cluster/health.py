@@ -34,6 +34,7 @@ from raftctl.cluster.view import (
 from raftctl.cluster.waiting import forming_problems, joining_problems, waiting_member_problem
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise
+from raftnode.client.connections.member_address import forwarding_advice
 from raftnode.client.connections.membership import find_leader
 from raftnode.client.dispatch.discovery import address_of_member
 from raftnode.client.dispatch.fanout import Answers
@@ -135,7 +136,7 @@ def build_view(
     welcome = [m for m in source.members if m.id not in rejected | without_data]
     # Leave out wiped and removed nodes: the others refuse them, which says nothing about the network.
     reporting = [s for s in statuses if s.node_id in {m.id for m in welcome}]
-    connections = list(connection_problems(welcome, reporting, silent.failures, leads))
+    connections = list(connection_problems(welcome, reporting, _with_forwarding(members, silent.failures), leads))
     voters = [m for m in members if m.kind == "voter"]
     up = sum(m.up for m in voters)
     quorum = len(voters) // 2 + 1
@@ -192,6 +193,15 @@ def _seen_from_outside(
     if leader is None and member.state == DOWN and not any(member.id in s.cannot_dial for s in statuses):
         member = member._replace(state="unreachable")
     return member._replace(is_closed=False, is_unforwarded=member.state == "unreachable")
+
+
+def _with_forwarding(members: Sequence[Member], failures: Mapping[str, str]) -> dict[str, str]:
+    """Return the reason for each silent address, with the advice for a member that lacks a forwarded port."""
+    reasons = dict(failures)
+    for member in members:
+        if member.is_unforwarded and member.address in reasons:
+            reasons[member.address] += f" ({forwarding_advice(member.address)})"
+    return reasons
 
 
 def _waiting_outside(members: Sequence[Member], waiting: Mapping[str, Waiting]) -> dict[str, Waiting]:
