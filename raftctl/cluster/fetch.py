@@ -142,7 +142,7 @@ def view_when_led(cluster: Cluster) -> View:
     Raises Unreachable if no node answers at the start, or in the end.
     """
     wait_limit = cluster.deadline.capped(LEADER_S)
-    view = fetch_view(cluster, ROUND_S)
+    view = fetch_view(cluster, ROUND_S, at_least=EXPLAIN_S)
     silence: Unreachable | None = None
     while view.leader is None and wait_limit.pause(POLL_S):
         try:
