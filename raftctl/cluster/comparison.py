@@ -441,8 +441,11 @@ class Comparison:
             waiting.setdefault(side.address, []).append(side)
         answers: dict[str, T | Failed] = {}
         wait_limit = Deadline(self._timeout)
+        reasons: dict[str, str] = {}
         while waiting:
             found = self._cluster.ask(list(waiting), request, wait_limit)
+            # A try that the deadline has cut short says less than the try before it.
+            reasons = found.reasons | reasons if wait_limit.passed else found.reasons
             if found.not_allowed is not None:
                 raise command_error(failed_error(found.not_allowed))
             lasting = {a: failed for a, failed in found.failed.items() if not failed.code.is_temporary}
@@ -450,9 +453,8 @@ class Comparison:
                 answers |= dict.fromkeys((s.name for s in waiting.pop(address)), answer)
             if waiting and not wait_limit.pause():
                 for address, silent in waiting.items():
-                    failure = found.failures.get(address)
                     for side in silent:
-                        side.unchecked = failure.reason if failure else f"it was busy for {self._timeout:g} s"
+                        side.unchecked = reasons.get(address, f"it was busy for {self._timeout:g} s")
                 break
         return answers
 
