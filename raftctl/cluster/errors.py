@@ -81,7 +81,7 @@ def explain(error: client.ClientError, address: str = "") -> CommandError:
             )
         case client.NoLeader(unforwarded_leader=MemberStatus() as leader):
             return NoLeaderError(
-                unforwarded_leader_fact(leader),
+                unforwarded_leader_fact(leader.name),
                 f"the other members hear from it at {leader.address}, but it did not answer there or at an endpoint",
                 forwarding_advice(leader.address),
             )

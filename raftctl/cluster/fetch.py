@@ -10,8 +10,9 @@ from raftctl.cluster.health import build_view, view_of
 from raftctl.cluster.view import Member, View
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NoLeaderError, Unreachable
+from raftnode.client.connections.member_address import forwarding_advice
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.discovery import PROBED_SURVEY_S
+from raftnode.client.dispatch.discovery import PROBED_SURVEY_S, unforwarded_leader_fact
 from raftnode.client.dispatch.dispatcher import EXPLAIN_S
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import failed_error
@@ -159,6 +160,10 @@ def view_with_leader(cluster: Cluster) -> View:
     """Return the whole cluster, with its leader. Raises NoLeaderError if none leads within LEADER_S or the deadline."""
     waited = f"within {min(LEADER_S, cluster.deadline.remaining()):.3g} s"
     view = view_when_led(cluster)
+    for member in view.members:
+        if member.role == "leader" and member.is_unforwarded and member.up:
+            fact = unforwarded_leader_fact(member.name)
+            raise NoLeaderError(fact, "the other members hear from it", forwarding_advice(member.address))
     if view.leader is None:
         raise NoLeaderError(
             f"{view.without_leader} {waited}" if view.unreachable_leader else f"no leader {waited}",

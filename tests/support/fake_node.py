@@ -572,3 +572,15 @@ class FakeCluster:
         if changed:
             kept.insert(0, wire.SnapshotInfo(index, self.term, 4096, "2026-11-23T03:10:12.677Z", f"{index}.snap", [1]))
         return wire.SnapshotTaken(0, changed, kept[0])
+
+
+def report_as_unreached(cluster: FakeCluster, address: str) -> None:
+    """Make the other nodes report that they cannot connect to a member while it has this address."""
+
+    def answer(node: int, request: object) -> wire.StatusResult | None:
+        if not isinstance(request, wire.GetStatus):
+            return None
+        lost = {m.id: "connection refused" for m in cluster.members if m.address == address and m.id != node}
+        return wire.StatusResult(0, msgspec.structs.replace(cluster.status(node), cannot_dial=lost))
+
+    cluster.interfere = answer

@@ -143,9 +143,9 @@ def update(
         elif reach is Reach.NO:
             next_step = listen_step(moved)
             ctx.note(*listen_lines(moved))
-            if changed:
-                back = ctx.command_line(address=found.address)
-                ctx.note("but first check the address; if it is mistyped, use the correct one, or revert it: " + back)
+        if changed and reach is not Reach.YES:
+            back = ctx.command_line(address=found.address)
+            ctx.note("but first check the address; if it is mistyped, use the correct one, or revert it: " + back)
     change.emit(
         changed,
         f"the address of {found.name} is {address}",

@@ -431,7 +431,7 @@ class KnownNodes:
             now = last_error or reason if self._statuses else "no node answers any more"
             leader = self._unforwarded_leader if self._statuses else None
             if leader is not None:
-                now = f"{unforwarded_leader_fact(leader)}; {forwarding_advice(leader.address)}"
+                now = f"{unforwarded_leader_fact(leader.name)}; {forwarding_advice(leader.address)}"
             return NoLeader(deadline.seconds, now, list(self._statuses.values()), self._failures, leader)
         found = await self.survey(Deadline(self._explain_s))
         await self._ask_foreign_ids(found, deadline)
@@ -441,9 +441,9 @@ class KnownNodes:
         return NoLeader(deadline.seconds, last_error, statuses, found.failures, self._find_unforwarded_leader(found))
 
 
-def unforwarded_leader_fact(leader: MemberStatus) -> str:
+def unforwarded_leader_fact(name: str) -> str:
     """Return the text for a leader that runs, but to which no endpoint leads."""
-    return f"{leader.name} is the leader, but cannot be reached from here"
+    return f"{name} is the leader, but cannot be reached from here"
 
 
 def address_of_member(found: StatusAnswers, node_id: int, listed: str) -> str:

@@ -9,7 +9,7 @@ from raftnode.wire import client as wire
 from raftnode.wire.details import NodeDetails
 from tests.raftctl.conftest import Cli
 from tests.raftctl.scripted import damage_n3
-from tests.support.fake_node import FakeCluster, Reply
+from tests.support.fake_node import FakeCluster, Reply, report_as_unreached
 
 
 def test_can_stop_answers_by_exit_code(cluster: FakeCluster, cli: Cli) -> None:
@@ -110,6 +110,7 @@ def test_a_drain_ends_when_another_node_leads(cluster: FakeCluster, cli: Cli) ->
 def test_update_changes_an_address_once(cluster: FakeCluster, cli: Cli) -> None:
     """It asks who answers there: nobody, or the member itself."""
     old, new = cluster.members[2].address, "127.0.0.1:9"
+    report_as_unreached(cluster, new)
     assert f"from {old} to {new}" in cli(f"member update n3 --dry-run --address {new}").err
     got = cli(f"member update n3 -o json --address {new}").json
     assert got["next"].startswith("check the address; "), "it may have a typo"

@@ -16,10 +16,10 @@ from raftctl.members.plan import Action, plan_steps
 from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.text import printable
 from raftnode.config.cluster_file import KINDS, ClusterNode, render
-from raftnode.wire.client import ChangeMembers, GetStatus, MemberState, MemberStatus, StatusResult
+from raftnode.wire.client import ChangeMembers, MemberState, MemberStatus
 from raftnode.wire.tolerance import Tolerance
 from tests.raftctl.conftest import Cli
-from tests.support.fake_node import CLUSTER_ID, FakeCluster, make_status
+from tests.support.fake_node import CLUSTER_ID, FakeCluster, make_status, report_as_unreached
 
 NAMES: Final = ("n1", "n2", "n3", "n4", "n5")
 ADDRESSES: Final = tuple(f"h:{port}" for port in range(1, 7))
@@ -268,18 +268,6 @@ def test_apply_does_not_give_up_tolerance_on_the_way(demo: Demo, cli: Cli) -> No
     assert "stops here" in cli(f"cluster plan {option}").out
 
 
-def report_as_unreached(demo: Demo, address: str) -> None:
-    """Make the other nodes report that they cannot connect to a member while it has this address."""
-
-    def answer(node: int, request: object) -> StatusResult | None:
-        if not isinstance(request, GetStatus):
-            return None
-        lost = {m.id: "connection refused" for m in demo.nodes.members if m.address == address and m.id != node}
-        return StatusResult(0, msgspec.structs.replace(demo.nodes.status(node), cannot_dial=lost))
-
-    demo.nodes.interfere = answer
-
-
 def test_members_move_to_addresses_that_only_this_machine_cannot_reach(demo: Demo, cli: Cli) -> None:
     """The leader hears from them, as behind NAT."""
     for name, address in (("n2", "127.0.0.1:1"), ("n3", "127.0.0.1:2")):
@@ -293,7 +281,7 @@ def test_members_move_to_addresses_that_only_this_machine_cannot_reach(demo: Dem
 def test_the_members_decide_whether_a_new_address_works(demo: Demo, cli: Cli, name: str, is_reached: bool) -> None:
     """A node behind NAT would not start with its outer address in `listen`."""
     if not is_reached:
-        report_as_unreached(demo, "127.0.0.1:1")
+        report_as_unreached(demo.nodes, "127.0.0.1:1")
     got = cli(f"member update {name} --address 127.0.0.1:1 -o json -e {demo.all['n1'].address}")
     assert (got.json["answers"], "listen" in got.json["next"]) == (is_reached, not is_reached)
 
@@ -310,7 +298,7 @@ def test_addresses_are_changed_one_at_a_time(demo: Demo, cli: Cli) -> None:
         demo.all[name] = msgspec.structs.replace(demo.all[name], address=address)
     option = demo.write(n1="voter", n2="voter", n3="voter")
     assert cli(f"cluster plan {option} -o name").out == "move n2 to 127.0.0.1:1\nmove n3 to 127.0.0.1:2\n"
-    report_as_unreached(demo, "127.0.0.1:1")
+    report_as_unreached(demo.nodes, "127.0.0.1:1")
     for _ in range(2):
         got = cli(f"cluster apply {option}")
         assert (got.code, demo.changes) == (7, ["update 2"])
