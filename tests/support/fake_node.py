@@ -126,6 +126,10 @@ class FakeNode:
         """Answer every new connection with this from now on."""
         self._welcome = rejected
 
+    def become(self, node_id: int) -> None:
+        """Welcome every new connection as another member, as a node does that has taken this one's address."""
+        self._welcome = msgspec.structs.replace(self._welcome, node_id=node_id)
+
     def wait_for_data(self, name: str, reason: str = "", advice: str = "", *, is_cause_known: bool = False) -> None:
         """Answer every new connection as a node of the cluster demo that has no data."""
         waiting = Waiting(name, "demo", f"run-{name}", "", reason=reason, advice=advice, is_cause_known=is_cause_known)

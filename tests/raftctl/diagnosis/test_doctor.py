@@ -756,7 +756,8 @@ def test_a_leader_that_a_member_reaches_keeps_its_address(unable: tuple[int, ...
     process = NodeProcess("/d 1", 1, CLUSTER_ID, "10.0.0.1:1", 42, False, listen="10.0.0.7:1")
     view = build_view(statuses, {"10.0.0.1:1"}, failures={"10.0.0.1:1": "connection refused"})
     (found,) = diagnose(replace(healthy(), view=view, processes={"n1": process}), HEALTH)
-    assert (found.severity == "critical", "member update" in found.next) == (bool(unable), False)
+    assert "member update" not in found.next
+    assert any("add that to -e" in line for line in found.evidence) == (not unable)
 
 
 def test_the_end_of_a_tunnel_is_not_a_new_address() -> None:

@@ -655,6 +655,7 @@ def test_events_tail_goes_on_through_members_that_change(cluster: FakeCluster, c
                 # n5 replaces n2 at its address, and n3 is back.
                 away.clear()
                 own_of[2] = 5
+                cluster.nodes[2].become(5)
                 first, place, last = cluster.members
                 cluster.members = [first, last, msgspec.structs.replace(place, id=5, name="n5")]
                 cluster.events += [event(5, 3), event(3, 4)]
