@@ -14,6 +14,7 @@ from typing import Final
 from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
 from raftnode.client.stats import log_warning
+from raftnode.wire.address import is_loopback, same_address
 from raftnode.wire.client import MemberStatus
 from raftnode.wire.counted import counted
 from raftnode.wire.files import expand_home
@@ -29,7 +30,8 @@ class TlsConfig:
     """A client's credentials, and the nodes that it accepts. All of its connections share one `TlsConfig`.
 
     The client accepts any node of the cluster that its own certificate names. A client with a token has no certificate:
-    the first node that proves itself decides. At the address of a known member, only that member is accepted.
+    the first node that proves itself decides. At the address of a known member, only that member is accepted,
+    unless it is a loopback address, and the first node has shown that such ports are forwarded.
     """
 
     def __init__(self, directory: str | os.PathLike[str], token: str = "") -> None:
@@ -50,6 +52,10 @@ class TlsConfig:
         self._dates = self.credentials.dates
         self._members: dict[str, str] = {}
         self._members_index = 0
+        self._first: tuple[str, str] | None = None
+        """The address and the name of the first node that was accepted."""
+        self._has_tunnel: bool | None = None
+        """Whether that is a loopback address, and not the node's own; None: the members are not known yet."""
         self._warned: set[str] = set()
 
     def refresh(self) -> None:
@@ -83,9 +89,16 @@ class TlsConfig:
 
     def learn(self, members: Iterable[MemberStatus], configuration_index: int) -> None:
         """Remember the members' addresses. A list that is older than the last one is ignored."""
-        if configuration_index >= self._members_index:
-            self._members_index = configuration_index
-            self._members = {m.address: m.name for m in members if m.address and m.name}
+        if configuration_index < self._members_index:
+            return
+        names = {m.address: m.name for m in members if m.address and m.name}
+        if self._has_tunnel is None and self._first is not None and names:
+            first, name = self._first
+            is_own = any(same_address(first, address) for address in names if names[address] == name)
+            self._has_tunnel = not is_own and name in names.values() and _is_local(first)
+        if self._has_tunnel:
+            names = {address: name for address, name in names.items() if not _is_local(address)}
+        self._members_index, self._members = configuration_index, names
 
     def check(self, address: str, certificate: Certificate) -> None:
         """Raise ConnectionFailed or TlsError unless this is the certificate of a node that may be at `address`."""
@@ -108,6 +121,7 @@ class TlsConfig:
         except TlsError as error:
             raise ConnectionDenied(address, error.reason, error.code, owner=owner.name) from error
         self._cluster = owner.cluster
+        self._first = self._first or (address, owner.name)
         if now > certificate.ends and owner.name not in self._warned:
             self._warned.add(owner.name)
             days = (certificate.ends + EXPIRY_GRACE_S - now) / 86400
@@ -177,6 +191,10 @@ class NodeStream:
             return f"that is of {credentials.issuer}{credentials.missing_link}" if credentials.issuer else ""
         trusted = ", ".join(authority.issuer for authority in credentials.trusted)
         return credentials.missing_root or f"{credentials.directory} trusts {trusted}"
+
+
+def _is_local(address: str) -> bool:
+    return is_loopback(address.rpartition(":")[0].strip("[]"))
 
 
 def _load(directory: str | os.PathLike[str]) -> tuple[Credentials, list[tuple[str, int, int]]]:
