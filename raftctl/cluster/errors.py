@@ -26,10 +26,10 @@ from raftnode.cli_common.errors import (
 from raftnode.cli_common.text import name_list
 from raftnode.client import errors as client
 from raftnode.client.connections.member_address import forwarding_advice
-from raftnode.client.dispatch.discovery import unforwarded_leader_fact
+from raftnode.client.dispatch.discovery import LEADER_HEARD_MS, unforwarded_leader_fact
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
-from raftnode.wire.client import ErrorCode, MemberStatus, NodeStatus
+from raftnode.wire.client import ErrorCode, MemberStatus, NodeStatus, StatusResult
 from raftnode.wire.codes import Refusal
 
 CHECK_EFFECT: Final = "check whether it took effect before trying again"
@@ -152,7 +152,11 @@ def _only_waiting(failures: Mapping[str, client.ConnectionFailed]) -> Unreachabl
 
 def _no_leader(error: client.NoLeader) -> NoLeaderError:
     """Return the error that says why no leader took a request: the reason that a node gave, and who is not up."""
-    view = view_of(error.statuses, Answers(error.failures.values()))
+    answers: Answers[StatusResult] = Answers(error.failures.values())
+    for status in error.statuses:
+        if status.leader_id and status.leader_contact_ms is not None and status.leader_contact_ms <= LEADER_HEARD_MS:
+            answers.heard.add(status.leader_id)
+    view = view_of(error.statuses, answers)
     # The answer may be as old as the request.
     said = [f"the last answer was: {error.said}"] if error.said else []
     leader, taker, reasons, advice = view.leader, "no leader accepted", view.reasons, advise("see what to do", "doctor")

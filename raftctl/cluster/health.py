@@ -124,14 +124,18 @@ def build_view(
         )
     if leads is None:
         members = tuple(m._replace(is_leaderless=True) for m in members)
-    alone = _lone_node(members, leads, unreached)
+    if answered_at:
+        members = tuple(m._replace(answered_at=answered_at.get(m.id, "")) for m in members)
+    is_outside = bool(closed_here) or _are_forwarded(members)
+    if leader is None and (is_outside or leads in heard):
+        members = tuple(_as_followers_see(m, statuses) for m in members)
+    if is_outside:
+        members = tuple(_seen_from_outside(m, silent) for m in members)
+    # From outside, the members' own addresses fail in any case.
+    alone = "" if is_outside else _lone_node(members, leads, unreached)
     if alone:
         # All members may be healthy.
         members = tuple(m if m.status else m._replace(state="unreachable", up=False, reason="") for m in members)
-    if answered_at:
-        members = tuple(m._replace(answered_at=answered_at.get(m.id, "")) for m in members)
-    if closed_here or _are_forwarded(members):
-        members = tuple(_seen_from_outside(m, statuses, leader, silent) for m in members)
     rejected = {m.id for m in members if m.state == REJECTED}
     welcome = [m for m in source.members if m.id not in rejected | without_data]
     # Leave out wiped and removed nodes: the others refuse them, which says nothing about the network.
@@ -184,14 +188,17 @@ def _are_forwarded(members: Sequence[Member]) -> bool:
     return bool(answering) and all(m.answered_at for m in answering)
 
 
-def _seen_from_outside(
-    member: Member, statuses: Sequence[NodeStatus], leader: NodeStatus | None, silent: FailedProbes
-) -> Member:
-    """Return a member as seen from behind NAT or a tunnel. If it is silent here, only its peers can call it down."""
+def _as_followers_see(member: Member, statuses: Sequence[NodeStatus]) -> Member:
+    """Return a member if this machine does not reach the leader. Only its peers can call it down then."""
+    if member.state == DOWN and member.waiting is None and not any(member.id in s.cannot_dial for s in statuses):
+        return member._replace(state="unreachable")
+    return member
+
+
+def _seen_from_outside(member: Member, silent: FailedProbes) -> Member:
+    """Return a member as seen from behind NAT or a tunnel, where a closed address proves nothing."""
     if member.status is not None or member.waiting is not None or member.address in silent.denied:
         return member
-    if leader is None and member.state == DOWN and not any(member.id in s.cannot_dial for s in statuses):
-        member = member._replace(state="unreachable")
     return member._replace(is_closed=False, is_unforwarded=member.state == "unreachable")
 
 

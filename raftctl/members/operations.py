@@ -18,6 +18,7 @@ from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.cli_common.text import name_list
 from raftnode.client.deadline import Deadline
+from raftnode.client.errors import NoLeader
 from raftnode.wire.address import same_address
 from raftnode.wire.client import (
     LAGGING_ENTRIES,
@@ -109,8 +110,10 @@ def _successor(cluster: Cluster, before: NodeStatus, lost: UnknownOutcomeError) 
     while wait_limit.pause(POLL_S):
         try:
             leader = as_leader_sees(cluster).leader
-        except NoLeaderError:
+        except NoLeaderError as error:
             known = "there is no leader"
+            if isinstance(error.__cause__, NoLeader) and error.__cause__.unforwarded_leader:
+                known = f"{error.what}: {error.next_step}"
             continue
         except CommandError as error:
             known = error.what
