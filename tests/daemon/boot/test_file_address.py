@@ -69,3 +69,10 @@ def test_a_member_update_makes_the_file_stale(node):
     (line,) = node.lines
     assert (line["address"], line["file_address"]) == (NEW, OLD)
     assert line["advice"].startswith(f"write {NEW} into the file")
+
+
+def test_a_member_that_connects_restarts_the_wait_for_the_advice_to_move(node):
+    node.write(NEW)
+    for contacts, now in ((ONE_WAY, 0.0), (REACHED, 2.0), (ONE_WAY, 60.0)):
+        node.check(contacts, now)
+    assert ["member update" in line["advice"] for line in node.lines] == [False, False]

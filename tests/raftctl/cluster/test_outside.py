@@ -1,9 +1,13 @@
 """What raftctl concludes if the members' own addresses do not work from its machine."""
 
+import pytest
 from msgspec.structs import replace
 
 from raftctl.cluster.health import build_view
+from raftnode.wire.client import MemberState, MemberStatus, StatusResult
+from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
+from tests.support.processes import free_ports
 
 
 def test_a_lost_majority_is_not_blamed_on_the_network_of_a_forwarded_survivor(cluster: FakeCluster) -> None:
@@ -21,3 +25,19 @@ def test_only_the_follower_that_answers_can_call_another_one_down(cluster: FakeC
     assert build_view([follower], unreached=silent, heard={1}).members[2].state == "unreachable"
     follower = replace(follower, cannot_dial={3: "connection refused"})
     assert build_view([follower], unreached=silent, heard={1}).members[2].state == "down"
+
+
+@pytest.mark.parametrize(("contact_ms", "state"), [(0, "unreachable"), (2000, "down")])
+def test_a_closed_address_is_up_only_if_the_leader_has_heard_from_it_since_the_question(
+    cluster: FakeCluster, cli: Cli, clock, contact_ms: int, state: str
+) -> None:
+    cluster.members = [*cluster.members, MemberStatus(4, "n4", f"127.0.0.1:{free_ports(1)[0]}", "voter")]
+
+    def answer(node: int, request: object) -> StatusResult:
+        clock.advance(0.01)
+        status = cluster.status(node)
+        closed = replace(status.members[-1], state=MemberState.UP, last_contact_ms=contact_ms)
+        return StatusResult(0, replace(status, members=[*status.members[:-1], closed]))
+
+    cluster.interfere = answer
+    assert cli("status -o json").json["members"][-1]["state"] == state
