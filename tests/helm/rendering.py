@@ -1,5 +1,6 @@
 """Runs `helm template`, and skips the test if there is no helm."""
 
+import json
 import shutil
 import subprocess
 from pathlib import Path
@@ -31,6 +32,22 @@ def render(*values: str, **how) -> dict[str, dict]:
     named = {f"{it['kind']}/{it['metadata']['name']}": it for it in objects}
     assert len(named) == len(objects), "two objects have one name"
     return named
+
+
+def render_upgrade(folder: Path, installed: dict[str, dict], *values: str) -> dict[str, dict]:
+    """Return the objects of an upgrade. Fail if the chart looks up an object that is not among the `installed` ones.
+
+    `lookup` needs Kubernetes, so a copy of the chart in `folder` reads a file instead, with the same four arguments.
+    """
+    chart = Path(shutil.copytree(CHART, folder / "chart"))
+    versions: dict[str, dict] = {}
+    for it in installed.values():
+        kinds = versions.setdefault(it["apiVersion"], {})
+        kinds.setdefault(it["kind"], {"prod": {}})["prod"][it["metadata"]["name"]] = it
+    (chart / "installed.json").write_text(json.dumps(versions))
+    for file in (chart / "templates").iterdir():
+        file.write_text(file.read_text().replace('lookup "', 'index ($.Files.Get "installed.json" | fromJson) "'))
+    return render(*values, chart=chart, options=("--is-upgrade",))
 
 
 def template_of(workload: dict) -> dict:

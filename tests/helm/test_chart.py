@@ -11,7 +11,7 @@ import yaml
 from raftnode import __version__
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.settings import NodeSettings
-from tests.helm.rendering import CHART, RESTORE, helm_template, pod_of, render
+from tests.helm.rendering import CHART, RESTORE, helm_template, pod_of, render, render_upgrade
 from tests.test_documents import check_command
 
 
@@ -127,6 +127,26 @@ def test_only_members_beyond_the_replicas_are_removed_and_the_last_one_first() -
             assert annotations["helm.sh/hook"] == "pre-rollback", "an upgrade removes only pods that it has found"
             removals[int(annotations["helm.sh/hook-weight"])] = pod_of(job)["containers"][0]["command"][3]
     assert [removals[weight] for weight in sorted(removals)] == ["db-6", "db-5"]
+
+
+@pytest.mark.parametrize(("override", "name"), [("", "db"), ("locks", "locks")])
+@pytest.mark.parametrize(("replicas", "leaving"), [(3, [3, 4]), (5, []), (6, [])])
+def test_an_upgrade_removes_the_members_whose_pods_it_ends(
+    tmp_path: Path, override: str, name: str, replicas: int, leaving: list[int]
+) -> None:
+    naming = f"fullnameOverride={override}"
+    objects = render_upgrade(tmp_path, render(naming, "replicas=5"), naming, f"replicas={replicas}").values()
+    hooks = [it for it in objects if "pre-upgrade" in it["metadata"].get("annotations", {}).get("helm.sh/hook", "")]
+    commands = sorted(pod_of(job)["containers"][0]["command"][1:4] for job in hooks)
+    assert commands == [["member", "remove", f"{name}-{ordinal}"] for ordinal in leaving]
+
+
+@pytest.mark.parametrize("phase", ["Pending", "Bound"])
+def test_an_upgrade_takes_a_first_backup_only_if_the_claim_is_not_bound(tmp_path: Path, phase: str) -> None:
+    installed = render("fullnameOverride=locks")
+    installed["PersistentVolumeClaim/locks-backups"]["status"] = {"phase": phase}
+    names = render_upgrade(tmp_path, installed, "fullnameOverride=locks")
+    assert any(name.startswith("Job/locks-backup-first") for name in names) == (phase == "Pending")
 
 
 def test_a_restore_is_rendered_only_on_request_and_never_in_an_upgrade() -> None:
