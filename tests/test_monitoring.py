@@ -11,18 +11,30 @@ import pytest
 import yaml
 
 from raftnode.gateway.server import Server
+from raftnode.gateway.tls import GatewayTls
 from raftnode.metrics import GAUGES, describe
 from raftnode.wire.details import NodeDetails
+from raftnode.wire.gateway import TLS_METRIC
+from tests.support.certificates import authority
 from tests.support.paths import ROOT
 
 MONITORING = ROOT / "examples" / "clusters" / "monitoring"
-PROMTOOL = shutil.which("promtool")
+GROUPS = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"]
+DASHBOARD = json.loads((MONITORING / "dashboard.json").read_text())
+PANEL_QUERIES = [target["expr"] for panel in DASHBOARD["panels"] for target in panel["targets"]]
+
+needs_promtool = pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
+
+
+def test_a_gateway_names_its_cluster_beside_its_copy_of_access(tmp_path: Path) -> None:
+    own = authority().issue(tmp_path / "gateway", "raft://test/client/n1-gateway?role=writer")
+    gateway = Server(MagicMock(), GatewayTls(own, MagicMock()), MagicMock())
+    ((sample,),) = (family.samples for family in gateway.collect() if family.name == TLS_METRIC)
+    assert (sample.labels["cluster"], sample.labels["access"]) == ("test", "")
 
 
 def test_the_dashboard_and_the_alerts_ask_only_for_metrics_that_exist() -> None:
-    panels = json.loads((MONITORING / "dashboard.json").read_text())["panels"]
-    queries = [target["expr"] for panel in panels for target in panel["targets"]]
-    queries += re.findall(r"expr: (.*?)\n      [ a-z]{4}", (MONITORING / "alerts.yml").read_text(), re.DOTALL)
+    queries = PANEL_QUERIES + [rule["expr"] for group in GROUPS for rule in group["rules"]]
     asked = {name for query in queries for name in re.findall(r"\braftnode_\w+", query)}
     exported = {name for name, _ in describe()}
     gateway = Server(MagicMock(), MagicMock(), MagicMock())
@@ -31,10 +43,17 @@ def test_the_dashboard_and_the_alerts_ask_only_for_metrics_that_exist() -> None:
     assert {name.removesuffix("_bucket") for name in asked} <= exported
 
 
-@pytest.mark.skipif(PROMTOOL is None, reason="promtool is not installed")
+def test_each_panel_shows_one_cluster_of_one_namespace() -> None:
+    for query in PANEL_QUERIES:
+        assert query.count("raftnode_") == query.count('{cluster="$cluster",namespace="$namespace"'), query
+    variables = {variable["name"]: variable["query"] for variable in DASHBOARD["templating"]["list"]}
+    # For a cluster without that label, the variable must be empty, also if other clusters have the label.
+    assert variables["namespace"] == 'label_values(raftnode_term{cluster="$cluster"}, namespace)'
+
+
+@needs_promtool
 def test_promtool_accepts_the_rules_and_the_configuration() -> None:
-    assert PROMTOOL is not None
-    subprocess.run([PROMTOOL, "check", "config", str(MONITORING / "prometheus.yml")], check=True, capture_output=True)
+    subprocess.run(["promtool", "check", "config", str(MONITORING / "prometheus.yml")], check=True, capture_output=True)
 
 
 @pytest.mark.parametrize(("year", "expected"), [(1970, 0.0), (1971, None)])
@@ -47,14 +66,57 @@ def series(name: str, values: str, label: str = "") -> dict[str, str]:
     return {"series": f'{name}{{cluster="c",job="raft",{label}}}', "values": values}
 
 
+def gateway_series(name: str, values: str, label: str = "") -> dict[str, str]:
+    return {"series": f'{name}{{job="raft-gateway",{label}}}', "values": values}
+
+
+def in_namespace(namespace: str, inputs: list[dict[str, str]]) -> list[dict[str, str]]:
+    return [each | {"series": each["series"].replace("{", f'{{namespace="{namespace}",')} for each in inputs]
+
+
+def copies_of_access(node: str, gateway: str, label: str) -> list[dict[str, str]]:
+    """Return the series of a node and a gateway with these digests of access.toml."""
+    return [
+        series("raftnode_tls_info", "1x1700", f'access="{node}"'),
+        gateway_series("raftnode_gateway_tls_info", "1x1700", f'access="{gateway}",{label}'),
+    ]
+
+
+GATEWAY_LABELS = ('cluster="c"', "")
+"""A gateway before 0.9.0 does not name its cluster."""
+
+HEALTHY = [
+    *(series(name, "1x1700") for name in ("up", "raftnode_has_leader", "raftnode_gateways", "raftnode_data_bytes")),
+    *(gateway_series(name, "1x1700") for name in ("up", "raftnode_gateway_healthy")),
+    *(series(f"raftnode_{name}", "0x1700") for name in ("storage_full", "damaged_files", "snapshot_failed")),
+    *(series(f"raftnode_{name}_bytes", "100x1700") for name in ("quota", "disk", "disk_free")),
+    *(series(f"raftnode_{name}_seconds", "0+60x1700") for name in ("clock", "backup_time")),
+    *(series("raftnode_fsync_seconds_bucket", "0+9999x1700", f'le="{le}"') for le in (0.01, 1, "+Inf")),
+    *(series("raftnode_role", "1x1700", f'node="{node}",role="follower"') for node in ("n2", "n3")),
+    series("raftnode_role", "1x1700", 'node="n1",role="leader"'),
+    series("raftnode_voters", "3x1700"),
+    series("raftnode_member_lag_entries", "0x1700"),
+    series("raftnode_elections_won_total", "0 1x1700"),
+    series("raftnode_certificate_end_time_seconds", f"{365 * 86400}x1700"),
+    gateway_series("raftnode_gateway_client_end_time_seconds", f"{20 * 86400}x1700"),
+    *copies_of_access("old", "old", 'cluster="c"'),
+]
+"""A cluster for which no alert fires."""
+
 TIMINGS = [
     ("RaftNodeDown", 60, [series("up", "0x9")]),
     ("RaftAllNodesDown", 60, [series("up", "0x9")]),
-    ("RaftGatewayDown", 60, [{"series": 'up{job="raft-gateway"}', "values": "0x9"}]),
-    ("RaftGatewayDown", 120, [series("raftnode_gateway_healthy", "1 0x9")]),
+    # The chart is installed twice in one namespace.
+    ("RaftAllNodesDown", 60, [series("up", "0x9", 'statefulset="a"'), series("up", "1x9", 'statefulset="b"')]),
+    ("RaftGatewayDown", 60, [gateway_series("up", "0x9")]),
+    ("RaftGatewayDown", 120, [gateway_series("raftnode_gateway_healthy", "1 0x9")]),
     ("RaftGatewayMissing", 300, [series("raftnode_gateways", "1x9")]),
-    ("RaftGatewayMissing", 360, [series("raftnode_gateways", "1 2x9"), series("raftnode_gateway_healthy", "1x9")]),
-    ("RaftGatewayClientEnds", 65, [series("raftnode_gateway_client_end_time_seconds", f"{14 * 86400 + 60}x9")]),
+    (
+        "RaftGatewayMissing",
+        360,
+        [series("raftnode_gateways", "1 2x9"), gateway_series("raftnode_gateway_healthy", "1x9")],
+    ),
+    ("RaftGatewayClientEnds", 65, [gateway_series("raftnode_gateway_client_end_time_seconds", f"{14 * 86400 + 60}x9")]),
     ("RaftNoLeader", 10, [series("raftnode_has_leader", "0x9")]),
     (
         "RaftToleratesNoFailure",
@@ -80,6 +142,17 @@ TIMINGS = [
         [series("raftnode_tls_info", "1x9", f'node="{node}",access="new"') for node in ("n1", "n2")]
         + [series("raftnode_tls_info", "_ 1x9", 'node="n3",access="none"')],
     ),
+    *(("RaftAccessDiffers", 300, copies_of_access("new", "old", label)) for label in GATEWAY_LABELS),
+    *(("RaftAccessDiffers", 300, copies_of_access("new", "", label)) for label in GATEWAY_LABELS),
+    # The gateway has missed the first revocation, and another cluster has had none.
+    (
+        "RaftAccessDiffers",
+        300,
+        [
+            *copies_of_access("new", "", 'cluster="c"'),
+            {"series": 'raftnode_tls_info{cluster="other",access="none"}', "values": "1x9"},
+        ],
+    ),
     # The node that served the backup stops after an hour.
     ("RaftBackupOld", 26 * 3600 + 60, [series("raftnode_backup_time_seconds", "0x60")]),
     ("RaftNoBackup", 26 * 3600, [series("raftnode_has_leader", "1x1700")]),
@@ -87,20 +160,44 @@ TIMINGS = [
 """An alert, the second at which it fires, and its series, with one sample a minute."""
 
 
-@pytest.mark.skipif(PROMTOOL is None, reason="promtool is not installed")
-@pytest.mark.parametrize(("alert", "second", "inputs"), TIMINGS, ids=[timing[0] for timing in TIMINGS])
-def test_an_alert_fires_on_time(tmp_path: Path, alert: str, second: int, inputs: list[dict[str, str]]) -> None:
-    """promtool ignores the interval of a group, so the test passes it on. Prometheus's default is a minute."""
-    assert PROMTOOL is not None
-    groups = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"]
-    ((group, rule),) = ((group, rule) for group in groups for rule in group["rules"] if rule["alert"] == alert)
-    (tmp_path / "rule.yml").write_text(json.dumps({"groups": [{"name": "one", "rules": [rule]}]}))
-    firing = f'count(ALERTS{{alertname="{alert}",alertstate="firing"}})'
-    checks = [
-        {"expr": firing, "eval_time": f"{second - 1}s", "exp_samples": []},
-        {"expr": firing, "eval_time": f"{second}s", "exp_samples": [{"labels": "{}", "value": 1}]},
-    ]
+def check_alert(folder: Path, alert: str, inputs: list[dict[str, str]], firing: dict[int, list[str]]) -> None:
+    """Check in which namespaces an alert fires at each of some seconds. "" stands for an alert without that label."""
+    ((group, rule),) = ((group, rule) for group in GROUPS for rule in group["rules"] if rule["alert"] == alert)
+    (folder / "rule.yml").write_text(json.dumps({"groups": [{"name": "one", "rules": [rule]}]}))
+    query = 'count by (namespace) (ALERTS{alertstate="firing"})'
+    checks = []
+    for second, namespaces in firing.items():
+        samples = [{"labels": f'{{namespace="{name}"}}' if name else "{}", "value": 1} for name in namespaces]
+        checks.append({"expr": query, "eval_time": f"{second}s", "exp_samples": samples})
     test = {"interval": "1m", "input_series": inputs, "promql_expr_test": checks}
+    # promtool ignores the interval of a group. Prometheus's default is a minute.
     file = {"rule_files": ["rule.yml"], "evaluation_interval": group.get("interval", "1m"), "tests": [test]}
-    (tmp_path / "test.yml").write_text(json.dumps(file))
-    subprocess.run([PROMTOOL, "test", "rules", "test.yml"], cwd=tmp_path, check=True)
+    (folder / "test.yml").write_text(json.dumps(file))
+    subprocess.run(["promtool", "test", "rules", "test.yml"], cwd=folder, check=True)
+
+
+def test_every_alert_has_a_timing() -> None:
+    assert {rule["alert"] for group in GROUPS for rule in group["rules"]} == {timing[0] for timing in TIMINGS}
+
+
+@needs_promtool
+@pytest.mark.parametrize("namespace", ["", "prod"], ids=["alone", "beside a namesake"])
+@pytest.mark.parametrize(("alert", "second", "inputs"), TIMINGS, ids=[timing[0] for timing in TIMINGS])
+def test_an_alert_fires_on_time(
+    tmp_path: Path, alert: str, second: int, inputs: list[dict[str, str]], namespace: str
+) -> None:
+    if namespace:
+        inputs = in_namespace(namespace, inputs) + in_namespace("staging", HEALTHY)
+    check_alert(tmp_path, alert, inputs, {second - 1: [], second: [namespace]})
+
+
+@needs_promtool
+@pytest.mark.parametrize("label", GATEWAY_LABELS)
+def test_copies_of_access_are_compared_only_within_a_cluster(tmp_path: Path, label: str) -> None:
+    inputs = [
+        *copies_of_access("a", "a", label),
+        {"series": 'raftnode_tls_info{cluster="other",access="b"}', "values": "1x9"},
+        *in_namespace("without-the-file", copies_of_access("none", "", label)),
+        *in_namespace("nodes-down", [gateway_series("raftnode_gateway_tls_info", "1x9", label)]),
+    ]
+    check_alert(tmp_path, "RaftAccessDiffers", inputs, {480: []})

@@ -169,8 +169,10 @@ class Server:
             calls.add_metric(labels, count)
         yield calls
         if self._tls is not None:
-            files = GaugeMetricFamily(TLS_METRIC, "The TLS files in use.", labels=("serial", "trusted", "access"))
-            files.add_metric(self._tls.versions, 1)
+            files = GaugeMetricFamily(
+                TLS_METRIC, "The TLS files in use.", labels=("cluster", "serial", "trusted", "access")
+            )
+            files.add_metric(self._tls.labels, 1)
             yield files
             ends = GaugeMetricFamily(CLIENT_END_METRIC, "Expiry of what is due for renewal.", labels=("kind", "client"))
             for labels, end in sorted(self._ending(self._tls.security).items()):

@@ -35,12 +35,13 @@ class GatewayTls:
         self.security.credentials, self.security.access = credentials, access
 
     @property
-    def versions(self) -> tuple[str, str, str]:
-        """The serial numbers of the certificate and of the CAs, and the SHA-256 of access.toml."""
+    def labels(self) -> tuple[str, str, str, str]:
+        """The cluster's name, the serial numbers of the certificate and of the CAs, and the SHA-256 of access.toml."""
         credentials = self.security.credentials
         assert credentials is not None
         trusted = " ".join(authority.serial for authority in credentials.trusted)
-        return credentials.certificate.serial, trusted, self.security.access.digest
+        own = credentials.certificate
+        return own.identity.cluster, own.serial, trusted, self.security.access.digest
 
     def reload(self) -> None:
         """Load the files again if they have changed. If they are unusable, the former ones stay in use."""

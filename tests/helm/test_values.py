@@ -137,6 +137,7 @@ def test_the_monitor_scrapes_the_ports_as_the_jobs_that_the_alerts_use() -> None
     assert monitor["metadata"]["labels"]["release"] == "prometheus"
     assert monitor["spec"]["selector"] == objects["StatefulSet/db"]["spec"]["selector"]
     node, gateway = endpoints = monitor["spec"]["podMetricsEndpoints"]
+    assert {"action": "replace", "targetLabel": "statefulset", "replacement": "db"} in node["relabelings"]
     assert {it["relabelings"][0]["replacement"] for it in endpoints} == set(
         re.findall(r'job="(.+?)"', ALERTS.read_text())
     )

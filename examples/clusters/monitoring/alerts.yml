@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. If one fires, run `raftctl doctor`, and see ALERTS in raft-operations(7).
+# Clusters may share a name, so every `by` and `on` has the label namespace. The rules also work without that label.
 groups:
   - name: raft
     # With the default of 1m, an alert would fire up to two minutes after its `for`.
@@ -11,28 +12,29 @@ groups:
         annotations:
           summary: "The node at {{ $labels.instance }} does not answer."
       - alert: RaftAllNodesDown
-        expr: max by (job) (up{job="raft"}) == 0
+        # `up` has no label cluster. The Helm chart sets statefulset, which separates the clusters of one namespace.
+        expr: max by (namespace, statefulset, job) (up{job="raft"}) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "None of the nodes answers."
       - alert: RaftNoLeader
-        expr: max by (cluster) (raftnode_has_leader) == 0
+        expr: max by (namespace, cluster) (raftnode_has_leader) == 0
         for: 10s
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }} has no leader: it takes no writes."
       - alert: RaftToleratesNoFailure
         expr: >
-          count by (cluster) (raftnode_role{role=~"leader|follower|candidate|pre_candidate"} == 1)
-          <= floor(max by (cluster) (raftnode_voters) / 2) + 1
+          count by (namespace, cluster) (raftnode_role{role=~"leader|follower|candidate|pre_candidate"} == 1)
+          <= floor(max by (namespace, cluster) (raftnode_voters) / 2) + 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "If one more voter of {{ $labels.cluster }} fails, it takes no writes."
       - alert: RaftLeadershipFlaps
         # increase() extrapolates, so three elections count as slightly more than 3.
-        expr: round(sum by (cluster) (increase(raftnode_elections_won_total[15m]))) > 3
+        expr: round(sum by (namespace, cluster) (increase(raftnode_elections_won_total[15m]))) > 3
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }} changed its leader {{ $value | humanize }} times in 15 minutes."
@@ -65,13 +67,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} has {{ $value | humanizePercentage }} of its disk left."
       - alert: RaftQuotaNearlyFull
-        expr: max by (cluster) (raftnode_data_bytes / raftnode_quota_bytes) >= 0.8
+        expr: max by (namespace, cluster) (raftnode_data_bytes / raftnode_quota_bytes) >= 0.8
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.cluster }} uses {{ $value | humanizePercentage }} of its quota: make room or add memory; run raftctl doctor."
       - alert: RaftQuotaExceeded
-        expr: max by (cluster) (raftnode_data_bytes / raftnode_quota_bytes) >= 1
+        expr: max by (namespace, cluster) (raftnode_data_bytes / raftnode_quota_bytes) >= 1
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }} refuses writes that add data: delete keys or add memory; run raftctl doctor."
@@ -93,11 +95,20 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.node }} of {{ $labels.cluster }} ends in {{ $value | humanizeDuration }}."
       - alert: RaftAccessDiffers
-        expr: count by (cluster) (count by (cluster, access) (raftnode_tls_info)) > 1
+        # A gateway without the file has an empty label. The second half is for older gateways, which name no cluster.
+        expr: >
+          count by (namespace, cluster) (count by (namespace, cluster, access) (
+            raftnode_tls_info or label_replace(raftnode_gateway_tls_info{cluster!=""}, "access", "none", "access", "")
+          )) > 1
+          or count by (namespace) (
+            label_replace(raftnode_gateway_tls_info{cluster=""}, "access", "none", "access", "")
+            and on (namespace) raftnode_tls_info
+            unless on (namespace, access) raftnode_tls_info
+          )
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The copies of access.toml in {{ $labels.cluster }} differ, so a node may admit revoked clients: run raftctl doctor."
+          summary: "The copies of access.toml in {{ or $labels.cluster `a cluster` }} differ, so a node or gateway may admit revoked clients: run raftctl doctor."
       - alert: RaftGatewayDown
         expr: up{job="raft-gateway"} == 0 or raftnode_gateway_healthy == 0
         for: 1m
@@ -106,13 +117,15 @@ groups:
           summary: "The etcd gateway at {{ $labels.instance }} does not answer, or reaches no leader."
       - alert: RaftGatewayMissing
         # Also fires for gateways that are not listed under the job raft-gateway, which no other alert would cover.
-        expr: sum(max by (cluster) (raftnode_gateways)) > (count(raftnode_gateway_healthy) or vector(0))
+        expr: >
+          sum by (namespace) (max by (namespace, cluster) (raftnode_gateways))
+          > (count by (namespace) (raftnode_gateway_healthy) or 0 * count by (namespace) (raftnode_gateways))
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "Of {{ $value }} registered etcd gateways, some are stopped or not scraped: run raftctl doctor."
       - alert: RaftGatewayClientEnds
-        expr: min by (client, kind) (raftnode_gateway_client_end_time_seconds) - time() < 14 * 86400
+        expr: min by (namespace, client, kind) (raftnode_gateway_client_end_time_seconds) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "The {{ $labels.kind }} of {{ $labels.client }} ends in {{ $value | humanizeDuration }}."
@@ -121,12 +134,12 @@ groups:
     interval: 1m
     rules:
       - alert: RaftBackupOld
-        expr: time() - max by (cluster) (max_over_time(raftnode_backup_time_seconds[26h])) > 26 * 3600
+        expr: time() - max by (namespace, cluster) (max_over_time(raftnode_backup_time_seconds[26h])) > 26 * 3600
         labels: {severity: warning}
         annotations:
           summary: "The last backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old."
       - alert: RaftNoBackup
-        expr: count by (cluster) (raftnode_has_leader) unless on (cluster) raftnode_backup_time_seconds
+        expr: count by (namespace, cluster) (raftnode_has_leader) unless on (namespace, cluster) raftnode_backup_time_seconds
         for: 26h
         labels: {severity: warning}
         annotations:

@@ -16,12 +16,14 @@ spec:
       relabelings:
         - {action: replace, targetLabel: job, replacement: raft}
         - {action: replace, targetLabel: instance, sourceLabels: [pod]}
+        - {action: replace, targetLabel: statefulset, replacement: {{ quote $name }}}
     {{- if .Values.gateway.enabled }}
     - port: etcd
       interval: 5s
       relabelings:
         - {action: replace, targetLabel: job, replacement: raft-gateway}
         - {action: replace, targetLabel: instance, sourceLabels: [pod]}
+        - {action: replace, targetLabel: statefulset, replacement: {{ quote $name }}}
       {{- if .Values.tls.enabled }}
       scheme: https
       tlsConfig:
