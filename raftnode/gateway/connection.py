@@ -136,11 +136,15 @@ class Connection:
             raise denied() from None
         return caller
 
+    def warn_once(self, event: str, reason: str) -> None:
+        """Log a warning about this client, unless the gateway has logged this event before."""
+        self._log.once("warn", event, remote=self.remote, reason=reason)
+
     def log_in(self, name: str, token: str) -> Caller:
         """Return the owner of a token, given as etcd's user name and password. Raises EtcdError."""
         if self._security is None:
             # etcd's clients continue after this error, so their users may believe that the password protects the data.
-            self._log.once("warn", "gateway.login_ignored", remote=self.remote, reason=_NO_PASSWORDS)
+            self.warn_once("gateway.login_ignored", _NO_PASSWORDS)
             raise EtcdError(Code.FAILED_PRECONDITION, "authentication is not enabled")
         # `caller()` has its own errors, and etcd has one for every failed login.
         with suppress(EtcdError):

@@ -29,9 +29,10 @@ class Frames(H2Connection):
         frame_bytes: int = 100,
         end: bool = True,
         content_type: str = "application/grpc",
+        authority: str = "x",
     ) -> Self:
         stream = self.get_next_available_stream_id()
-        pseudo = {":method": "POST", ":scheme": "http", ":authority": "x", ":path": f"/etcdserverpb.{name}"}
+        pseudo = {":method": "POST", ":scheme": "http", ":authority": authority, ":path": f"/etcdserverpb.{name}"}
         self.send_headers(stream, [*pseudo.items(), ("content-type", content_type), *headers])
         for at in range(0, len(body), frame_bytes):
             self.send_data(stream, body[at : at + frame_bytes])

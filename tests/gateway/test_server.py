@@ -105,3 +105,17 @@ def test_only_the_first_login_without_tls_causes_a_warning() -> None:
     log = play(story)
     assert log.count("gateway.login_ignored") == 1
     assert "secret" not in log
+
+
+@pytest.mark.parametrize(("authority", "lines"), [("#initially=[127.0.0.1:2379]", 1), ("127.0.0.1:2379", 0)])
+def test_invalid_headers_are_logged_once(authority: str, lines: int) -> None:
+    """etcd's Go client 3.5.0 sends the first authority. Later calls on the connection are answered."""
+
+    async def story(rig: Rig) -> None:
+        for _ in range(2):
+            frames = (
+                Frames().call("KV/Range", b"", authority=authority).call("KV/Range", b"", content_type="text/plain")
+            )
+            await (await rig.send(frames.data_to_send())).readuntil(b"serves only gRPC")
+
+    assert play(story).count("gateway.invalid_headers") == lines
