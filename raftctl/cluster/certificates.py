@@ -138,7 +138,9 @@ def access_problem(statuses: Iterable[NodeStatus], present: str = "") -> Problem
     text += (
         ": revoked clients may still be accepted there, and tokens may be refused (a node loads a new copy within 10 s)"
     )
-    return Problem("access.differs", "", text, "see how to copy it there", raftctl("tls node", *late))
+    return Problem(
+        "access.differs", "", text, "see how to copy it there", raftctl("tls node", *late), members=tuple(late)
+    )
 
 
 def tls_record(tls: TlsStatus | None) -> dict[str, Any] | None:

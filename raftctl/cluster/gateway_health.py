@@ -1,4 +1,4 @@
-"""Asks the etcd gateways that the nodes list, and finds their problems. For `status` and `doctor`.
+"""Asks the etcd gateways that the nodes list, and finds their problems. For `status`, `tls status` and `doctor`.
 
 None of these makes a cluster degraded, because scripts wait for a healthy cluster before they start its gateways.
 """
@@ -17,7 +17,7 @@ from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import raftctl
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import is_loopback
-from raftnode.wire.gateway import CLIENT_END_METRIC, HEALTHY_METRIC, LEVEL_METRIC
+from raftnode.wire.gateway import CLIENT_END_METRIC, HEALTHY_METRIC, LEVEL_METRIC, TLS_METRIC
 from raftnode.wire.kv import RANGE_LEVEL
 
 UNHEALTHY: Final = "unhealthy"
@@ -37,6 +37,8 @@ class Gateway(NamedTuple):
     reason: str = ""
     ending: tuple[tuple[str, str, str], ...] = ()
     """Its clients whose access ends soon: "certificate" or "token", the name, and the end (RFC 3339)."""
+    access: str | None = None
+    """The SHA-256 of its access.toml, or "" if it has none. None if it did not answer, or serves without TLS."""
 
     @property
     def answers(self) -> bool:
@@ -45,7 +47,8 @@ class Gateway(NamedTuple):
     def record(self) -> dict[str, Any]:
         """Return the gateway as JSON."""
         ending = [{"kind": kind, "name": name, "until": until} for kind, name, until in self.ending]
-        return self._asdict() | {"member": self.member or None, "reason": self.reason or None, "ending": ending}
+        known = {"member_id": self.member_id, "member": self.member or None, "url": self.url, "state": self.state}
+        return known | {"reason": self.reason or None, "ending": ending}
 
 
 def ask_gateways(view: View, authorities: str | None, within_s: float = ASK_S) -> list[Gateway]:
@@ -93,6 +96,7 @@ def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
         samples = read_metrics(gateway.url, authorities)
         ends = (sample for sample in samples if sample.name == CLIENT_END_METRIC)
         ending = tuple((end.labels["kind"], end.labels["client"], rfc3339(end.value)) for end in ends)
+        access = next((sample.labels["access"] for sample in samples if sample.name == TLS_METRIC), None)
     except ConnectionRefusedError:
         return gateway._replace(state=DOWN, reason="nothing listens there")
     except (OSError, ValueError, LookupError, OverflowError, http.client.HTTPException) as error:
@@ -103,7 +107,7 @@ def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
     state, reason = (HEALTHY, "") if healthy else (UNHEALTHY, "it reaches no leader, or is still copying the store")
     if next((sample.value for sample in samples if sample.name == LEVEL_METRIC), RANGE_LEVEL) < level:
         state, reason = UNHEALTHY, f"its version is too old for feature level {level}: upgrade and restart it"
-    return gateway._replace(state=state, reason=reason, ending=ending)
+    return gateway._replace(state=state, reason=reason, ending=ending, access=access)
 
 
 def gateway_problems(gateways: Sequence[Gateway]) -> Iterator[Problem]:
@@ -118,3 +122,22 @@ def gateway_problems(gateways: Sequence[Gateway]) -> Iterator[Problem]:
             forget = raftctl("member forget-gateway", each.member)
             advice = "start it; or if it was retired" if each.state == DOWN else "if it was retired"
             yield problem if each.answers else problem._replace(advice=advice, command=forget)
+
+
+def gateway_access_problem(view: View, gateways: Sequence[Gateway], present: str) -> Problem | None:
+    """Return the problem that gateways use another access.toml, or None. Such a gateway still counts as up.
+
+    `present` is the result of `present_access()`. Without it, a gateway must have the same file as one of the nodes.
+    """
+    of_nodes = (member.status.tls for member in view.members if member.status is not None)
+    expected = {present} if present else {tls.access for tls in of_nodes if tls is not None and tls.mode != "off"}
+    names = tuple(each.member for each in gateways if each.member and each.access not in (None, *expected))
+    if not expected or not names:
+        return None
+    subject = f"the gateway of {names[0]} has" if len(names) == 1 else f"the gateways of {', '.join(names)} have"
+    if present:
+        fact = f"{subject} not loaded the CA's current access.toml: revoked clients may still be accepted there"
+    else:
+        fact = f"{subject} another access.toml than the nodes: the older copy may still admit revoked clients"
+    advice, command = "see how to copy the CA's file there", raftctl("tls gateway", *names)
+    return Problem("gateway.access-differs", "", escape_text(fact), advice, command, members=names)

@@ -29,6 +29,8 @@ class Problem(NamedTuple):
     """The command that `advice` recommends. `doctor` prints it separately."""
     cause: str = ""
     """Why a silent member did not answer."""
+    members: tuple[str, ...] = ()
+    """The members that need the remedy, if the problem has no single `subject`."""
 
     @property
     def text(self) -> str:

@@ -102,6 +102,9 @@ class NodeMachine:
         if self.is_here:
             install, is_there = self._install(), os.path.isdir(target)
             if is_there and os.path.samefile(directory, target):
+                if self.node is not None:
+                    # A gateway does not report its directory.
+                    return f"# unless {self.name} reads {quote(target)}, copy {source} into its --credentials"
                 return f"# nothing to copy: {self.name} reads {quote(target)}"
             copy = f"{install} -m 600 {source} {quote(target)}/"
             must_make = is_default or not (is_there or target == UNKNOWN_TLS_DIR)

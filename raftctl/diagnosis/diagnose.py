@@ -65,6 +65,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     settings.find_wrong_cluster_file,
     nodes.find_versions,
     settings.find_plain_connections,
+    gateways.find_missed_revocations,
     settings.find_ending_clients,
     votes.find_removed_nodes,
     members.find_waiting_nodes,

@@ -144,7 +144,10 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         # If access.toml is refused, it must be copied again, not edited here.
         check = f"raftnode config check --data-dir {quote(content.data_dir)}"
         remedies = _remedies(directory)
-        step = remedies.renew(check) if directory.is_access_refused else remedies.change_settings(_target(directory))
+        if directory.is_access_refused:
+            step = remedies.send_files([name], Step(check))
+        else:
+            step = remedies.change_settings(_target(directory))
         yield Finding(Severity.CRITICAL, "settings.refused", name, text).with_step(step)
 
 
@@ -180,7 +183,7 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
     remedies, step = _remedies(directory), Step("")
     evidence = [*error.details, error.next_step]
     if error.code in TLS_ERRORS:
-        step = remedies.renew(raftctl("tls node", name), AT_AUTHORITY)
+        step = remedies.send_files([name], Step(raftctl("tls node", name), "", (AT_AUTHORITY,)))
     elif system_error(error) == errno.EADDRINUSE:
         step = Step("ss -ltnp")
     elif error.code in LISTEN_ERRORS:
@@ -196,7 +199,7 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
 
 def _certificate(directory: NodeDirectory, now: float) -> Iterator[Finding]:
     name, certificate = _name(directory), directory.certificate
-    renew = _remedies(directory).renew(raftctl("tls renew", name), AT_AUTHORITY)
+    renew = _remedies(directory).renew([name], AT_AUTHORITY)
     if directory.certificate_problem:
         text = f"the certificate of {name} cannot be used: {directory.certificate_problem}"
         is_revoked = directory.certificate_problem == REVOKED

@@ -155,10 +155,10 @@ class Facts:
 
     def tls_dir(self, name: str) -> str:
         """Return the directory of a member's TLS files; UNKNOWN_TLS_DIR if an embedded node has not reported it."""
-        if not self.view.is_embedded:
-            return os.path.join(self.data_dir(name), data_files.TLS)
         known, member = known_tls_directories(self._details), self.member(name)
-        return UNKNOWN_TLS_DIR if member is None else known.get(member.id, UNKNOWN_TLS_DIR)
+        if member is not None and member.id in known:
+            return known[member.id]
+        return UNKNOWN_TLS_DIR if self.view.is_embedded else os.path.join(self.data_dir(name), data_files.TLS)
 
     @property
     def _details(self) -> dict[int, NodeDetails]:

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterator
 
-from raftctl.cluster.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gateway_problems
+from raftctl.cluster.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gateway_access_problem, gateway_problems
 from raftctl.cluster.view import DOWN, HEALTHY
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.remedies import Step
-from raftnode.cli_common.advice import advise_shell
+from raftnode.cli_common.advice import advise, advise_shell
 
 
 def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
@@ -28,3 +28,16 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
         # A firewall may keep only this machine from the gateways.
         severity = Severity.WARNING if may_serve or code == f"gateway.{UNREACHABLE}" else Severity.CRITICAL
         yield Finding(severity, code, name, fact, evidence=tuple(evidence)).with_step(step)
+
+
+def find_missed_revocations(facts: Facts) -> Iterator[Finding]:
+    """Gateways whose access.toml differs. A gateway checks its clients itself, so the nodes cannot refuse them."""
+    problem = gateway_access_problem(facts.view, facts.gateways, facts.access)
+    if problem is None:
+        return
+    evidence = ["a gateway reads its own copy, in the directory of its --credentials"]
+    if not facts.access:
+        names = [member.name for member in facts.view.members]
+        evidence.append(advise("if that copy equals the CA's, the nodes need the file", "tls node", *names))
+    finding = Finding(Severity.WARNING, problem.code, "", problem.fact, evidence=tuple(evidence))
+    yield finding.with_step(facts.remedies.send_gateway_files(Step(problem.command)))

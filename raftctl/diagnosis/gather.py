@@ -15,7 +15,7 @@ from raftctl.cluster.view import Member, View
 from raftctl.diagnosis.event_checks import REFUSED_S
 from raftctl.diagnosis.findings import UNKNOWN_TIME, Facts, usual_clock
 from raftctl.diagnosis.node_directory import NodeProcess, find_process
-from raftctl.diagnosis.remedies import find_remedies
+from raftctl.diagnosis.remedies import find_remedies, nodes_with_credentials
 from raftctl.events.clocks import clock_offsets, median_ahead, with_right_times, without_future
 from raftctl.events.ordering import in_order
 from raftctl.local.cluster_files import holder_of, is_surely_here
@@ -103,7 +103,12 @@ def gather(
     future = cluster.now + max(ahead, median_ahead(ahead_by_id(live))) + FUTURE_S
     events = with_right_times(in_order(streams, offsets, future), offsets)
     deployment = deployment or next(filter(None, (node.details.deployed_from for node in nodes.values())), "")
-    remedies = find_remedies(*(path for _, path in here.values()), is_embedded=view.is_embedded, deployment=deployment)
+    remedies = find_remedies(
+        *(path for _, path in here.values()),
+        is_embedded=view.is_embedded,
+        deployment=deployment,
+        with_credentials=nodes_with_credentials(view, found),
+    )
     return Facts(
         now=cluster.now + ahead,
         asked_at=answered_at + ahead,

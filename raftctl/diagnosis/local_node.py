@@ -449,7 +449,7 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             if sum(dial_refusal(status, m.id) in DISTRUST for m in node.others) == 1:
                 suspects.append(names)
                 evidence = (f"the invalid certificate may belong to {name} or to {names}", AT_AUTHORITY)
-            command, _, evidence = remedies.renew(raftctl("tls renew", *suspects), *evidence)
+            command, _, evidence = remedies.renew(suspects, *evidence)
         else:
             command = raftctl("status -e", members[0].address, *_with(node))
         severity = Severity.WARNING if node.is_in_touch else Severity.CRITICAL

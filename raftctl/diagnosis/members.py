@@ -201,7 +201,7 @@ def _file_finding(facts: Facts, problem: Problem) -> Finding:
         return Finding(severity, problem.code, name, problem.text, check, facts.machine_of(name))
     there = f"{quote(facts.tls_dir(name))} on the machine of {name}" if name else "all nodes and clients"
     copy = f"then copy the new files that the command lists to {there}; no restart is needed"
-    step = facts.remedies.renew(problem.command, copy) if problem.command else Step(ROTATE, "", (copy,))
+    step = facts.remedies.renew([name], copy) if problem.command else Step(ROTATE, "", (copy,))
     return Finding(severity, problem.code, name, problem.fact).with_step(step)
 
 

@@ -5,7 +5,7 @@
     replace           member replace             <             <              deploy --remove
     rebuild           member remove, join        <             <              deploy --remove
     recover           recover                    <             the manual     deploy --recover
-    renew             tls renew                  <             <              deploy
+    renew             tls renew                  <             <              deploy, or tls renew --install
     change_settings   edit the node's file       <             <              edit the directory's file, deploy
 
 `<` stands for the form of `Manual`. The table has the main remedies. A check calls a method, and never asks for the
@@ -13,19 +13,24 @@ class.
 """
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftctl.cli.context import CommandContext
+from raftctl.cluster.fetch import ROUND_S, NodeReport, ask_details, known_directories, known_tls_directories
 from raftctl.cluster.problems import Problem
+from raftctl.cluster.view import View
 from raftctl.local import node as installed
+from raftctl.local.cluster_files import holder_of
 from raftctl.local.deployment import local_cluster_of
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, completed, raftctl
 from raftnode.cli_common.text import path_word, quote, quote_path
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, move_away
 from raftnode.config.deployed import deployed_from
+from raftnode.config.tls_path import tls_dir_of
 
 LOST_DIRECTORY: Final = "A LOST DIRECTORY in raftnode-embedded(7)"
 
@@ -145,9 +150,16 @@ class Manual:
         """List the backups on the machines. None: raftctl has not scheduled any."""
         return None
 
-    def renew(self, command: str, *instructions: str) -> Step:
-        """Give nodes new TLS files. The arguments do that by hand."""
-        return Step(command, "", instructions)
+    def renew(self, names: Sequence[str], *by_hand: str) -> Step:
+        """Give nodes new certificates. `by_hand` has the instructions for an operator who copies them."""
+        return Step(raftctl("tls renew", *names), "", by_hand)
+
+    def send_files(self, names: Sequence[str], by_hand: Step) -> Step:
+        """Give nodes the TLS files that the CA's directory has for them."""
+        return by_hand
+
+    def send_gateway_files(self, by_hand: Step) -> Step:
+        return by_hand
 
     def change_settings(self, node: Target, file: str = "", *, needs_restart: bool = False) -> Step:
         edit = _edit(file or os.path.join(node.data_dir, data_files.SETTINGS))
@@ -202,6 +214,8 @@ class Deployed(Manual):
     """The nodes of `raftctl deploy`, which overwrites what is changed on their machines."""
 
     file: str
+    with_credentials: frozenset[str] = frozenset()
+    """The nodes that run with --credentials. `deploy` sends no file to that directory, but `tls --install` does."""
 
     def deploy(self, *options: str) -> Step:
         elsewhere = () if os.path.exists(self.file) else (f"deploy on the machine that has {self.file}",)
@@ -258,8 +272,23 @@ class Deployed(Manual):
     def list_scheduled_backups(self) -> Step:
         return self.deploy("--list-backups")
 
-    def renew(self, command: str, *instructions: str) -> Step:
+    def renew(self, names: Sequence[str], *by_hand: str) -> Step:
+        return self._deploy_or_install("tls renew", names)
+
+    def send_files(self, names: Sequence[str], by_hand: Step) -> Step:
+        return self._deploy_or_install("tls node", names)
+
+    def send_gateway_files(self, by_hand: Step) -> Step:
         return self.deploy()
+
+    def _deploy_or_install(self, command: str, names: Sequence[str]) -> Step:
+        unreached = [name for name in names if name in self.with_credentials]
+        if not unreached:
+            return self.deploy()
+        instructions = [f"a deployment sends no files to the --credentials of {', '.join(unreached)}"]
+        if not os.path.exists(self.file):
+            instructions.append(f"run the next command on the machine that has {self.file}")
+        return Step(raftctl(command, *names, "--install", "-f", path_word(self.file)), "", tuple(instructions))
 
     def change_settings(self, node: Target, file: str = "", *, needs_restart: bool = False) -> Step:
         directory, step = os.path.dirname(self.file), self.deploy()
@@ -271,20 +300,52 @@ class Deployed(Manual):
         return self.deploy("--upgrade")
 
     def adapt(self, problem: Problem) -> Problem:
-        if problem.code.startswith(("certificate.", "access.")):
-            return problem._replace(advice="send new files", command=self.renew(problem.command).command)
         if problem.code.endswith(".rejected") and problem.command:
             return problem._replace(advice="rebuild it", command=self.deploy("--remove", problem.subject).command)
-        return problem
+        if problem.code.startswith("certificate."):
+            step = self.renew([problem.subject])
+        elif problem.code.startswith("access."):
+            step = self.send_files(problem.members, Step(problem.command))
+        elif problem.code == "gateway.access-differs":
+            step = self.send_gateway_files(Step(problem.command))
+        else:
+            return problem
+        return problem._replace(advice="send new files", command=step.command)
 
 
-def find_remedies(*data_dirs: str, is_embedded: bool, deployment: str = "") -> Manual:
-    """Return the remedies for a cluster that has these directories on this machine, or this deployed file."""
+def find_remedies(
+    *data_dirs: str, is_embedded: bool, deployment: str = "", with_credentials: Iterable[str] = ()
+) -> Manual:
+    """Return the remedies for a cluster that has these directories on this machine, or this deployed file.
+
+    `with_credentials` names the nodes that are known to run with --credentials, besides those of the directories.
+    """
     if is_embedded:
         return Embedded()
     if file := deployment or deployed_from(*data_dirs):
-        return Deployed(file)
+        holders = [holder_of(path) for path in data_dirs if tls_dir_of(path) != Path(path, data_files.TLS)]
+        here = [name for _, name in filter(None, holders)]
+        return Deployed(file, frozenset((*with_credentials, *here)))
     return Local(local) if (local := local_cluster_of(data_dirs)) else Manual()
+
+
+def nodes_with_credentials(view: View, reports: Mapping[str, NodeReport]) -> list[str]:
+    """Return the members whose TLS files are not in DATA_DIR/tls. `reports` has the nodes' details by their routes."""
+    details = {member.id: reports[member.route].details for member in view.members if member.route in reports}
+    data_dirs, tls_dirs = known_directories(details), known_tls_directories(details)
+    known = [member for member in view.members if member.id in data_dirs and member.id in tls_dirs]
+    return [m.name for m in known if Path(tls_dirs[m.id]) != Path(data_dirs[m.id], data_files.TLS)]
+
+
+def ask_remedies(ctx: CommandContext, view: View, problems: Iterable[Problem]) -> Manual:
+    """Return the remedies for a command that has only the statuses. It asks for details if a problem needs them."""
+    names: list[str] = []
+    if ctx.deployment and any(problem.code.startswith(("certificate.", "access.")) for problem in problems):
+        routes = [member.route for member in view.members if member.status is not None]
+        with ctx.cluster() as cluster:
+            reports, _, _ = ask_details(cluster, routes, cluster.deadline.capped(ROUND_S))
+        names = nodes_with_credentials(view, reports)
+    return find_remedies(is_embedded=view.is_embedded, deployment=ctx.deployment, with_credentials=names)
 
 
 def _edit(path: str) -> str:

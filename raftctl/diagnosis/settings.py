@@ -169,7 +169,7 @@ def find_plain_connections(facts: Facts) -> Iterator[Finding]:
         yield Finding(Severity.NOTE, "tls.plain", "", text, raftctl("tls status"))
     if (problem := access_problem(statuses, facts.access)) is not None:
         finding = Finding(Severity.WARNING, "tls.access-differs", "", problem.fact)
-        yield finding.with_step(facts.remedies.renew(problem.command))
+        yield finding.with_step(facts.remedies.send_files(problem.members, Step(problem.command)))
 
 
 def find_ending_clients(facts: Facts) -> Iterator[Finding]:

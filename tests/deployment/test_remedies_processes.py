@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from raftctl.main import run
-from tests.deployment.loopback import Loopback
+from tests.deployment.loopback import FIRST, Loopback
 
 
 def cure(site: Loopback, command: str) -> None:
@@ -71,3 +71,37 @@ def test_the_printed_commands_cure_a_deployed_cluster(site: Loopback, capsys: py
     site.write_file(1)
     cure(site, advised(site.finding("quorum.lost"), "--recover"))
     assert site.raftctl("kv get kept")["value"] == "yes"
+
+
+def test_the_printed_commands_reach_a_node_with_credentials(site: Loopback, capsys: pytest.CaptureFixture[str]) -> None:
+    site.form(1, 2, 3)
+    site.systemctl(2, "stop")
+    own = site.root(2) / "credentials"
+    (site.data(2) / "tls").rename(own)
+    # A node keeps the --credentials of its last start.
+    (site.data(2) / "tls-path").write_text(f"{own}\n")
+    site.systemctl(2, "start")
+    site.raftctl("tls client app --role writer -f prod/cluster.toml")
+    site.raftctl("tls revoke app -f prod/cluster.toml")
+    site.deploy()
+
+    command = site.finding("tls.access-differs")["next"]
+    for words in (["status"], ["tls", "status"]):
+        assert (run(words), "--install" in capsys.readouterr().err) == (0, True)
+    site.follow(command)
+    site.raftctl(f"kv put k v -e 127.0.0.2:{site.port} --credentials prod/pki/app", 9)
+
+    (own / "node.crt").write_text("")
+    site.follow(site.finding("start.refused", f"--data-dir {site.data(2)}")["next"])
+    assert (own / "node.crt").read_text() == Path("prod/pki/n2/node.crt").read_text()
+
+
+def test_a_deployment_replaces_an_old_access_toml_of_a_gateway(site: Loopback) -> None:
+    site.write_file(1)
+    site.deploy(f"--package {FIRST} --gateway")
+    site.raftctl("tls revoke 0123456789 -f prod/cluster.toml")
+    site.deploy()
+    own = site.root(1) / "etc/raftnode-gateway/tls/access.toml"
+    own.write_text("# from an older image\n")
+    site.deploy()
+    assert own.read_text() == Path("prod/pki/access.toml").read_text()

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Annotated
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.reconnect import repeat
-from raftctl.cluster.certificates import access_problem, client_problems, inherited_problem, present_access
-from raftctl.cluster.gateway_summary import gateways_of, with_gateways
+from raftctl.cluster.certificates import client_problems, inherited_problem, present_access
+from raftctl.cluster.gateway_summary import access_problems, gateways_of, with_gateways
 from raftctl.cluster.health import view_of
 from raftctl.cluster.problems import Problem
 from raftctl.cluster.quota import quota_problems
@@ -141,7 +141,7 @@ def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emi
     emit(report)
     if ctx.output.format in ("table", "wide"):
         statuses = [member.status for member in view.members if member.status is not None]
-        differing = access_problem(statuses, present_access(ctx.authority))
+        differing = access_problems(view, gateways, present_access(ctx.authority))
         if view.reasons or differing:
             _explain(ctx, view, differing)
         if view.sides and view.health == HEALTHY:
@@ -160,15 +160,15 @@ def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emi
                 ctx.note("warning: " + problem.text)
 
 
-def _explain(ctx: CommandContext, view: View, warning: Problem | None) -> None:
+def _explain(ctx: CommandContext, view: View, warnings: list[Problem]) -> None:
     """Print why the cluster is not healthy, with the remedies in the form for this cluster."""
-    from raftctl.diagnosis.remedies import find_remedies
+    from raftctl.diagnosis.remedies import ask_remedies
 
-    remedies = find_remedies(is_embedded=view.is_embedded, deployment=ctx.deployment)
+    remedies = ask_remedies(ctx, view, (*view.problems, *warnings))
     for reason in view._replace(problems=tuple(map(remedies.adapt, view.problems))).reasons:
         note("reason: " + reason)
     start = remedies.start_all()
     if start is not None and any(member.state == DOWN for member in view.members):
         ctx.note(advise("see why", "doctor") + start.advice("; or start any stopped nodes"))
-    if warning:
+    for warning in warnings:
         ctx.note("warning: " + remedies.adapt(warning).text)

@@ -7,17 +7,16 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster.certificates import (
-    access_problem,
-    certificate_problems,
-    client_problems,
-    present_access,
-    reload_problems,
-)
+from raftctl.cluster.certificates import certificate_problems, client_problems, present_access, reload_problems
 from raftctl.cluster.fetch import fetch_view
+from raftctl.cluster.gateway_health import Gateway, gateway_access_problem
+from raftctl.cluster.gateway_summary import access_problems, gateways_of
+from raftctl.cluster.gateways import ASK_S
 from raftctl.cluster.view import View
 from raftctl.commands.tls.issued import certificate_record, grants
+from raftctl.diagnosis.remedies import ask_remedies
 from raftctl.output.report import Column, Report
+from raftctl.output.text import escape_text
 from raftctl.pki import open_pki
 from raftctl.pki.rules import DAY_S
 from raftnode.config.values import rfc3339
@@ -53,6 +52,7 @@ def status(
     - ACCESS: The beginning of the SHA-256 of the node's access.toml. It should match the CA's copy on all nodes.
 
     Standard error says which certificates expire soon, and which nodes cannot use the files that were copied to them.
+    It also names each gateway whose access.toml differs, or could not be compared. JSON lists them all in `gateways`.
 
     Example: raftctl tls status
     """
@@ -67,21 +67,25 @@ def status(
     with ctx.cluster() as cluster:
         view, now = fetch_view(cluster), cluster.now
     present = present_access(ctx.authority)
-    ctx.output.emit(nodes_report(view, present))
+    gateways = gateways_of(cluster, view, ASK_S)
+    ctx.output.emit(nodes_report(view, present, gateways))
     for member in view.members:
         if member.is_unforwarded:
             ctx.note(member.absence)
     statuses = [member.status for member in view.members if member.status is not None]
-    for problem in (*certificate_problems(statuses, now), *reload_problems(statuses)):
+    problems = [*certificate_problems(statuses, now), *reload_problems(statuses)]
+    problems += access_problems(view, gateways, present)
+    for problem in map(ask_remedies(ctx, view, problems).adapt, problems):
         ctx.note(problem.text)
     for problem in client_problems(statuses, now):
         if problem.subject != ctx.owner:
             ctx.note(problem.text)
-    if (differing := access_problem(statuses, present)) is not None:
-        ctx.note(differing.text)
+    for each in gateways:
+        if not each.answers and each.url.startswith("https://"):
+            ctx.note(escape_text(f"cannot compare the access.toml of the gateway of {each.member}: {each.reason}"))
 
 
-def nodes_report(view: View, present: str = "") -> Report:
+def nodes_report(view: View, present: str = "", gateways: Sequence[Gateway] = ()) -> Report:
     """Return how each node uses TLS. `present` is the SHA-256 of the authority's access.toml; "": it is not known."""
     names = {member.id: member.name for member in view.members}
     found = {member.id: member.status.tls for member in view.members if member.status is not None}
@@ -95,10 +99,25 @@ def nodes_report(view: View, present: str = "") -> Report:
         known = {"id": member.id, "name": member.name, "answers": member.id in found}
         nodes.append({**known, **_tls_record(tls, names), "access_differs": differs})
     complete = all(node["mode"] in ("required", "optional") and not is_plain(node) for node in nodes)
-    data = {"cluster": {"id": view.cluster_id, "name": view.name}, "complete": complete, "nodes": nodes}
+    data = {
+        "cluster": {"id": view.cluster_id, "name": view.name},
+        "complete": complete,
+        "nodes": nodes,
+        "gateways": _gateway_records(view, gateways, present),
+    }
     title = f"cluster {view.name}  {_summary(nodes, complete=complete)}"
     rows = [_row(node) for node in nodes]
     return Report("tls.status", data, title, COLUMNS, rows, "nodes", "tls.node", [node["name"] for node in nodes])
+
+
+def _gateway_records(view: View, gateways: Sequence[Gateway], present: str) -> list[dict[str, Any]]:
+    problem = gateway_access_problem(view, gateways, present)
+    differing = problem.members if problem else ()
+    return [
+        each.record()
+        | {"answers": each.answers, "access": each.access or None, "access_differs": each.member in differing}
+        for each in gateways
+    ]
 
 
 def _tls_record(tls: TlsStatus | None, names: Mapping[int, str]) -> dict[str, Any]:

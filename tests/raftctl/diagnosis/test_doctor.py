@@ -31,6 +31,7 @@ from raftctl.diagnosis.event_checks import find_failed_snapshots
 from raftctl.diagnosis.findings import Facts
 from raftctl.diagnosis.gather import _find_processes
 from raftctl.diagnosis.node_directory import NodeProcess
+from raftctl.diagnosis.remedies import Deployed
 from raftctl.events.fields import seconds_of
 from raftctl.events.grouping import find_incidents
 from raftnode.cli_common.errors import CommandError, NotFound
@@ -1400,6 +1401,15 @@ def test_a_refusal_is_settled_by_a_later_start_of_the_member() -> None:
     for ago, codes in ((10.0, []), (30.0, ["node.refused"])):
         facts = replace(healthy(), events=[refused, event("node.started", ago, "n2", after="first")])
         assert [finding.code for finding in record.find_refused_nodes(facts)] == codes
+
+
+@pytest.mark.parametrize(
+    ("name", "command"), [("n3", "tls renew n3 --install -f /p/c.toml"), ("n1", "deploy /p/c.toml")]
+)
+def test_a_deployment_renews_only_the_nodes_without_credentials(name: str, command: str) -> None:
+    view = make_view(tls=wire.TlsStatus("required", "2020-01-01T00:00:00.000Z"))
+    facts = replace(healthy(), view=view, setup=Deployed("/p/c.toml", frozenset({name})))
+    assert [f.next for f in diagnose(facts) if f.code == "certificate.ended"] == [f"raftctl {command}"]
 
 
 @pytest.mark.parametrize(("reported", "shown"), [("/etc/my app", "'/etc/my app'"), ("", "TLS_DIR")])

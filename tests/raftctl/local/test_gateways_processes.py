@@ -104,3 +104,30 @@ def test_a_client_of_a_gateway_is_reported_before_its_token_expires(cli: Cli, po
     shutil.copy("pki/access.toml", "pki/n1-gateway")
     wait_until(lambda: post(ports[1], "admin", "auth/authenticate", login)[0] == 200)
     assert gateway_findings(cli) == [("client.token-ends", "warning")]
+
+
+@pytest.mark.parametrize("old_copy", ["# from an older image\n", None])
+def test_a_gateway_that_missed_a_revocation_is_reported_and_still_up(
+    cli: Cli, ports: list[int], old_copy: str | None
+) -> None:
+    """A monitor lacks the CA's copy, and compares the gateway with the nodes."""
+    for line in ("tls client app --role reader", "tls client nagios --role monitor", "tls revoke app --install"):
+        assert cli(line).code == 0
+    shutil.copytree("pki/nagios", "nagios")
+    own = Path("pki/n1-gateway/access.toml")
+    own.unlink()
+    if old_copy is not None:
+        own.write_text(old_copy)
+    differs = [("gateway.access-differs", "warning")]
+    wait_until(lambda: gateway_findings(cli) == differs)
+    assert gateway_findings(cli, "--credentials nagios") == differs
+    for line in ("status", "tls status"):
+        assert "tls gateway n1" in cli(line).advice[-1]
+    (gateway,) = cli("tls status -o json").json["gateways"]
+    assert (gateway["state"], gateway["access_differs"]) == ("healthy", True)
+
+    shutil.copy("pki/access.toml", own)
+    wait_until(lambda: gateway_findings(cli) == [])
+    assert gateway_findings(cli, "--credentials nagios") == []
+    send_signal("gateways/n1", signal.SIGKILL)
+    wait_until(lambda: "cannot compare the access.toml of the gateway of n1" in cli("tls status").err)
