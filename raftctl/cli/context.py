@@ -275,10 +275,12 @@ class CommandContext:
             )
         # Load the credentials first, so that the nodes get the whole time.
         source, trust = self.source, self.trust
+        # A command that connects several times stays with its first cluster.
+        earlier_id = "" if self._cluster is None or endpoints else self._cluster.decided_id
         self._cluster = Cluster(
             endpoints or source.endpoints,
             Deadline(self.timeout),
-            source.cluster_id,
+            source.cluster_id or earlier_id,
             trust,
             warn=self._warn_of_foreign_nodes,
         )

@@ -72,6 +72,11 @@ class Cluster:
         return self._network.guard.cluster_id
 
     @property
+    def decided_id(self) -> str:
+        """The id of the cluster once that choice is final; "" before."""
+        return self.cluster_id if self._network.guard.is_decided else ""
+
+    @property
     def authorities(self) -> str | None:
         """The file with the CAs that the caller trusts; None without TLS."""
         return None if self._trust is None else f"{self._trust.credentials.directory}/ca.crt"

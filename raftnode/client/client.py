@@ -49,6 +49,9 @@ class Client:
     seconds. Within that time, it finds and follows the leader. A write is applied once, even if it is sent several
     times.
 
+    A client stays with its first cluster. If another cluster takes over the endpoints, as after a restore, its calls
+    fail: create a new client.
+
     `credentials` is a directory with ca.crt, client.crt and client.key. With it, the client uses TLS, and connects only
     to nodes of the cluster in its certificate. New connections use renewed files. With a `token`, only ca.crt is
     needed. Raises CredentialsError if the files cannot be used.

@@ -136,7 +136,7 @@ def join(request: JoinRequest) -> Joined:
             try:
                 status, members = run(_ensure_member(request, dispatcher, deadline, trust))
             except WrongCluster as error:
-                raise _mixed(error) from error
+                raise _wrong_cluster(error) from error
             except NotAllowed as error:
                 raise _denied(request, error) from error
             except Refused as error:
@@ -367,8 +367,14 @@ def _refused(request: JoinRequest, error: Refused) -> CommandError:
     )
 
 
-def _mixed(error: WrongCluster) -> CommandError:
+def _wrong_cluster(error: WrongCluster) -> CommandError:
     found = "; ".join(f"{name} ({id_}) at {', '.join(addresses)}" for (name, id_), addresses in error.found.items())
+    if not error.is_mixed:
+        return errors.UsageError(
+            f"the endpoints no longer belong to cluster {error.expected}",
+            found or error.reason,
+            "to join the cluster that answers now, repeat the command",
+        )
     return errors.UsageError(
         "the endpoints belong to different clusters", found or error.reason, "name the nodes of one cluster: --cluster"
     )

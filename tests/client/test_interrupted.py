@@ -110,10 +110,11 @@ def test_an_exception_at_any_line_of_a_decision_for_a_cluster_blocks_no_other_th
         guard = ClusterGuard()
         with suppress(TimeIsUp), (interrupted := Interrupted(number, stop)):
             guard.decide("one")
+        expected = "one" if guard.is_decided else "other"
         other = threading.Thread(target=guard.decide, args=("other",), daemon=True)
         other.start()
         other.join(10.0)
-        assert (number, guard.cluster_id) == (number, "other")
+        assert (number, other.is_alive(), guard.cluster_id) == (number, False, expected)
         if not interrupted.came:
             break
     assert number > 2

@@ -53,7 +53,7 @@ class ClusterGuard:
         self._refresh_at = math.inf
         """When to ask for the members again, on the monotonic clock; inf: no node has named them yet."""
         self.is_decided = cluster_id != ""
-        """Whether the id is final: the user gave it, most of its voters answered, or a request was sent there."""
+        """Whether the id is final: the user gave it, most of its voters answered, or the client has used it."""
         self.mistaken_id = ""
         """The cluster id of the first node that sent a Welcome, if that was the wrong cluster."""
         self.on_left_out: Callable[[str], object] = log_warning
@@ -66,11 +66,21 @@ class ClusterGuard:
         return self._decided_id or next(iter(self._welcomed_ids), "")
 
     def decide(self, cluster_id: str) -> None:
-        """Admit only nodes of this cluster from now on. Open connections to other clusters refuse further requests."""
+        """Admit only nodes of this cluster from now on. Open connections to other clusters refuse further requests.
+
+        Only the first decision counts, because a concurrent call may already have used that cluster.
+        """
+        if self.is_decided:
+            return
         if self.cluster_id != cluster_id:
             self.mistaken_id = self.cluster_id
         self._decided_id = cluster_id
         self.is_decided = True
+
+    def stay(self) -> None:
+        """Make the present choice final. Call this before a caller gets an answer, or its request goes to a node."""
+        if self.cluster_id:
+            self.decide(self.cluster_id)
 
     def learn(self, status: NodeStatus) -> None:
         """Remember the members in a node's status, for all dispatchers and connections that share this guard."""

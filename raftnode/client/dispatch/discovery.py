@@ -189,7 +189,10 @@ class KnownNodes:
                 raise denied_error(found.denial)
             if self._is_unclear(found):
                 guard.decide(await self._resolve_cluster_id(found, deadline))
-            elif was_decided or not guard.is_decided:
+                continue
+            # A concurrent call may have chosen among several clusters during this round.
+            has_met_others = bool(guard.mistaken_id or found.foreign)
+            if was_decided or not guard.is_decided or not has_met_others:
                 break
         foreign_endpoints = self._foreign_endpoints(found)
         # After members were replaced, another cluster may have their addresses. The new members may only be down.
@@ -313,6 +316,10 @@ class KnownNodes:
     async def _resolve_cluster_id(self, found: StatusAnswers, deadline: Deadline) -> str:
         """Return the id of the cluster that the endpoints mean. Raises WrongCluster if that is not clear."""
         every, error = await self._ask_whose(found, deadline)
+        first = self._network.guard.cluster_id
+        if self._has_answered and all(status.cluster_id != first for status in error.statuses):
+            # The endpoints are not mixed: another cluster has replaced the first.
+            return first
         if candidates := resolve_cluster_id(self.endpoints, every):
             return candidates
         raise error
@@ -365,10 +372,6 @@ class KnownNodes:
             )
 
         answers = await self.survey(deadline.capped(DIAL_S), enough=enough, head_start=head_start)
-        guard = self._network.guard
-        if guard.cluster_id and found(answers):
-            # The next request may change something, so later answers must not change the choice of the cluster.
-            guard.decide(guard.cluster_id)
         hopeless = [f.refused or f.foreign or isinstance(f, UnknownProtocol) for f in answers.failures.values()]
         if not self._has_answered and hopeless and all(hopeless):
             raise NoNodeAnswers(answers.failures)
@@ -387,7 +390,10 @@ class KnownNodes:
             self._unforwarded_leader = self._find_unforwarded_leader(found)
         reported = reported_leader(found)
         # A leader that has answered only at a forwarded port will not answer at its own address now.
-        return found if is_clear(found) or (reported and reported not in self.forwarded) else None
+        if is_clear(found) or (reported and reported not in self.forwarded):
+            self._network.guard.stay()
+            return found
+        return None
 
     def _find_unforwarded_leader(self, found: StatusAnswers) -> MemberStatus | None:
         """Return the leader if its followers hear from it, but this client reaches only them, at other addresses."""

@@ -119,14 +119,16 @@ class Dispatcher:
 
     async def survey(self, deadline: Deadline, *, probe: bool = False) -> StatusAnswers:
         """Ask known members, and the members that they name, for their status. Raises as `KnownNodes.survey` does."""
-        return self._note_leader(await self._nodes.survey(deadline, probe=probe))
+        return self._accept(await self._nodes.survey(deadline, probe=probe))
 
     async def statuses(self, deadline: Deadline) -> StatusAnswers:
         """Return a `survey()` with a probe, as soon as every member has answered at any address."""
-        return self._note_leader(await self._nodes.survey(deadline, enough=self._nodes.all_answered, probe=True))
+        return self._accept(await self._nodes.survey(deadline, enough=self._nodes.all_answered, probe=True))
 
-    def _note_leader(self, found: StatusAnswers) -> StatusAnswers:
-        """Remember the leader if it answered, and no silent endpoint may belong to another cluster."""
+    def _accept(self, found: StatusAnswers) -> StatusAnswers:
+        """Stay with the cluster that answered. Remember its leader, unless a silent endpoint may be of another one."""
+        if found.answers:
+            self.network.guard.stay()
         leader = confirmed_leader(found)
         if leader and self._nodes.endpoints_verified(found):
             self._leader = leader
@@ -472,7 +474,7 @@ class Dispatcher:
                 return self._node, True
             if found is None:
                 raise await self._nodes.no_leader(deadline, "", "no node answers")
-            self._note_leader(found)
+            self._accept(found)
             is_first = False
             able = fit(found)
             if poll is not None:
