@@ -7,8 +7,29 @@ from pathlib import Path
 import tomli_w
 
 from raftnode.client import Client
+from raftnode.client.deadline import Deadline
+from raftnode.wire.client import MemberState
 from tests.raftctl.conftest import Cli
 from tests.support.processes import ProcessCluster, free_ports, running_cluster
+
+
+def move(cluster: ProcessCluster, cli: Cli, name: str, address: str, *options: str) -> dict:
+    """Move a member once every voter answers the leader, and return the command's JSON.
+
+    Equal indexes do not show that, because a restarted node reads them from its disk. On a busy machine, a voter can
+    also miss the leader's next probe. The leader then refuses the move, and changes nothing.
+    """
+    cluster.wait_caught_up()
+    deadline = Deadline(60)
+    with Client(cluster.endpoints) as client:
+        while True:
+            states = [{member.state for member in status.members} for status in client.status()]
+            if {MemberState.UP} in states:
+                got = cli(f"member update {name} -o json --address {address} -e", ",".join(cluster.endpoints), *options)
+                if got.code == 0:
+                    return got.json
+                assert got.error == "E_QUORUM", got.err
+            assert deadline.pause(), f"the leader did not agree to the move: {states}"
 
 
 def test_the_commands_of_doctor_lead_a_moved_cluster_to_its_new_addresses(tmp_path: Path, cli: Cli) -> None:
@@ -69,17 +90,16 @@ def test_a_node_that_is_moved_while_it_runs_listens_at_its_new_address(tmp_path:
         cluster.stop(told)
         (cluster.data_dir(told) / "node.toml").write_text(tomli_w.dumps(settings))
         cluster.start(told)
-        cluster.wait_caught_up()
-        old, endpoints = cluster.addresses[free], ",".join(cluster.endpoints)
+        old = cluster.addresses[free]
         new, nowhere = (f"127.0.0.1:{port}" for port in free_ports(2))
-        moved = cli(f"member update {free} -o json --address {new} -e {endpoints}").json
+        moved = move(cluster, cli, free, new)
         assert (moved["answers"], moved["next"]) == (True, "")
         cluster.addresses[free] = new
         cluster.stop(free)
         cluster.start(free)
         cluster.wait_caught_up()
         assert cli("status -e", old).code == 4
-        moved = cli(f"member update {told} --no-wait -o json --address {nowhere} -e {','.join(cluster.endpoints)}").json
+        moved = move(cluster, cli, told, nowhere, "--no-wait")
         assert moved["answers"] is False
         assert f'listen = "{nowhere}"' in moved["next"]
     finally:
@@ -90,8 +110,8 @@ def test_a_node_listens_at_its_new_address_as_soon_as_that_is_possible(tmp_path:
     """It tried only once, so a move that came too early left it isolated until its next start."""
     with running_cluster(tmp_path, 3) as cluster, socket.create_server(("127.0.0.1", 0)) as in_the_way:
         moved = next(name for name in cluster.names if name != cluster.wait_leader())
-        new, endpoints = f"127.0.0.1:{in_the_way.getsockname()[1]}", ",".join(cluster.endpoints)
-        assert cli(f"member update {moved} --no-wait -o json --address {new} -e {endpoints}").json["answers"] is False
+        new = f"127.0.0.1:{in_the_way.getsockname()[1]}"
+        assert move(cluster, cli, moved, new, "--no-wait")["answers"] is False
         cluster.wait_for("the first try", lambda _: "node.not_listening" in cluster.log_text(moved))
         in_the_way.close()
         assert cli(f"wait --up {moved} --timeout 20s -e {new}").code == 0
