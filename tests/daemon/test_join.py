@@ -5,7 +5,7 @@ import hashlib
 import os
 import subprocess
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import ExitStack, closing
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -14,14 +14,16 @@ import pytest
 
 from raftnode import commands
 from raftnode.cli_common.errors import ConflictError, NotAllowedError, RefusedError, UnknownOutcomeError, UsageError
+from raftnode.client.dispatch.discovery import KnownNodes
 from raftnode.daemon.join import JoinRequest, join
-from raftnode.storage.data_dir import DataDir, format_data_dir, read_identity
+from raftnode.storage.data_dir import DataDir, format_data_dir, origin_of, read_identity, restored_index_of
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire import client as wire
 from raftnode.wire.tls import Credentials
 from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, FakeCluster
 from tests.support.permissions import deny
+from tests.support.replacement import replaced
 from tests.support.replicas import first_configuration
 
 
@@ -228,3 +230,33 @@ def test_an_id_is_not_used_again_if_any_member_knows_its_directory(
     with pytest.raises(RefusedError) as caught:
         join(request(cluster, tmp_path / "second", credentials))
     assert (caught.value.code, (tmp_path / "second").exists()) == ("E_MEMBER_WIPED", False)
+
+
+@pytest.mark.parametrize(("restored_index", "origin"), [(0, ""), (15, "15")])
+def test_a_new_node_takes_the_index_of_the_restore_as_its_origin(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, restored_index: int, origin: str
+) -> None:
+    """A later index would hide the gateways that have registered since the restore."""
+    later = {"first_log_index": 21, "applied_index": 40, "commit_index": 41, "last_log_index": 42}
+    with FakeCluster() as cluster:
+        plain = cluster.status
+        monkeypatch.setattr(
+            cluster, "status", lambda node: msgspec.structs.replace(plain(node), restored_index=restored_index, **later)
+        )
+        join(request(cluster, tmp_path / "data"))
+    identity = read_identity(tmp_path / "data")
+    assert (origin_of(identity.instance_id), restored_index_of(identity, [])) == (origin, restored_index)
+
+
+def test_a_node_that_waits_for_a_leader_joins_no_other_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    survey = KnownNodes.survey
+
+    async def replace_afterward(self, *arguments, **options):
+        found = await survey(self, *arguments, **options)
+        if not cluster.stopped:
+            stack.enter_context(replaced(cluster))
+        return found
+
+    monkeypatch.setattr(KnownNodes, "survey", replace_afterward)
+    with FakeCluster(leader=0) as cluster, ExitStack() as stack, pytest.raises(UsageError, match=CLUSTER_ID):
+        join(request(cluster, tmp_path / "data"))

@@ -8,8 +8,10 @@ from dataclasses import replace
 import pytest
 
 from raftnode.storage.segment import HEAD_BYTES
+from raftnode.storage.snapshots import SnapshotWriter
 from raftnode.storage.wal_open import segment_path
 from raftnode.wire import client as wire
+from tests.replica.damage import damage
 from tests.support.replicas import DATA, SETTINGS, Cluster, add_learner, change, local_value, put
 
 MIB = 1024
@@ -207,3 +209,34 @@ def test_healing_ends_a_hold_and_the_log_is_compacted_again_afterward():
     writer.write(50, pause=0.05)
     writer.back_up()
     assert writer.trailing == 15
+
+
+@pytest.mark.parametrize("end", ["caught up", "too far behind"])
+def test_a_leader_with_damaged_files_keeps_its_log_when_a_hold_ends(end, monkeypatch):
+    """The disk damages each new snapshot, so the held entries are the leader's only copy of those writes."""
+    writer, member = new_member()
+    leader, finish = writer.node.running, SnapshotWriter.finish
+
+    def finish_badly(snapshot):
+        stored = finish(snapshot)
+        if stored.path in writer.node.fs.files() and stored.index > held_from:
+            damage(writer.node, stored.path)
+        return stored
+
+    held_from = leader.snapshots.newest.index
+    writer.write(50)
+    with monkeypatch.context() as patch:
+        patch.setattr(SnapshotWriter, "finish", finish_badly)
+        writer.back_up()
+        # A reload begins a scrub.
+        leader.configure(writer.node.settings)
+        writer.cluster.run_until(lambda: leader.healer.damage)
+        assert list(leader.snapshots.compaction._holds) == [member.id]
+        if end == "too far behind":
+            patch.setattr(f"{COMPACTION}.HELD_BYTES", 0)
+        writer.cluster.run_until(lambda: not leader.snapshots.compaction._holds, 60)
+        writer.cluster.run_for(1)
+        assert leader.healer.damage
+        assert leader.node.log_snapshot_index == held_from
+    writer.cluster.run_until(lambda: not leader.healer.damage, 120)
+    assert leader.node.log_snapshot_index > held_from

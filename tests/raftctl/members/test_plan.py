@@ -15,6 +15,7 @@ from raftctl.cluster.view import View
 from raftctl.members.plan import Action, plan_steps
 from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.text import printable
+from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import KINDS, ClusterNode, render
 from raftnode.wire.client import ChangeMembers, MemberState, MemberStatus
 from raftnode.wire.tolerance import Tolerance
@@ -284,6 +285,27 @@ def test_the_members_decide_whether_a_new_address_works(demo: Demo, cli: Cli, na
         report_as_unreached(demo.nodes, "127.0.0.1:1")
     got = cli(f"member update {name} --address 127.0.0.1:1 -o json -e {demo.all['n1'].address}")
     assert (got.json["answers"], "listen" in got.json["next"]) == (is_reached, not is_reached)
+
+
+@pytest.mark.parametrize("wait", ["--wait", "--no-wait"])
+@pytest.mark.parametrize(("timeout", "advice"), [("30s", "listen"), ("3s", "doctor")], ids=["reported", "not yet"])
+def test_a_leaders_mistyped_address_is_not_reported_as_working(
+    demo: Demo, cli: Cli, wait: str, timeout: str, advice: str
+) -> None:
+    """Followers report a failed connection only after some seconds. Until then, their silence proves nothing."""
+    report_as_unreached(demo.nodes, "127.0.0.1:1")
+    report, patience = demo.nodes.interfere, Deadline(7)
+    demo.nodes.interfere = lambda node, request: report(node, request) if patience.passed else None
+    got = cli(f"member update n1 --address 127.0.0.1:1 {wait} --timeout {timeout} -o json -e {demo.all['n1'].address}")
+    assert (got.json["answers"], advice in got.json["next"]) == (False, True)
+
+
+def test_apply_moves_no_other_member_after_the_leader_got_a_mistyped_address(demo: Demo, cli: Cli) -> None:
+    report_as_unreached(demo.nodes, "127.0.0.1:1")
+    for name, address in (("n1", "127.0.0.1:1"), ("n2", "127.0.0.1:2")):
+        demo.all[name] = msgspec.structs.replace(demo.all[name], address=address)
+        got = cli(f"cluster apply {demo.write(n1='voter', n2='voter', n3='voter')} -e {demo.nodes.endpoints}")
+        assert (got.code, got.error, demo.changes) == (7, "E_NOT_MOVED", ["update 1"])
 
 
 def test_without_other_members_a_new_address_is_not_called_wrong(demo: Demo, cli: Cli) -> None:
