@@ -5,6 +5,7 @@ A failure names its seed and how to replay it.
 
 import pytest
 
+from tests.simulation.limits import HELD_LIMIT, TRAILING_LIMIT
 from tests.simulation.runs import Summary, run_everywhere
 from tests.simulation.world import EVENTS
 from tests.support.scale import EFFECT_COUNT_MIN, FAULT_COUNT_MIN, SECONDS_MAX, SIMULATION_SEEDS
@@ -43,6 +44,7 @@ def test_every_kind_of_fault_really_fired(summary: Summary) -> None:
     "put: unknown", "incr: unknown", "pipelined: ok", "pipelined: retry", "watch: changes seen",
     "watch: lost changes reported", "log: entries read", "log: compacted", "events: read", "events: of the next run",
     "status: read", "status: member up", "status: member not up", "list: read", "snapshot read: whole",
+    TRAILING_LIMIT, HELD_LIMIT,
 ])  # fmt: skip
 def test_what_the_faults_and_clients_aim_at_came_about(summary: Summary, kind: str) -> None:
     """That something was asked for says little: it also has to succeed, or to fail as it should."""

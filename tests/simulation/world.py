@@ -9,8 +9,6 @@ has to come to rest: see `_recover`, `_check` and `_verify`.
 
 import random
 from collections import Counter
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 
 from raftnode.config.settings import NodeSettings
@@ -18,7 +16,6 @@ from raftnode.core.errors import StorageError
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.membership.address_book import DRAINED_PRIORITY
-from raftnode.replica.snapshots import snapshot_transfer as transfers
 from raftnode.storage.data_dir import DataDirError
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.storage.snapshot_file import SnapshotDamaged
@@ -30,6 +27,7 @@ from tests.simulation.clients import HistoryClient
 from tests.simulation.faults import FAULTS, MAINTENANCE
 from tests.simulation.history import Operation
 from tests.simulation.intruder import Intruder
+from tests.simulation.limits import small_limits
 from tests.simulation.linearizability import violations
 from tests.simulation.operator import Operator
 from tests.simulation.pipeline import Pipeliner
@@ -44,17 +42,6 @@ ELECTION_TIMEOUT_MAX = 0.3
 REMOVAL_SECONDS = 0.1
 """How long the operator waits before it asks again for the removal of a damaged node."""
 NANOSECONDS = 1_000_000_000
-
-
-@contextmanager
-def small_chunks() -> Iterator[None]:
-    """Let a small snapshot travel in many chunks."""
-    before = transfers.CHUNK_BYTES
-    transfers.CHUNK_BYTES = 400
-    try:
-        yield
-    finally:
-        transfers.CHUNK_BYTES = before
 
 
 class World:
@@ -239,7 +226,7 @@ class World:
     def run(self) -> Counter[str]:
         """Run, heal and check."""
         try:
-            with small_chunks():
+            with small_limits(self.seed, self.happened):
                 self._schedule_fault()
                 for _ in range(self.events):
                     self.cluster.step()
