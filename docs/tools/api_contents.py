@@ -102,7 +102,8 @@ GROUPS: Final = {
         "last_log_index last_log_term log_snapshot_index log_snapshot_term term_start_index",
         "Members": "configuration configuration_at knows_configuration_at configuration_before peers voters learners "
         "observers is_learner_peer match_index_for probe_members promote_when_caught_up",
-        "Leadership": "transfer_leadership cancel_transfer transfer_target set_priority election_deadline_override",
+        "Leadership": "transfer_leadership cancel_transfer transfer_target prefer_successors set_priority "
+        "election_deadline_override",
         "Snapshots": "snapshot_chunk wants_chunk handle_install_snapshot snapshot_arriving abort_incoming_snapshot "
         "report_snapshot_failed",
         "Messages that `step()` dispatches": "handle_append_entries handle_append_entries_response "

@@ -633,6 +633,14 @@ class RaftNode:
         transfer.begin(self._state, check_node_id("peer", peer))
 
     @_guarded
+    def prefer_successors(self, peers: Sequence[NodeId]) -> None:
+        """Name the voters that should take over if a change of the members takes this leader's vote away.
+
+        If none of them is up to date then, another voter takes over.
+        """
+        self._state.preferred_successors = frozenset(check_node_id("peer", peer) for peer in peers)
+
+    @_guarded
     def cancel_transfer(self) -> bool:
         """Cancel the transfer in progress and accept proposals again. Return whether there was one.
 

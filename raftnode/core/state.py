@@ -53,6 +53,7 @@ class RaftState:
         "outgoing_pre_votes",
         "outgoing_timeout_now",
         "outgoing_votes",
+        "preferred_successors",
         "priority",
         "probed_round",
         "progress",
@@ -171,6 +172,7 @@ class RaftState:
         self.transfer_target: NodeId | None = None
         self.transfer_deadline = 0.0
         self.transfer_sent = False
+        self.preferred_successors: frozenset[NodeId] = frozenset()
         self.promotions: dict[NodeId, Promotion] = {}
         self.reads: deque[tuple[int, int]] = deque()
         """(read id, round that confirms it), oldest first."""

@@ -14,6 +14,7 @@ What could go wrong, and what prevents it:
 
 from raftnode.core.errors import NotLeader, ProposalRejected
 from raftnode.core.messages import TimeoutNowRequest
+from raftnode.core.progress import ProgressState
 from raftnode.core.ready import TransferOutcome
 from raftnode.core.state import RaftState
 from raftnode.core.types import NodeId, NodeRole
@@ -85,10 +86,17 @@ def note_successor(state: RaftState) -> None:
 
 
 def name_successor(state: RaftState) -> None:
-    """Ask the most up-to-date voter to campaign, because this leader steps down."""
-    candidates = [p for p in state.progress.values() if p.peer in state.configuration.voters]
-    if candidates:
-        _send(state, max(candidates, key=lambda p: (p.match_index, -p.peer)).peer)
+    """Ask the most up-to-date voter to campaign, because this leader steps down.
+
+    A preferred voter comes first if it was sent as much as any other, because it gets no more entries from this node.
+    """
+    voters = [p for p in state.progress.values() if p.peer in state.configuration.voters]
+    if not voters:
+        return
+    furthest = max(p.next_index for p in voters)
+    supplied = [p for p in voters if p.state is ProgressState.REPLICATE and p.next_index == furthest]
+    preferred = [p for p in supplied if p.peer in state.preferred_successors]
+    _send(state, max(preferred or voters, key=lambda p: (p.match_index, -p.peer)).peer)
 
 
 def _send(state: RaftState, target: NodeId) -> None:

@@ -23,6 +23,7 @@ The components share one `ReplicaContext` (`component.py`). They reach the outsi
     reporting/    status and events
     levels.py     feature levels, for members of older versions
     stalls.py     pauses of the process, and heartbeats during long turns
+    readiness.py  whether the node has caught up since its start
     shutdown.py   an orderly stop
     timers.py     all deadlines
 

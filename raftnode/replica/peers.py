@@ -18,6 +18,7 @@ from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.levels import Levels
+from raftnode.replica.readiness import Readiness
 from raftnode.replica.reporting.audit import Refusals
 from raftnode.replica.snapshots.catch_up import CatchUp
 from raftnode.replica.snapshots.scheduler import Snapshots
@@ -44,6 +45,7 @@ class Peers(Component):
         catch_up: CatchUp,
         connectivity: Connectivity,
         levels: Levels,
+        readiness: Readiness,
         refusals: Refusals,
         heard: MutableMapping[NodeId, float],
     ) -> None:
@@ -53,6 +55,7 @@ class Peers(Component):
         self._catch_up = catch_up
         self._connectivity = connectivity
         self._levels = levels
+        self._readiness = readiness
         self._refusals = refusals
         self._heard = heard
         self._fault = ""
@@ -116,6 +119,7 @@ class Peers(Component):
                     f"node {request.leader_id} claims to lead term {request.term}; this node is in term "
                     f"{node.current_term} and follows {node.leader_id or 'no leader'}"
                 )
+            self._readiness.leader_heard(request)
             if request.receiver_fault != self._fault:
                 self._note_fault(request)
         return (

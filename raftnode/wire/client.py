@@ -480,7 +480,7 @@ class ChangeMembers(Request["MembersChanged"], frozen=True, array_like=True, gc=
 
 
 class TransferLeadership(Request["LeadershipTransferred"], frozen=True, array_like=True, gc=False, tag=41):
-    """Hand leadership to `target` (0: the most up-to-date voter); answered when it leads. Leader only."""
+    """Hand leadership to `target` (0: the leader chooses a voter); answered when it leads. Leader only."""
 
     right: ClassVar = Right.OPERATE
     leader_only: ClassVar = True
@@ -729,6 +729,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """None: the node has finished its join, or does not run from the boot line."""
     restored_index: int = 0
     """The index after which a restored cluster's own log begins; 0: it began empty, or the node does not know."""
+    dialing: tuple[int, ...] = ()
+    """The members to which it has no connection now. They appear in `cannot_dial` only after an election timeout."""
 
     @property
     def is_first_release(self) -> bool:

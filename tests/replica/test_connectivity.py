@@ -47,6 +47,16 @@ def test_the_outcome_is_unknown_to_a_leader_that_its_successor_cannot_reach() ->
     assert (ended.data["outcome"], ended.data["by"]) == ("unknown", "connections")
 
 
+def test_a_node_reports_a_missing_connection_at_once() -> None:
+    cluster = Cluster()
+    cluster.settle()
+    one, other = cluster.followers(cluster.leader())
+    cluster.refuse_connections(other, one)
+    assert cluster.replica(one).status().dialing == (other,)
+    cluster.heal()
+    cluster.run_until(lambda: cluster.replica(one).status().dialing == ())
+
+
 def test_a_restart_or_a_broken_connection_does_not_count() -> None:
     """They are over in less than an election timeout."""
     cluster = Cluster()

@@ -84,7 +84,9 @@ class Leader(Parts):
     ) -> None:
         self._stage = stage = _Members(configuration_of(members, highest_id), term)
         super().__init__(node=stage.elect(node_id), cluster_name=name)
-        self._changes = MemberRequests(**self.handed_in("admin_requests", "durability", "quota", "replies"))
+        self._changes = MemberRequests(
+            **self.handed_in("admin_requests", "durability", "quota", "replies", "transferees")
+        )
         self._leadership = LeadershipRequests(**self.handed_in("admin_requests", "replies", "transferees", "transfers"))
         process = stage.processes[node_id]
         assert isinstance(process, _Member)

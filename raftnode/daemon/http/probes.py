@@ -58,7 +58,7 @@ class Probes:
 
     def _ready(self, query: str) -> Response:
         """Answer whether this node can serve clients, with a state that is not too old."""
-        lag_max = LAGGING_ENTRIES
+        lag_max: int | None = None
         for name, value in parse_qsl(query, keep_blank_values=True):
             try:
                 if name != "lag":
@@ -80,6 +80,10 @@ class Probes:
             return _answer(503, reason)
         if self._replica.durability.cannot_store:
             return _answer(503, "the node's disk is full")
+        if lag_max is None:
+            if not self._replica.readiness.has_caught_up:
+                return _answer(503, "the node has not caught up with the leader since it started")
+            lag_max = LAGGING_ENTRIES
         if lag > lag_max:
             return _answer(503, f"the node is {counted(lag, 'entry')} behind; at most {lag_max} are allowed")
         return _answer(200, f"the node is ready; it is {counted(lag, 'entry')} behind")

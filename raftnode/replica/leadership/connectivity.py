@@ -37,6 +37,11 @@ class Connectivity(Component):
 
     # This node's connections.
 
+    @property
+    def dialing(self) -> tuple[NodeId, ...]:
+        """The members to which this node has no connection now."""
+        return tuple(peer for peer in self._apart_since if self._node.configuration.holds(peer))
+
     def members_changed(self, others: Collection[NodeId]) -> None:
         """Update the list of members that this node dials."""
         now = self._clock()

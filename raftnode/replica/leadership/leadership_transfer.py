@@ -7,7 +7,7 @@ leading in all three cases.
 
 import enum
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -35,9 +35,25 @@ class TransfereePicker(Component):
         super().__init__(context)
         self._failure_detector = failure_detector
         self._connectivity = connectivity
+        self.own_priority = context.settings.priority
+        self._priorities: dict[NodeId, float] = {}
+        self._commits = deque([(context.clock(), 0)])
+        """Each new commit index with its time. The first was in force a heartbeat ago."""
+
+    def welcomed(self, peer: NodeId, priority: float) -> None:
+        """Note a peer's `raft.priority`. It changes only with a restart, which brings a new Welcome."""
+        self._priorities[peer] = priority
+
+    def note_commit(self, now: float) -> None:
+        """Remember the commit index for a heartbeat. Called in each turn."""
+        commits, index = self._commits, self._node.commit_index
+        if index > commits[-1][1]:
+            commits.append((now, index))
+        while len(commits) > 1 and commits[1][0] <= now - self._settings.heartbeat_interval:
+            commits.popleft()
 
     def best(self) -> NodeId | None:
-        """Return the most advanced voter that was heard from lately and can be reached; None if there is none."""
+        """Return the best voter that was heard from lately and can be reached; None if there is none."""
         target = self.best_of(self._node.status(), self._failure_detector.recent_health())
         return None if target is None or self._connections_reason(target) else target
 
@@ -50,22 +66,26 @@ class TransfereePicker(Component):
         return None if self.unfit_reason(self._node.status(), target, health) else target
 
     def best_of(self, status: RaftStatus, member_health: HealthByMember) -> NodeId | None:
-        """Return the most advanced voter that is up; None if there is none.
+        """Return the most advanced of the preferred voters; None if no voter is up."""
+        preferred = self.preferred(status, member_health, status.configuration.voters)
+        return max(preferred, key=lambda peer: (self._node.match_index_for(peer), -peer), default=None)
 
-        Drained voters come after the others, and voters whose connections would prevent them from leading come last.
+    def preferred(self, status: RaftStatus, member_health: HealthByMember, voters: Container[NodeId]) -> list[NodeId]:
+        """Return the `voters` that are up and share the best rank: by connections, then draining, then priority.
+
+        A priority counts only if the voter has what was committed a heartbeat ago. A lagging voter would make the
+        handover fail.
         """
-        voters = status.configuration.voters
-        able = [
-            (
-                not self._connections_reason(peer.peer),
-                not member_context(status.configuration, peer.peer).drained,
-                peer.match_index,
-                -peer.peer,
-            )
-            for peer in status.peers
-            if peer.peer in voters and member_health[peer.peer].up
-        ]
-        return -max(able)[3] if able else None
+        self.note_commit(self._clock())
+        _, committed = self._commits[0]
+        ranks = {}
+        for peer in status.peers:
+            if peer.peer in voters and member_health[peer.peer].up:
+                is_drained = member_context(status.configuration, peer.peer).drained
+                priority = self._priorities.get(peer.peer, 1.0) if peer.match_index >= committed else 0.0
+                ranks[peer.peer] = (not self._connections_reason(peer.peer), not is_drained, priority)
+        best = max(ranks.values(), default=None)
+        return [peer for peer, rank in ranks.items() if rank == best]
 
     def unfit_reason(self, status: RaftStatus, target: NodeId, health: MemberHealth) -> str:
         """Return why `target` should not take over now; empty: it can."""

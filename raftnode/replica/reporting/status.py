@@ -121,6 +121,7 @@ class StatusReport(Component):
             awaited_voters=self._write_gate.awaited,
             joining=self._process.unfinished_join(),
             restored_index=restored_index,
+            dialing=self._connectivity.dialing,
         )
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:

@@ -14,6 +14,7 @@ from raftnode.core.types import LogEntry
 from raftnode.replica.component import ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.failure_detector import HealthByMember
+from raftnode.replica.leadership.leadership_transfer import TransfereePicker
 from raftnode.replica.membership.conf_change import (
     ChangeRefused,
     MemberPlan,
@@ -63,11 +64,13 @@ class MemberRequests(PendingRequests[_Change]):
         durability: Durability,
         quota: Quota,
         replies: Replies,
+        transferees: TransfereePicker,
     ) -> None:
         super().__init__(context, replies)
         self._admin_requests = admin_requests
         self._durability = durability
         self._quota = quota
+        self._transferees = transferees
 
     def change(self, client: Hashable, request: wire.ChangeMembers) -> None:
         """Change the members and answer when the change is committed, or answer at once why it is refused.
@@ -96,6 +99,7 @@ class MemberRequests(PendingRequests[_Change]):
                 self._answer_change(client, request.id, plan, plan.target, index, changed=bool(plan.changes))
             else:
                 self._begin(client, request.id, plan, status)
+                self._node.prefer_successors(self._transferees.preferred(status, member_health, plan.target.voters))
         except MemberUnknown as error:
             self._replies.fail(client, request.id, ErrorCode.NOT_FOUND, str(error))
         except NotCaughtUp as error:

@@ -93,7 +93,12 @@ class Router(Component):
             context, failure_detector=failure_detector, replies=replies
         )
         self.members = MemberRequests(
-            context, admin_requests=admin_requests, durability=durability, quota=quota, replies=replies
+            context,
+            admin_requests=admin_requests,
+            durability=durability,
+            quota=quota,
+            replies=replies,
+            transferees=transferees,
         )
         self._leadership = LeadershipRequests(
             context, admin_requests=admin_requests, replies=replies, transferees=transferees, transfers=transfers

@@ -202,7 +202,7 @@ class Parts:
         self.timers.expire(self.now)
 
 
-HANDED_IN = ("admin_requests", "durability", "quota", "replies")
+HANDED_IN = ("admin_requests", "durability", "quota", "replies", "transferees")
 
 
 ADD = [MemberOperation(MemberAction.ADD_LEARNER, 0, "n2", "h2:1")]
