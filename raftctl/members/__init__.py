@@ -2,6 +2,7 @@
 
 change.py       evaluates, confirms and makes a change, and waits until every member has it
 operations.py   the operations on one member, such as removing it
+stop.py         decides whether a member can be stopped
 catch_up.py     adds a member, and waits until it has caught up
 plan.py         plans the steps from the present members to those of cluster.toml; no I/O
 """

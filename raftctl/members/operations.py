@@ -1,7 +1,7 @@
-"""Operations on one member: change its kind or address, transfer leadership, remove it, or check a stop."""
+"""Operations on one member: change its kind or address, transfer leadership, or remove it."""
 
 import enum
-from typing import Any, Final, NamedTuple
+from typing import Final
 
 from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
@@ -9,27 +9,22 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
 from raftctl.cluster.health import build_view
 from raftctl.cluster.problems import SETTLED_MS, is_out_of_reach
-from raftctl.cluster.view import DOWN, Member, View
+from raftctl.cluster.view import Member, View
 from raftctl.members.catch_up import check_foreign_node
 from raftctl.members.change import ALL_CHECKS, Checks, MemberChange, wait_everywhere
-from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError, Unreachable
 from raftnode.cli_common.interrupts import tell_if_interrupted
-from raftnode.cli_common.text import name_list
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import NoLeader
 from raftnode.wire.address import same_address
 from raftnode.wire.client import (
-    LAGGING_ENTRIES,
     GetStatus,
     MemberAction,
     MemberOperation,
-    MemberState,
     NodeStatus,
     TransferLeadership,
 )
-from raftnode.wire.counted import counted
 
 MEMBER: Final = Arg("MEMBER", "The member's name, id or address.")
 
@@ -79,7 +74,7 @@ CHECK_LEADER: Final = advise("check which node is the leader", "status")
 
 
 def hand_over(cluster: Cluster, before: NodeStatus, target: int, *, dry_run: bool = False) -> tuple[int, int, bool]:
-    """Have the leader `before` hand leadership to the voter `target`; 0: to the most up-to-date one.
+    """Have the leader `before` hand leadership to the voter `target`; 0: the leader chooses.
 
     Return the new leader's id, the term, and whether the leader changed.
     """
@@ -257,113 +252,3 @@ def listen_lines(member: Member) -> list[str]:
         f'  listen = "{member.address}"',
         "then start it again",
     ]
-
-
-class Stop(NamedTuple):
-    """The state of the quorum while a member is stopped."""
-
-    member: Member
-    voters: int
-    quorum: int
-    left: int
-    """How many other voters can work without it: they are up, not drained, and have caught up."""
-    reasons: tuple[str, ...]
-    """Why the remaining voters do not count."""
-    joint: bool
-    refused_files: tuple[str, ...] = ()
-    """Why the member refuses its settings, its TLS files or its cluster file."""
-    joining: tuple[str, ...] = ()
-    """The other members that wait for their votes."""
-
-    @property
-    def votes(self) -> bool:
-        """Whether the member counts for the quorum."""
-        return self.member.kind in ("voter", "outgoing")
-
-    @property
-    def allowed(self) -> bool:
-        """Whether the others can work without it, and it could start again."""
-        return not self.obstacles and (not self.votes or (self.left >= self.quorum and not self.joint))
-
-    @property
-    def obstacles(self) -> list[str]:
-        """The reasons why it could not start again."""
-        name = self.member.name
-        damage = [f"{name} has damaged files, and would not start again"] if self.member.is_damaged else []
-        return [
-            *damage,
-            *(f"{name} rejects its files, and may not start again: {reason}" for reason in self.refused_files),
-        ]
-
-    @property
-    def arithmetic(self) -> str:
-        """The numbers behind the verdict, in words."""
-        if self.obstacles:
-            return "; ".join([*self.obstacles, *self.reasons])
-        if not self.votes:
-            return f"it is {with_article(self.member.kind)}, which does not count toward the quorum"
-        reasons = [
-            f"without it, {self.left} of {counted(self.voters, 'voter')} would be available, quorum {self.quorum}",
-            *self.reasons,
-        ]
-        if self.joint:
-            reasons.append("a membership change is in progress")
-        return "; ".join(reasons)
-
-    @property
-    def next_step(self) -> str:
-        """The advice if the member cannot be stopped."""
-        if self.refused_files:
-            return advise("correct its files, reload the node, and repeat this; for details, see", "doctor")
-        if self.member.is_damaged:
-            return advise("repeat this when it has healed itself; if that does not happen, see", "doctor")
-        if self.joining:
-            return advise(f"repeat this after the promotion of {name_list(self.joining)}; see", "status")
-        if self.voters - 1 < self.quorum:
-            return advise("the cluster is too small to spare a voter; add one", "member add NAME --address HOST:PORT")
-        return advise("repeat this when the other voters are back; check them", "status")
-
-    def record(self) -> dict[str, Any]:
-        """Return this as JSON, without its schema."""
-        return {
-            "kind": self.member.kind,
-            "can_stop": self.allowed,
-            "voters": self.voters,
-            "voters_left": self.left,
-            "quorum": self.quorum,
-            "joint": self.joint,
-            "reasons": [*self.obstacles, *self.reasons],
-        }
-
-
-def evaluate_stop(view: View, member: Member) -> Stop:
-    """Return the state of the quorum while `member` is stopped. `view` must come from a leader.
-
-    Drained voters do not count: they may be stopped at the same time.
-    """
-    others = [m for m in view.members if m.kind == "voter" and m.id != member.id]
-    missing = [reason for m in others if (reason := _missing(view, m))]
-    joining = tuple(m.name for m in view.members if m.awaits_vote and m.id != member.id)
-    left = len(others) - len(missing)
-    return Stop(member, view.voters, view.quorum, left, tuple(missing), view.joint, joining=joining)
-
-
-def _missing(view: View, other: Member) -> str:
-    """Return why a voter does not count; empty if it does."""
-    if other.state == DOWN or (other.up and not _proved(view, other)):
-        # The view may come from the leader alone, which does not know why.
-        return f"{other.name} does not answer"
-    if not other.up:
-        return f"{other.name} is {other.condition}"
-    if other.drained:
-        return f"{other.name} is drained"
-    has = other.match_index or 0
-    if view.commit_index - has > LAGGING_ENTRIES:
-        return f"{other.name} has {has} of {view.commit_index} entries"
-    return ""
-
-
-def _proved(view: View, other: Member) -> bool:
-    """Whether a member answered us, or the leader on our behalf, after the command began."""
-    listed = () if view.leader is None else view.leader.members
-    return other.status is not None or any(m.id == other.id and m.state == MemberState.UP for m in listed)

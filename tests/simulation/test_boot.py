@@ -13,6 +13,7 @@
 | No id is taken again while a member knows its directory | `Rules.takes_id` |
 | A cluster with a quorum becomes healthy when the faults stop | `World._await_health` |
 | A rollout that follows a signal never loses the quorum | `Rollout.run` |
+| After each stop of a rollout, the others can take writes | `Rollout._check_stop` |
 | The cluster has every write that it has acknowledged | `World._check_data` |
 
 `test_planted_boot.py` breaks them.
@@ -38,7 +39,7 @@ OFTEN = (
     *("ends with a quorum", "operator starts afresh", "operator restarts a waiting node", "objects after seeing data"),
     *(f"rollout by {signal}" for signal in SIGNALS),
     *("rollout replaces", "rollout restarts", "rollout stalls at a refused promotion", "snapshot held up"),
-    "replaces an unused member",
+    *("rollout stalls at a rebooted voter", "rollout stalls at a broken link", "replaces an unused member"),
 )
 SOMETIMES = ("awaited voter unlisted", "forms beside a cluster", "operator wipes a stray node")
 

@@ -145,6 +145,14 @@ def can_stop_counts_a_joining_node_as_a_voter(patch: Patch) -> None:
     patch.setattr(rollout, "evaluate_stop", evaluate_stop)
 
 
+def can_stop_ignores_the_links(patch: Patch) -> None:
+    patch.setattr("raftctl.members.stop._unreached", lambda voter, peers: [])
+
+
+def a_restarted_node_is_ready_at_once(patch: Patch) -> None:
+    patch.setattr("raftnode.replica.readiness.Readiness._has_reached_goal", lambda self: True)
+
+
 def a_new_member_gets_no_keys_with_its_snapshot(patch: Patch) -> None:
     patch.setattr(KvMachine, "_install", lambda self, loaded: None)
 
@@ -165,9 +173,11 @@ BUGS: list[tuple[Callable[[Patch], None], str, int]] = [
     (no_node_rejoins, "does not become healthy: .* no running member", 3),
     (a_restart_ends_the_join, "does not become healthy: .* no voter", 2),
     (a_node_asks_for_a_vote_whatever_its_file_says, "a vote that its file does not give it", 2),
-    (a_node_without_its_vote_is_ready, "/readyz loses the quorum", 9),
+    (a_node_without_its_vote_is_ready, "/readyz loses the quorum", 6),
     (a_cluster_that_waits_for_a_voter_is_healthy, "healthy loses the quorum", 19),
     (can_stop_counts_a_joining_node_as_a_voter, "can-stop loses the quorum", 4),
+    (can_stop_ignores_the_links, "can-stop counts voters that cannot connect", 4),
+    (a_restarted_node_is_ready_at_once, "/readyz counts a voter that has not caught up", 6),
     (a_new_member_gets_no_keys_with_its_snapshot, "lacks acknowledged writes", 1),
 ]
 """Each bug, what its check says, and the seed to begin with: one that noticed it, which saves time."""

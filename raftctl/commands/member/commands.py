@@ -6,7 +6,7 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.fetch import ROUND_S, as_leader_sees, ask_details, fetch_view, view_with_leader
+from raftctl.cluster.fetch import ROUND_S, as_leader_sees, ask_details, fetch_view
 from raftctl.cluster.health import build_view
 from raftctl.cluster.view import FULL, Member, View, find_member, find_one_member
 from raftctl.members.change import (
@@ -24,11 +24,11 @@ from raftctl.members.operations import (
     KIND_AFTER,
     MEMBER,
     change_of,
-    evaluate_stop,
     hand_over,
     removal_question,
     wait_for_new_leader,
 )
+from raftctl.members.stop import check_stop, evaluate_stop
 from raftctl.output.report import Column, Report, list_report, table_rows
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise, raftctl
@@ -184,7 +184,9 @@ def remove(
 @command("member transfer", connects=True, timeout=30.0)
 def transfer(
     ctx: CommandContext,
-    member: Annotated[str | None, Arg("MEMBER", "The new leader.", default_text="the most up-to-date voter")] = None,
+    member: Annotated[
+        str | None, Arg("MEMBER", "The new leader.", default_text="an up-to-date voter, by priority")
+    ] = None,
     *,
     dry_run: Annotated[bool, DRY_RUN] = False,
     wait: Annotated[bool, WAIT] = True,
@@ -238,8 +240,8 @@ def drain(
 ) -> None:
     """Prepare a member to be stopped: check that the others can work without it, and transfer leadership away from it.
 
-    Like `member can-stop`, it refuses a member whose files would stop its next start, except with --no-wait. See STOP A
-    NODE FOR MAINTENANCE in raft-operations(7).
+    Like `member can-stop`, it checks the member's files and the connections between the other voters, except with
+    --no-wait. See STOP A NODE FOR MAINTENANCE in raft-operations(7).
 
     Example: raftctl member drain n2
     """
@@ -247,7 +249,7 @@ def drain(
         view = as_leader_sees(cluster)
         found = find_one_member(view, member)
         change = change_of(ctx, cluster, found, MemberAction.DRAIN)
-        unchecked = _check_files(cluster, found) if wait else []
+        unchecked = _check_before_drain(cluster, found) if wait else []
 
         def knows(status: NodeStatus) -> bool:
             # A node of 0.1.0 stores the drain, but its status does not show it.
@@ -308,9 +310,10 @@ def undrain(
 def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     """Check whether the cluster keeps working while a member is stopped. The exit code is the verdict.
 
-    It counts only voters that have answered since the command began, have caught up and are not drained. A member with
-    damaged files, invalid settings or TLS files, or a cluster file that its boot line would refuse, cannot be stopped,
-    because it would not start again.
+    It counts only voters that have answered since the command began, have caught up and are not drained. One of them
+    must be connected to a quorum; the command waits up to 5 seconds for a missing connection. A member with damaged
+    files, invalid settings or TLS files, or a cluster file that its boot line would refuse, cannot be stopped, because
+    it would not start again.
 
     - 0: It can be stopped now.
     - 3: There is no such member.
@@ -321,11 +324,7 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     Example: raftctl member can-stop n2 && echo "n2 can be stopped"
     """
     with ctx.cluster() as cluster:
-        view = fetch_view(cluster, ROUND_S)
-        stop = evaluate_stop(view, find_one_member(view, member))
-        if stop.votes and not stop.obstacles and view.leader is None:
-            view = view_with_leader(cluster)
-            stop = evaluate_stop(view, find_one_member(view, member))
+        stop = check_stop(cluster, member)
         refused, unchecked = _refused_files(cluster, stop.member)
     stop = stop._replace(refused_files=refused)
     for warning in unchecked:
@@ -336,17 +335,18 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     text = f"{verdict}: {stop.arithmetic}" if stop.allowed else verdict
     ctx.output.emit(Report("member.can_stop", data, printable(text), names=[name] * stop.allowed))
     if not stop.allowed:
-        raise RefusedError(verdict, stop.arithmetic, stop.next_step, code="E_REFUSED" if stop.obstacles else "E_QUORUM")
+        raise stop.refusal()
 
 
-def _check_files(cluster: Cluster, member: Member) -> list[str]:
-    """Raise RefusedError if a member's files may keep it from starting again. Return a warning if that is unknown."""
-    view = fetch_view(cluster, ROUND_S)
-    stop = evaluate_stop(view, find_one_member(view, str(member.id)))
+def _check_before_drain(cluster: Cluster, member: Member) -> list[str]:
+    """Raise RefusedError for what the leader does not check: a member's files, and the links between the others.
+
+    Return a warning if the files could not be checked.
+    """
+    stop = check_stop(cluster, str(member.id))
     refused, unchecked = _refused_files(cluster, stop.member)
-    if refused:
-        stop = stop._replace(refused_files=refused)
-        raise RefusedError(f"{member.name} cannot be stopped", stop.arithmetic, stop.next_step, code="E_REFUSED")
+    if refused or stop.lacks_links:
+        raise stop._replace(refused_files=refused).refusal()
     return unchecked
 
 

@@ -1,5 +1,7 @@
 """raftctl member drain, undrain, can-stop and update, against scripted nodes."""
 
+import math
+import time
 from typing import Any
 
 import msgspec
@@ -68,6 +70,44 @@ def test_can_stop_does_not_count_who_is_drained_or_behind(cluster: FakeCluster, 
 
     cluster.interfere = behind
     assert "n3 has 5 of 2000 entries" in cli("member can-stop n2").err
+
+
+def report_links(cluster, lost, field="cannot_dial", seconds=math.inf):
+    """For this long, each node in `lost` has no connection to the peers that are given for it."""
+    until = time.monotonic() + seconds
+
+    def answer(node, request):
+        if not isinstance(request, wire.GetStatus) or time.monotonic() > until:
+            return None
+        peers = lost.get(node, ())
+        value = dict.fromkeys(peers, "connection refused") if field == "cannot_dial" else peers
+        return wire.StatusResult(0, msgspec.structs.replace(cluster.status(node), **{field: value}))
+
+    cluster.interfere = answer
+
+
+@pytest.mark.parametrize("field", ["cannot_dial", "dialing"])
+def test_the_leader_cannot_stop_if_the_followers_cannot_connect_to_each_other(cluster, cli, field):
+    """An older node reports only `cannot_dial`, and a node that has just started only `dialing`."""
+    report_links(cluster, {2: (3,), 3: (2,)}, field)
+    got = cli("member can-stop n1 -o json")
+    assert (got.code, got.json["voters_left"]) == (6, 1)
+    assert got.json["reasons"] == ["n2 cannot connect to n3", "n3 cannot connect to n2"]
+    assert cli("member can-stop n1 --timeout 1s").code == 6
+    assert cli("member drain n1").error == "E_QUORUM"
+    assert not any(member.drained for member in cluster.members)
+    assert cli("member can-stop n2").code == 0
+
+
+def test_one_follower_that_reaches_the_other_is_enough(cluster, cli):
+    report_links(cluster, {2: (3,), 3: (1,)})
+    got = cli("member can-stop n1 -o json")
+    assert (got.code, got.json["voters_left"], got.json["reasons"]) == (0, 2, [])
+
+
+def test_can_stop_waits_for_a_link_that_is_being_dialed_again(cluster, cli):
+    report_links(cluster, {2: (3,), 3: (2,)}, seconds=4)
+    assert cli("member can-stop n1").code == 0
 
 
 def test_a_learner_can_always_stop(cluster: FakeCluster, cli: Cli) -> None:

@@ -1,18 +1,22 @@
 """Automation that replaces or restarts one machine after another, each as soon as a signal of the product allows it.
 
-Snapshots are slow, and promotions are refused, but no other fault happens. So the rollout may stall, but the voters
-that run must always be a quorum.
+Snapshots are slow, promotions are refused, and followers lose their links, but no other fault happens. So the
+rollout may stall, but the voters that run must always be a quorum, and must take writes after each stop.
 """
 
+import itertools
+import math
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Protocol
 
 from raftctl.cluster.health import build_view
 from raftctl.cluster.view import View, find_member
 from raftctl.commands.wait import build_conditions
-from raftctl.members.operations import evaluate_stop
+from raftctl.members.stop import evaluate_stop
 from raftnode.daemon.boot.survey import SURVEY_SECONDS
 from raftnode.daemon.http.probes import Probes, waiting_probe
+from raftnode.daemon.network.links import RECONNECT_MAX
 from raftnode.wire.client import GetStatus, MemberAction, StatusResult
 from raftnode.wire.codes import JoinState
 from raftnode.wire.hello import Waiting
@@ -26,10 +30,12 @@ PATIENCE_SECONDS = 6.0
 """How long the rollout waits for its signal before an operator looks."""
 SLOW_SECONDS = 3.0
 """The longest time for which a snapshot is held up."""
+REBOOT_SECONDS = 4.0
+"""A machine that is away for this long needs a snapshot."""
 
 
 class Hands(Protocol):
-    def kill(self, machine: Machine) -> None: ...
+    def kill(self, machine: Machine, seconds: float | None = None) -> None: ...
     def wipe(self, machine: Machine) -> None: ...
     async def change(self, action: MemberAction, name: str) -> None: ...
 
@@ -39,26 +45,86 @@ class Rollout:
         self._site, self._history, self._hands, self._signal, self._rejoin = site, history, hands, signal, rejoin
         self._tasks, self._rng = Tasks(site.clock), site.rng
         self._machines = [site.machines[history.names[node]] for node in history.configuration.members()]
+        self._cluster = site.clusters[history.cluster_id]
+        self._missed: dict[str, int] = {}
+        """The commit index at the end of each machine's last reboot."""
         self._is_over = False
 
     def run(self, names: tuple[str, ...]) -> None:
-        """Take as many steps as there are `names`. A machine may be drawn twice."""
+        """Take as many steps as there are `names`. A machine may be drawn twice.
+
+        Then stop the leader while its followers lack links, or reboot more voters than the cluster can spare.
+        """
         self._site.note(f"rollout by {self._signal}")
         self._tasks.start(self._take_steps([self._site.machines[self._rng.choice(names)] for _ in names]))
         while not self._is_over:
             self._site.clock.step()
             stopped = {machine.name for machine in self._machines if machine.node is None}
             assert self._history.has_quorum(stopped), f"the rollout by {self._signal} loses the quorum"
+        self._mend_network()
         for machine in self._machines:
             self._correct_quota(machine)
 
     async def _take_steps(self, machines: list[Machine]) -> None:
+        if await self._in_turn(machines, self._take_step):
+            # /readyz judges one node, and cannot see a broken link.
+            if self._signal != "/readyz" and self._rng.random() < 0.5:
+                await self._break_links()
+                await self._in_turn(self._voters()[:1], self._take_step)
+            else:
+                await self._in_turn(self._voters()[len(self._voters()) // 2 :], self._reboot)
+        self._is_over = True
+
+    async def _in_turn(self, machines: list[Machine], take_step: Callable[[Machine], Awaitable[None]]) -> bool:
         for machine in machines:
             if not await self._await_signal(machine):
                 self._site.note("rollout gives up", machine.name)
-                break
-            await self._take_step(machine)
-        self._is_over = True
+                return False
+            self._check_stop(machine)
+            await take_step(machine)
+        return True
+
+    def _voters(self) -> list[Machine]:
+        """Return the machines of the voters, the leader's first."""
+        voters = sorted(self._history.configuration.voters, key=lambda node: node != self._cluster.leading())
+        return [self._site.machines[self._history.names[node]] for node in voters]
+
+    async def _break_links(self) -> None:
+        """Keep two followers, or all, from connecting to each other, until the rollout stalls."""
+        followers = self._voters()[1 : self._rng.choice((3, None))]
+        self._site.note("followers lose their links", [each.name for each in followers])
+        for source, target in itertools.permutations(followers, 2):
+            self._site.undialable.add((source.name, target.name))
+            if source.node and target.node:
+                self._cluster.disconnect(source.node.id, target.node.id)
+        # The health shows a broken link only after this time.
+        await self._tasks.sleep(SETTINGS.election_timeout_max + RECONNECT_MAX)
+
+    def _check_stop(self, stopped: Machine) -> None:
+        """Without a voter, another one must reach a quorum of voters that have what they missed in a reboot."""
+        voters = self._voters()
+        if stopped not in voters:
+            return
+        rest = [each for each in voters if each.node and each is not stopped]
+        able = [each.name for each in rest if each.node.running.node.last_log_index >= self._missed.get(each.name, 0)]
+        linked = max((sum(self._site.connects(one, other) for other in able) for one in able), default=0)
+        quorum = len(voters) // 2 + 1
+        assert len(rest) >= quorum, f"the rollout by {self._signal} loses the quorum"
+        assert len(able) >= quorum, f"the rollout by {self._signal} counts a voter that has not caught up"
+        assert linked >= quorum, f"the rollout by {self._signal} counts voters that cannot connect"
+
+    async def _reboot(self, machine: Machine) -> None:
+        """Keep a machine away until it needs a snapshot, and hold that up until the rollout stalls."""
+        self._site.note("rollout reboots", machine.name)
+        self._hands.kill(machine, REBOOT_SECONDS)
+        await self._tasks.sleep(REBOOT_SECONDS)
+        self._missed[machine.name] = max(each.node.running.node.commit_index for each in self._machines if each.node)
+        machine.no_snapshot_before = math.inf
+
+    def _mend_network(self) -> None:
+        self._site.undialable.clear()
+        for machine in self._machines:
+            machine.no_snapshot_before = -math.inf
 
     async def _take_step(self, machine: Machine) -> None:
         site = self._site
@@ -82,10 +148,17 @@ class Rollout:
         while not await self._allows(machine):
             await self._tasks.sleep(POLL_SECONDS)
             if clock.now > deadline:
-                if not (refused := [each for each in self._machines if _is_refused(each)]):
+                if refused := [each for each in self._machines if _is_refused(each)]:
+                    self._site.note("rollout stalls at a refused promotion", refused[0].name)
+                    self._correct_quota(refused[0])
+                elif self._site.undialable:
+                    self._site.note("rollout stalls at a broken link")
+                    self._mend_network()
+                elif any(clock.now < each.no_snapshot_before for each in self._machines):
+                    self._site.note("rollout stalls at a rebooted voter")
+                    self._mend_network()
+                else:
                     return False
-                self._site.note("rollout stalls at a refused promotion", refused[0].name)
-                self._correct_quota(refused[0])
                 deadline = clock.now + PATIENCE_SECONDS
         return True
 

@@ -1,0 +1,167 @@
+"""Decides whether a cluster still takes writes while one member is stopped."""
+
+from typing import Any, Final, NamedTuple
+
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import POLL_S, ROUND_S, fetch_view, view_with_leader
+from raftctl.cluster.view import DOWN, Member, View, find_one_member
+from raftctl.output.text import with_article
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import RefusedError
+from raftnode.cli_common.text import name_list
+from raftnode.wire.client import LAGGING_ENTRIES, MemberState
+from raftnode.wire.counted import counted
+
+REDIAL_S: Final = 5.0
+"""How long to wait for a link between voters. A node's attempt to connect takes up to 3 s, and its pause 1 s."""
+
+
+class Stop(NamedTuple):
+    """The state of the quorum while a member is stopped."""
+
+    member: Member
+    voters: int
+    quorum: int
+    left: int
+    """How many other voters can work without it: they are up, not drained, caught up, and connected."""
+    reasons: tuple[str, ...]
+    """Why the remaining voters do not count."""
+    joint: bool
+    refused_files: tuple[str, ...] = ()
+    """Why the member refuses its settings, its TLS files or its cluster file."""
+    joining: tuple[str, ...] = ()
+    """The other members that wait for their votes."""
+    unlinked: int = 0
+    """How many more voters would count if they could connect to each other."""
+
+    @property
+    def votes(self) -> bool:
+        """Whether the member counts for the quorum."""
+        return self.member.kind in ("voter", "outgoing")
+
+    @property
+    def allowed(self) -> bool:
+        """Whether the others can work without it, and it could start again."""
+        return not self.obstacles and (not self.votes or (self.left >= self.quorum and not self.joint))
+
+    @property
+    def lacks_links(self) -> bool:
+        """Whether enough voters remain, but none of them reaches a quorum."""
+        return self.votes and self.left < self.quorum <= self.left + self.unlinked
+
+    @property
+    def obstacles(self) -> list[str]:
+        """The reasons why it could not start again."""
+        name = self.member.name
+        damage = [f"{name} has damaged files, and would not start again"] if self.member.is_damaged else []
+        return [
+            *damage,
+            *(f"{name} rejects its files, and may not start again: {reason}" for reason in self.refused_files),
+        ]
+
+    @property
+    def arithmetic(self) -> str:
+        """The numbers behind the verdict, in words."""
+        if self.obstacles:
+            return "; ".join([*self.obstacles, *self.reasons])
+        if not self.votes:
+            return f"it is {with_article(self.member.kind)}, which does not count toward the quorum"
+        reasons = [
+            f"without it, {self.left} of {counted(self.voters, 'voter')} would be available, quorum {self.quorum}",
+            *self.reasons,
+        ]
+        if self.joint:
+            reasons.append("a membership change is in progress")
+        return "; ".join(reasons)
+
+    @property
+    def next_step(self) -> str:
+        """The advice if the member cannot be stopped."""
+        if self.refused_files:
+            return advise("correct its files, reload the node, and repeat this; for details, see", "doctor")
+        if self.member.is_damaged:
+            return advise("repeat this when it has healed itself; if that does not happen, see", "doctor")
+        if self.lacks_links:
+            return advise("repeat this when the other voters can connect to each other; for the cause, see", "status")
+        if self.joining:
+            return advise(f"repeat this after the promotion of {name_list(self.joining)}; see", "status")
+        if self.voters - 1 < self.quorum:
+            return advise("the cluster is too small to spare a voter; add one", "member add NAME --address HOST:PORT")
+        return advise("repeat this when the other voters are back; check them", "status")
+
+    def refusal(self) -> RefusedError:
+        """Return the error for a member that cannot be stopped."""
+        code = "E_REFUSED" if self.obstacles else "E_QUORUM"
+        return RefusedError(f"{self.member.name} cannot be stopped", self.arithmetic, self.next_step, code=code)
+
+    def record(self) -> dict[str, Any]:
+        """Return this as JSON, without its schema."""
+        return {
+            "kind": self.member.kind,
+            "can_stop": self.allowed,
+            "voters": self.voters,
+            "voters_left": self.left,
+            "quorum": self.quorum,
+            "joint": self.joint,
+            "reasons": [*self.obstacles, *self.reasons],
+        }
+
+
+def check_stop(cluster: Cluster, member: str) -> Stop:
+    """Ask the nodes whether a member can stop. Wait for a leader, and for a link that is being dialed again."""
+    # Half of the time remains for the last round. A voter that it cuts short would count as connected.
+    wait_limit = cluster.deadline.for_one_try(REDIAL_S)
+    while True:
+        view = fetch_view(cluster, ROUND_S)
+        stop = evaluate_stop(view, find_one_member(view, member))
+        if stop.votes and not stop.obstacles and view.leader is None:
+            view = view_with_leader(cluster)
+            stop = evaluate_stop(view, find_one_member(view, member))
+        if not stop.lacks_links or not wait_limit.pause(POLL_S):
+            return stop
+
+
+def evaluate_stop(view: View, member: Member) -> Stop:
+    """Return the state of the quorum while `member` is stopped. `view` must come from a leader.
+
+    Drained voters do not count: they may be stopped at the same time. One of the others must lead, and it replicates
+    only over the connections that it has dialed. So the best-connected voter counts, and the voters that it reaches.
+    """
+    others = [m for m in view.members if m.kind == "voter" and m.id != member.id]
+    reasons = [reason for m in others if (reason := _missing(view, m))]
+    able = [m for m in others if not _missing(view, m)]
+    unreached = {voter.name: _unreached(voter, able) for voter in able}
+    unlinked = min(map(len, unreached.values()), default=0)
+    if unlinked:
+        reasons += [f"{name} cannot connect to {name_list(peers)}" for name, peers in unreached.items()]
+    joining = tuple(m.name for m in view.members if m.awaits_vote and m.id != member.id)
+    left = len(able) - unlinked
+    return Stop(member, view.voters, view.quorum, left, tuple(reasons), view.joint, joining=joining, unlinked=unlinked)
+
+
+def _unreached(voter: Member, peers: list[Member]) -> list[str]:
+    """Return the names of the peers to which a voter reports no connection."""
+    if voter.status is None:
+        return []
+    return [peer.name for peer in peers if peer.id in voter.status.dialing or peer.id in voter.status.cannot_dial]
+
+
+def _missing(view: View, other: Member) -> str:
+    """Return why a voter does not count; empty if it does."""
+    if other.state == DOWN or (other.up and not _proved(view, other)):
+        # The view may come from the leader alone, which does not know why.
+        return f"{other.name} does not answer"
+    if not other.up:
+        return f"{other.name} is {other.condition}"
+    if other.drained:
+        return f"{other.name} is drained"
+    has = other.match_index or 0
+    if view.commit_index - has > LAGGING_ENTRIES:
+        return f"{other.name} has {has} of {view.commit_index} entries"
+    return ""
+
+
+def _proved(view: View, other: Member) -> bool:
+    """Whether a member answered us, or the leader on our behalf, after the command began."""
+    listed = () if view.leader is None else view.leader.members
+    return other.status is not None or any(m.id == other.id and m.state == MemberState.UP for m in listed)
