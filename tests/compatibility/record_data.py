@@ -2,7 +2,8 @@
 
 record.py runs this with the release's Python. FOLDER/data gets a key-value store, FOLDER/gateway a store with etcd
 leases, FOLDER/past a store with a retained past, FOLDER/embedded an embedded node, FOLDER/boot a cluster that the boot
-line has formed, FOLDER/deployment a deployment, and FOLDER/drill a restored one. README.md lists the files.
+line has formed, FOLDER/deployment a deployment, FOLDER/drill a restored one, and FOLDER/joined a restored cluster that
+a node has joined. README.md lists the files.
 """
 
 import asyncio
@@ -16,7 +17,7 @@ import tempfile
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, chdir, contextmanager, suppress
-from datetime import datetime
+from datetime import UTC, datetime
 from decimal import Decimal
 from pathlib import Path
 from unittest.mock import patch
@@ -231,6 +232,25 @@ def record_boot() -> None:
         Path(name, "LOCK").unlink(missing_ok=True)
 
 
+def record_joined(backup: Path) -> None:
+    """n1 is restored from a backup, and n2 joins it after a write."""
+    cluster = {"name": "old", "id": f"old@{datetime.now(UTC):%Y%m%dT%H%M%SZ}"}
+    nodes = [{"id": number, "name": f"n{number}", "address": f"127.0.0.1:{PORT + number - 1}"} for number in (1, 2)]
+    Path("cluster.toml").write_text(tomli_w.dumps({"cluster": cluster, "node": nodes[:1]}))
+    raftctl(f"snapshot restore {backup} -f cluster.toml --name n1 --data-dir n1")
+    Path("cluster.toml").write_text(tomli_w.dumps({"cluster": cluster, "node": nodes}))
+    for name in ("n1", "n2"):
+        Path(name).mkdir(exist_ok=True)
+        Path(name, "node.toml").write_text(tomli_w.dumps(SETTINGS | {"tls": {"mode": "off"}}))
+    with running(), ExitStack() as stack:
+        raftctl("kv put after restore")
+        boot(stack, "n2")
+        raftctl("wait --voters 2 --health healthy --timeout 30s")
+        raftctl("member demote n2 --yes")
+        raftctl("snapshot trigger")
+    Path("n2/LOCK").unlink()
+
+
 def record_directory() -> None:
     """Keep what raftctl prints about the directory of the stopped node."""
     raftctl("log verify --data-dir n1 -o json", "verify.json")
@@ -277,6 +297,8 @@ def main() -> None:
         record_deployment(ADDRESS)
     with recording(folder / "drill"):
         record_drill(ADDRESS, folder / "data" / "backup.snap")
+    with recording(folder / "joined"):
+        record_joined(folder / "data" / "backup.snap")
 
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -19,7 +20,7 @@ from raftctl.main import run
 from raftnode.client import Client
 from raftnode.client.deadline import Deadline
 from raftnode.embedded import Node
-from raftnode.storage.data_dir import read_identity
+from raftnode.storage.data_dir import origin_of, read_identity
 from raftnode.testing.cluster import running_node
 from raftnode.testing.nodes import reserve_port
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation
@@ -31,7 +32,7 @@ from tests.support.processes import free_ports, python_module
 
 STORES, EMBEDDED = sorted(HERE.glob("*/data")), sorted(HERE.glob("*/embedded"))
 GATEWAYS, DEPLOYMENTS = sorted(HERE.glob("*/gateway")), sorted(HERE.glob("*/deployment"))
-PASTS, BOOTED, DRILLS = (sorted(HERE.glob(f"*/{name}")) for name in ("past", "boot", "drill"))
+PASTS, BOOTED, DRILLS, JOINED = (sorted(HERE.glob(f"*/{name}")) for name in ("past", "boot", "drill", "joined"))
 RECORDS = [path for path in DEPLOYMENTS if (path / "n1" / "tls" / "deployment.json").exists()]
 """The deployments whose machines hold the record."""
 SPARE_RECORDS = [path for path in DEPLOYMENTS if (path / "backups").exists()]
@@ -76,7 +77,9 @@ def lines(text: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in text.splitlines()]
 
 
-@pytest.mark.parametrize("old", STORES + EMBEDDED + GATEWAYS + PASTS + BOOTED + DEPLOYMENTS + DRILLS, ids=name_of)
+@pytest.mark.parametrize(
+    "old", STORES + EMBEDDED + GATEWAYS + PASTS + BOOTED + DEPLOYMENTS + DRILLS + JOINED, ids=name_of
+)
 def test_a_directory_is_read_as_its_release_read_it(old: Path, copy: Path) -> None:
     """Identity, hard state, every entry, the snapshot and the events: every field that was printed, in its order."""
     entries = lines((old / "export.jsonl").read_text())[0]
@@ -93,16 +96,24 @@ def test_a_directory_is_read_as_its_release_read_it(old: Path, copy: Path) -> No
             assert [(name, value) for name, value in line.items() if name in known] == list(known.items())
 
 
+def reserve_when_free(address: str) -> socket.socket:
+    """Reserve an address, or skip the test. An earlier test's connections keep it in TIME_WAIT for a minute."""
+    deadline = Deadline(75)
+    while True:
+        try:
+            return reserve_port(int(address.rpartition(":")[2]))
+        except OSError as error:
+            if not deadline.pause():
+                pytest.skip(f"another program has {address}: {error}")
+
+
 @contextlib.contextmanager
 def held_addresses(old: Path) -> Iterator[None]:
     """Reserve the members' old addresses, because the node and raftctl dial them: another program could be there."""
     members = json.loads((old / "inspect.json").read_text())["configuration"]
     with contextlib.ExitStack() as held:
         for member in (*members["voters"], *members["learners"], *members["observers"]):
-            try:
-                held.enter_context(reserve_port(int(member["address"].rpartition(":")[2])))
-            except OSError as error:
-                pytest.skip(f"another program has {member['address']}: {error}")
+            held.enter_context(reserve_when_free(member["address"]))
         yield
 
 
@@ -289,6 +300,17 @@ def test_a_new_cluster_still_awaits_its_voter_and_remembers_a_demotion(old: Path
             deadline = Deadline(60)
             while read_identity(tmp_path / "n3").wants_vote:
                 assert deadline.pause(), "n3 has not recorded its vote"
+
+
+@pytest.mark.parametrize("old", JOINED, ids=name_of)
+def test_a_node_that_has_joined_a_restored_cluster_knows_the_index_of_the_restore(old: Path, tmp_path: Path) -> None:
+    shutil.copytree(old, tmp_path, dirs_exist_ok=True)
+    restored_index = int(origin_of(read_identity(old / "n1").instance_id).partition("-")[0])
+    address = read_identity(old / "n1").address
+    with held_addresses(old), booted(tmp_path, "n1"), booted(tmp_path, "n2"):
+        raftctl(tmp_path, "wait", "--up", "n2", "--timeout", "60s", "-e", address)
+        with Client(address, timeout=60) as client:
+            assert [status.restored_index for status in client.status()] == [restored_index] * 2
 
 
 async def go_on(node: Node[Inventory], state: Path) -> None:
