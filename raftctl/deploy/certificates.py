@@ -4,6 +4,7 @@ import hashlib
 import os
 import time
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -240,6 +241,12 @@ def recorded_clients(record: Deployment) -> list[tuple[Certificate, str]]:
     return [(found, text) for found, text in _valid_clients(record) if not hosts_of(text.encode())]
 
 
+def recorded_services(record: Deployment) -> list[tuple[Certificate, str]]:
+    """Return a record's valid certificates of nodes and gateways."""
+    clients = {found.serial for found, _ in recorded_clients(record)}
+    return [(found, text) for found, text in valid_certificates(record) if found.serial not in clients]
+
+
 def recorded_gateway_hosts(record: Deployment) -> set[str]:
     """Return the hosts in a record's valid certificates of gateways."""
     from raftctl.pki.certificates import hosts_of
@@ -248,14 +255,32 @@ def recorded_gateway_hosts(record: Deployment) -> set[str]:
 
 
 def _valid_clients(record: Deployment) -> list[tuple[Certificate, str]]:
-    """Return the certificates of clients and gateways that have not expired, and that the record does not revoke."""
+    return [(found, text) for found, text in valid_certificates(record) if found.identity.kind == CLIENT]
+
+
+def valid_certificates(record: Deployment) -> list[tuple[Certificate, str]]:
+    """Return the certificates that have not expired, and that the record does not revoke."""
     access = access_in(record.access)
     valid = []
     for found, text in recorded_certificates(record):
         is_revoked = access.is_revoked(Caller(found.identity, serial=found.serial))
-        if found.identity.kind == CLIENT and found.not_after > time.time() and not is_revoked:
+        if found.not_after > time.time() and not is_revoked:
             valid.append((found, text))
     return valid
+
+
+def installed_serials(report: MachineReport, node: str) -> list[str]:
+    """Return the intact certificates that a machine has for this node and its gateway."""
+    from raftctl.pki.certificates import read_certificates
+
+    serials = []
+    for name, service in ((node, report.node), (node + GATEWAY_SUFFIX, report.gateway)):
+        # A machine without a valid certificate cannot be locked out.
+        with suppress(ValueError, TlsError):
+            found = read_certificates(service.certificate.encode())[0]
+            if found.identity.name == name:
+                serials.append(found.serial)
+    return serials
 
 
 def _authorities(pki: "Pki") -> set[str]:

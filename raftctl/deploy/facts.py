@@ -9,7 +9,7 @@ import msgspec
 
 from raftctl.cluster.view import View
 from raftctl.deploy.schedule import Schedule
-from raftctl.deploy.state import RESCUE, Deployment, Placement, State, decode_deployment
+from raftctl.deploy.state import RESCUE, Deployment, LostKey, Placement, State, decode_deployment
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
@@ -181,8 +181,8 @@ class IssuedFiles(NamedTuple):
     """Whether it must be renewed."""
 
 
-class RecordedClient(NamedTuple):
-    """A client's certificate in a record."""
+class RecordedCertificate(NamedTuple):
+    """A certificate in a record."""
 
     name: str
     serial: str
@@ -197,13 +197,13 @@ class Inheritance(NamedTuple):
     lost_authorities: tuple[str, ...] = ()
     cluster_ids: tuple[str, ...] = ()
     """The clusters that they know."""
-    clients: tuple[RecordedClient, ...] = ()
+    certificates: tuple[RecordedCertificate, ...] = ()
     """The certificates that pki/issued/ lacks. Only a restore takes them over."""
 
     @property
     def is_pending(self) -> bool:
         """Whether the directory lacks anything."""
-        return bool(self.revocations or self.lost_authorities or self.clients)
+        return bool(self.revocations or self.lost_authorities or self.certificates)
 
 
 @dataclass(frozen=True)
@@ -245,6 +245,8 @@ class Facts:
     forgotten_ca: CommandError | None = None
     """Why this directory must not restore a backup: see forgotten_ca.py."""
     inheritance: Inheritance = field(default_factory=Inheritance)
+    lost_keys: tuple[LostKey, ...] = ()
+    """The certificates that a restore must revoke because of a record: see lost_keys.py."""
     now: float = 0.0
     """The machines' time at the survey, in seconds since 1970."""
 

@@ -93,9 +93,7 @@ class FoundingPlanner(Planner):
             plan.on(missing, Do.SEND_BACKUP)
         if kept_id is None:
             plan.add(Do.NEW_ID)
-        for place in facts.members:
-            if place not in facts.places:
-                self.revoke(place, self.serials_of(place.name))
+        self.revoke_lost(place for place in facts.members if place not in facts.places)
         self._create(missing, Do.RESTORE)
         plan.add(Do.OUTWAIT_LOCKS)
         origin = "the best surviving directory" if recovers else "the backup"

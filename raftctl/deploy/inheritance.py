@@ -1,15 +1,14 @@
-"""Takes over the revocations, lost CAs and clients from records that this directory does not descend from.
+"""Takes over the revocations, lost CAs and certificates from records that this directory does not descend from.
 
 lineage.py refuses a directory that is behind its own machines. But a record may also come from a machine that was wiped
 or left behind, or lie beside a backup. Adopting that would turn this directory into another deployment's.
 """
 
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from raftctl.deploy.certificates import recorded_clients, shares_authority
-from raftctl.deploy.facts import Facts, Inheritance, RecordedClient
+from raftctl.deploy.certificates import installed_serials, shares_authority, valid_certificates
+from raftctl.deploy.facts import Facts, Inheritance, RecordedCertificate
 from raftctl.deploy.lineage import includes, revocations_in
 from raftctl.deploy.standing import binding_records, related_reports
 from raftctl.deploy.state import Deployment, decode_deployment
@@ -31,6 +30,15 @@ def other_records(facts: Facts, beside_backup: Deployment | None) -> list[tuple[
     return sorted(records, key=lambda found: found[1].state.stamp.at, reverse=True)
 
 
+def related_records(pki: "Pki", facts: Facts, beside_backup: Deployment | None) -> list[Deployment]:
+    """Return those of the records that have the directory's lineage, or one of its CAs."""
+    related = []
+    for _, record in other_records(facts, beside_backup):
+        if record.state.stamp.lineage == facts.state.stamp.lineage or shares_authority(pki, record.authorities):
+            related.append(record)
+    return related
+
+
 def find_inheritance(
     pki: "Pki", facts: Facts, beside_backup: Deployment | None = None, *, restores: bool = False
 ) -> Inheritance:
@@ -40,20 +48,19 @@ def find_inheritance(
 
     revocations: set[tuple[str, str]] = set()
     lost: set[str] = set()
-    clients: set[RecordedClient] = set()
+    certificates: set[RecordedCertificate] = set()
     trusted = pki.authority_names if pki.exists and records else []
-    for record in records:
-        if record.state.stamp.lineage == facts.state.stamp.lineage or shares_authority(pki, record.authorities):
-            revocations |= revocations_in(record.access) - pki.access.revocations
-            lost |= set(record.state.lost_authorities).intersection(trusted)
-            for found, text in recorded_clients(record) if restores else ():
-                if found.issuer in trusted and not pki.record_of(found.serial).exists():
-                    clients.add(RecordedClient(found.identity.name, found.serial, text))
+    for record in related_records(pki, facts, beside_backup):
+        revocations |= revocations_in(record.access) - pki.access.revocations
+        lost |= set(record.state.lost_authorities).intersection(trusted)
+        for found, text in valid_certificates(record) if restores else ():
+            if found.issuer in trusted and not pki.record_of(found.serial).exists():
+                certificates.add(RecordedCertificate(found.identity.name, found.serial, text))
     if revocations:
         # A restore drill revokes the nodes of production.
-        revocations -= {("serial", serial) for serial in _serials_in_use(pki, facts)}
+        revocations -= {("serial", serial) for serial in serials_in_use(pki, facts)}
     lost -= set(facts.state.lost_authorities)
-    return Inheritance(tuple(sorted(revocations)), tuple(sorted(lost)), cluster_ids, tuple(sorted(clients)))
+    return Inheritance(tuple(sorted(revocations)), tuple(sorted(lost)), cluster_ids, tuple(sorted(certificates)))
 
 
 def _foreign_records(facts: Facts) -> Iterator[tuple[str, Deployment | None]]:
@@ -67,27 +74,23 @@ def _foreign_records(facts: Facts) -> Iterator[tuple[str, Deployment | None]]:
             yield f"on {host}", spare
 
 
-def _serials_in_use(pki: "Pki", facts: Facts) -> Iterator[str]:
+def serials_in_use(pki: "Pki", facts: Facts) -> Iterator[str]:
     """Give the certificates that the members' machines have; for a silent machine of a live cluster, those in pki/."""
-    from raftctl.pki.certificates import read_certificates
-
     is_live = any(report.cluster_id == facts.cluster_id for report in related_reports(facts).values())
     current = pki.current
     for place in facts.members:
         if report := facts.reports.get(place.host):
-            for service in (report.node, report.gateway) if report.identity else ():
-                # A machine without a valid certificate cannot be locked out.
-                with suppress(ValueError):
-                    yield read_certificates(service.certificate.encode())[0].serial
+            if report.identity:
+                yield from installed_serials(report, report.identity.node_name)
         elif is_live:
             yield from (current[name].serial for name in (place.name, place.name + GATEWAY_SUFFIX) if name in current)
 
 
-def add_clients(pki: "Pki", clients: Iterable[RecordedClient]) -> None:
+def add_certificates(pki: "Pki", certificates: Iterable[RecordedCertificate]) -> None:
     """List these certificates as issued, so that a rotation and `tls revoke` know their owners. Raises CommandError."""
-    for client in clients:
+    for certificate in certificates:
         with pki.changing():
-            pki.add_issued(client.serial, client.text.encode())
+            pki.add_issued(certificate.serial, certificate.text.encode())
 
 
 def add_revocations(pki: "Pki", revocations: Iterable[tuple[str, str]]) -> None:

@@ -108,7 +108,10 @@ def _choose_plan(facts: Facts, wishes: Wishes, standings: Standings) -> Plan:
     if file.given_id not in ("", facts.cluster_id):
         why = f"their cluster has the id {facts.cluster_id}, not {file.given_id}"
         raise _wrong_cluster(file, why, f'write id = "{facts.cluster_id}" under [cluster]')
-    plan = UpkeepPlanner(facts, wishes, standings).build()
+    planner = UpkeepPlanner(facts, wishes, standings)
+    # A finished restore may be repeated with a record that it lacked.
+    planner.revoke_lost()
+    plan = planner.build()
     if wishes.replaces_cluster:
         plan.notes.append("the cluster was already restored from this backup; to go back to it once more, add --again")
     return plan
@@ -120,7 +123,7 @@ def plan_inheritance(facts: Facts) -> Plan:
     names = (
         *(f"the revocation of {value}" for _, value in inheritance.revocations),
         *(f"the loss of {ca}" for ca in inheritance.lost_authorities),
-        *(f"the certificate of {name}" for name in sorted({client.name for client in inheritance.clients})),
+        *(f"the certificate of {name}" for name in sorted({found.name for found in inheritance.certificates})),
     )
     state = facts.state.with_lost_authorities(inheritance.lost_authorities)
     return Plan(state, [DeployStep(Do.INHERIT, (), names)], continues=True)

@@ -13,7 +13,7 @@ from raftctl.deploy import backups, certificates, probation
 from raftctl.deploy.clocks import machines_ahead_s
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.founding import committed, voters_digest
-from raftctl.deploy.inheritance import add_clients, add_revocations
+from raftctl.deploy.inheritance import add_certificates, add_revocations
 from raftctl.deploy.machines import LockedOut
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.records import update_records, write_ids
@@ -97,7 +97,7 @@ class Runner:
                     self.say(warning)
             case DeployStep(Do.INHERIT):
                 add_revocations(site.pki, self.facts.inheritance.revocations)
-                add_clients(site.pki, self.facts.inheritance.clients)
+                add_certificates(site.pki, self.facts.inheritance.certificates)
             case DeployStep(Do.FIND_RESCUE):
                 find_rescue(site, self.facts)
             case DeployStep(Do.RETIRE):
@@ -251,7 +251,7 @@ class Runner:
             for warning in warnings:
                 self.say(warning)
         ttl_s = max(ttl_s, begun.lock_ttl_s if begun else 0)
-        founding = Founding(cluster_id, source, voters_digest(site.file), ttl_s, sha256)
+        founding = Founding(cluster_id, source, voters_digest(site.file), ttl_s, sha256, self.facts.lost_keys)
         site.save(site.state.with_founding(founding))
         write_ids(site.file, cluster_id, {})
         site.read_file()

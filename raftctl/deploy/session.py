@@ -13,6 +13,7 @@ from raftctl.deploy.backups import Backup, comparison, possible_losses, survivor
 from raftctl.deploy.certificates import admin_credentials, check_names, rotation_advice
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.locks import Locks
+from raftctl.deploy.lost_keys import lost_key_warnings
 from raftctl.deploy.omissions import gateway_advice, omissions
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.plan import make_plan, plan_inheritance
@@ -65,6 +66,7 @@ class DeploySession:
         if self._wishes.recover:
             facts, notes = self._prepare_recovery(facts)
         plan = make_plan(facts, self._wishes)
+        issued = [name for step in plan.steps if step.action is Do.ISSUE for name in step.arguments]
 
         if plan.has(Do.COMMIT):
             # The machines would refuse a file with flaws, but only after the old cluster has been stopped.
@@ -73,9 +75,10 @@ class DeploySession:
             notes += comparison(site, facts, self._backup)
         if self._backup and plan.has(Do.COMMIT):
             notes += omissions(site, self._backup.record, self._wishes)
+            notes += lost_key_warnings(site.pki, facts, self._backup.record, issued)
         if self._wishes.replaces_cluster and plan.has(Do.NEW_ID):
             notes += self._revision_warnings(facts)
-        check_names(site.pki, (name for step in plan.steps if step.action is Do.ISSUE for name in step.arguments))
+        check_names(site.pki, issued)
         if facts.cannot_sign and ADMIN not in facts.certificates and (credentials := admin_credentials(site.pki)):
             notes.append(f"the CA's key is not here, so other commands need --credentials {quote(credentials)}")
         notes += quota_notes(facts, plan, site.settings)

@@ -44,6 +44,13 @@ class Placement(msgspec.Struct, frozen=True, order=True):
         return f"{self.name} ({self.host})"
 
 
+class LostKey(msgspec.Struct, frozen=True, order=True):
+    """The certificate of a node or of its gateway, on a machine that a restore leaves behind."""
+
+    place: Placement
+    serial: str
+
+
 class Founding(msgspec.Struct, frozen=True):
     """A new cluster whose data directories are being made. None of its nodes has been started."""
 
@@ -56,6 +63,8 @@ class Founding(msgspec.Struct, frozen=True):
     """The longest time for which the holder of a lock of the old cluster may still work."""
     sha256: str = ""
     """Of the backup, also with RESCUE; "": there is none, or version 0.5.0 has begun the cluster."""
+    lost_keys: tuple[LostKey, ...] = ()
+    """Kept here because an interrupted restore may be finished without the record beside the backup."""
 
 
 class Removal(msgspec.Struct, frozen=True):

@@ -205,6 +205,16 @@ class Planner:
             self.plan.on([place], Do.REVOKE, *valid)
             self._revoked.update(valid)
 
+    def revoke_lost(self, members: Iterable[Placement] = ()) -> None:
+        """Revoke all certificates of these members, and the lost keys that the records show."""
+        serials = {place: set(self.serials_of(place.name)) for place in members}
+        for key in self.facts.lost_keys:
+            serials.setdefault(key.place, set()).add(key.serial)
+        for place, own in serials.items():
+            if valid := sorted(own - self._revoked):
+                self.plan.on([place], Do.REVOKE, *valid)
+                self._revoked.update(valid)
+
     def is_revoked(self, name: str) -> bool:
         """Return whether the current certificate of a name is revoked after the steps so far."""
         found = self.facts.certificates.get(name)

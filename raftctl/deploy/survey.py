@@ -14,6 +14,7 @@ from raftctl.deploy.facts import Facts, MachineReport, Wishes
 from raftctl.deploy.forgotten_ca import find_forgotten_ca
 from raftctl.deploy.inheritance import find_inheritance
 from raftctl.deploy.lineage import check_current
+from raftctl.deploy.lost_keys import find_lost_keys
 from raftctl.deploy.plan import existing_cluster
 from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.records import is_own_context, update_records
@@ -52,6 +53,7 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str], beside_backup:
     restores = bool(wishes.restore_sha256)
     if restores:
         facts = replace(facts, forgotten_ca=find_forgotten_ca(site.pki, facts, beside_backup))
+        facts = replace(facts, lost_keys=find_lost_keys(site.pki, facts, beside_backup))
     inheritance = find_inheritance(site.pki, facts, beside_backup, restores=restores)
     facts = replace(facts, inheritance=inheritance, now=time.time() + machines_ahead_s(facts.listed_reports))
     unrecorded = update_records(facts, dry_run=True) if facts.has_leader else ()
