@@ -3,7 +3,7 @@
 import json
 import os
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from itertools import count
 from pathlib import Path
 from typing import Any, Final
@@ -24,8 +24,11 @@ from raftnode.wire.files import decode_text, expand_home
 TARGETS: Final = "targets.json"
 GATEWAY_PORT: Final = 2379
 
+OnSwitch = Callable[[str], None] | None
+"""Called with the name of the context that was current, after the cluster's own has taken its place."""
 
-def update_records(facts: Facts, *, dry_run: bool) -> tuple[str, ...]:
+
+def update_records(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) -> tuple[str, ...]:
     """Make the records match a cluster that has a leader. Return the names of those that were out of date."""
     file, ids = facts.file, _node_ids(facts)
     has_wrong_ids = file.id != facts.cluster_id or any(ids[node.name] != node.id for node in file.nodes)
@@ -33,7 +36,7 @@ def update_records(facts: Facts, *, dry_run: bool) -> tuple[str, ...]:
         write_ids(file, facts.cluster_id, ids)
     changes = {
         f"the ids in {file.path.name}": has_wrong_ids,
-        "the context": update_contexts(facts, dry_run=dry_run),
+        "the context": update_contexts(facts, dry_run=dry_run, on_switch=on_switch),
         ".gitignore": update_gitignore(file.path, dry_run=dry_run),
         TARGETS: _update_targets(facts, dry_run=dry_run),
     }
@@ -84,13 +87,13 @@ def _follows_restore(context: EndpointSource, facts: Facts) -> bool:
     return is_own_context(context, facts.file) or any(place.host in hosts for place in facts.members)
 
 
-def update_contexts(facts: Facts, *, dry_run: bool) -> bool:
+def update_contexts(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) -> bool:
     """Save a context with the cluster's name, and give the contexts of a replaced cluster the new id."""
     file, endpoints = facts.file, tuple(place.address for place in facts.members)
     if facts.cannot_sign and ADMIN not in facts.certificates:
         return False
     with changing_contexts(config_path(), dry_run=dry_run) as contexts:
-        before = dict(contexts.saved)
+        before, former = dict(contexts.saved), contexts.current
         for name, context in before.items():
             if _follows_restore(context, facts):
                 contexts.saved[name] = context._replace(cluster_id=facts.cluster_id)
@@ -103,7 +106,9 @@ def update_contexts(facts: Facts, *, dry_run: bool) -> bool:
             contexts.current = file.name
         if is_own_context(own, file) or own.cluster_id == facts.cluster_id:
             contexts.saved[file.name] = own._replace(endpoints=endpoints, cluster_id=facts.cluster_id)
-        return contexts.saved != before
+    if on_switch and former in before and former != contexts.current:
+        on_switch(former)
+    return contexts.saved != before
 
 
 def _update_targets(facts: Facts, *, dry_run: bool) -> bool:

@@ -16,7 +16,7 @@ from raftctl.deploy.founding import committed, voters_digest
 from raftctl.deploy.inheritance import add_certificates, add_revocations
 from raftctl.deploy.machines import LockedOut
 from raftctl.deploy.packages import Wanted
-from raftctl.deploy.records import update_records, write_ids
+from raftctl.deploy.records import OnSwitch, update_records, write_ids
 from raftctl.deploy.retrieval import find_rescue
 from raftctl.deploy.revisions import choose_id
 from raftctl.deploy.site import Site
@@ -62,6 +62,7 @@ class Runner:
     backup: Path
     packages: Mapping[Wanted, Path]
     say: Callable[[str], None]
+    on_switch: OnSwitch = None
 
     def take(self, step: DeployStep) -> None:
         """Take one step. If it fails, put any former version back. Raises CommandError."""
@@ -109,7 +110,7 @@ class Runner:
             case DeployStep(Do.COMMIT, _, founders):
                 site.save(committed(site.state, site.file, founders))
             case DeployStep(Do.RECORD) if self.wishes.adopt:
-                update_records(self.facts, dry_run=False)
+                update_records(self.facts, dry_run=False, on_switch=self.on_switch)
                 site.read_file()
             case DeployStep(Do.RECORD):
                 self._record()
@@ -295,7 +296,7 @@ class Runner:
         for place in facts.members if self.wishes.gateways is False else ():
             if place.host in facts.reports and not facts.reports[place.host].gateway.is_on:
                 site.ask("member forget-gateway", place.name)
-        update_records(facts, dry_run=False)
+        update_records(facts, dry_run=False, on_switch=self.on_switch)
         site.read_file()
         site.save(settled(facts, find_standings(self.facts, self.wishes).handled_hosts))
         if self.wishes.upgrade and self.packages:

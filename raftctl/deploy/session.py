@@ -57,6 +57,8 @@ class DeploySession:
         self._locks = locks
         self._failed: dict[str, str] = {}
         self._printing = threading.Lock()
+        self._former_context = ""
+        """The context that was current until this run selected its own."""
 
     def plan(self) -> tuple[Facts, Plan]:
         """Survey the machines, and plan the next steps."""
@@ -199,6 +201,9 @@ class DeploySession:
             notes += [undo_advice(site, path) for path in saved if path.exists()][:1]
             if state.source == self._backup.sha256:
                 notes += gateway_advice(site, self._backup.record, self._wishes)
+        if former := self._former_context:
+            reason = f"warning: the current context is now {site.file.name}, not {former}; to switch back"
+            notes.append(advise(reason, "context use", former))
         return notes
 
     def _compare_survivors(self, facts: Facts) -> tuple[Facts, list[str]]:
@@ -276,7 +281,7 @@ class DeploySession:
             self._ctx.note("preparing the package")
         packages = {w: site.packages.get(w.platform, origin, site.machines) for w, origin in origins.items() if origin}
         backup = self._backup.path if self._backup else site.rescue_file
-        runner = Runner(site, facts, self._wishes, backup, packages, self._say)
+        runner = Runner(site, facts, self._wishes, backup, packages, self._say, self._note_switch)
         publisher = Publisher(site, facts, self._wishes, plan.places(Do.SEND_CERTIFICATE))
         # A mere refresh must not make the colleagues' directories stale.
         publishes = not self._wishes.adopt or bool(plan.places(Do.SEND_CERTIFICATE))
@@ -301,6 +306,9 @@ class DeploySession:
             if step.action is Do.COMMIT:
                 self._wishes = self._wishes.without_replacement()
             publish(step)
+
+    def _note_switch(self, former_context: str) -> None:
+        self._former_context = former_context
 
     def _say(self, text: str) -> None:
         with self._printing:

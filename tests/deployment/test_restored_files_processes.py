@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from raftctl.deploy import runner
+from raftctl.local.contexts import config_path, load_contexts
 from tests.deployment.loopback import FIRST, Loopback
 
 
@@ -45,3 +46,17 @@ def test_a_restore_replaces_the_cluster_file_of_a_machine(site: Loopback) -> Non
     for number in (1, 2):
         file = tomllib.loads((site.root(number) / "etc/raftnode/cluster.toml").read_text())
         assert (file["cluster"].get("id"), len(file["node"])) == (restored, 2)
+
+
+def test_a_drill_that_becomes_the_current_context_ends_with_the_way_back(site: Loopback) -> None:
+    site.write_file(1)
+    assert "context use" not in str(site.deploy(f"--package {FIRST}")["notes"])
+    site.raftctl("snapshot save backup.snap")
+    site.write_file(2, directory="drill", name="drill")
+    warning = site.deploy(f"--restore backup.snap --package {FIRST} --yes", directory="drill")["notes"][-1]
+    assert warning.startswith("warning: ")
+    assert load_contexts(config_path()).current == "drill"
+
+    site.follow(warning)
+    assert "context use" not in str(site.deploy(directory="drill")["notes"])
+    assert load_contexts(config_path()).current == "prod"
