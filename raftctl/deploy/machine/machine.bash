@@ -188,7 +188,7 @@ except OSError as error:
     fail(error)
 first = found[0][4][0]
 if ipaddress.ip_address(first).is_loopback and host not in (first, "localhost"):
-    sys.exit(f"{host} is {first} on this machine\n  correct /etc/hosts, or use an IP address in the cluster file")
+    sys.exit(f"{host} is {first} on this machine\n  set node.listen to 0.0.0.0:{port} in node.toml, or use an IP address in the cluster file")
 skipped = 0
 for family, kind, _, _, address in found:
     try:

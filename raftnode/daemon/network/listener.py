@@ -281,11 +281,14 @@ async def is_only_local(hosts: Iterable[str], others: Iterable[str]) -> bool:
 
 
 def loopback_name_advice(address: str) -> str:
-    """Return the advice for a node whose address has a name that its machine resolves to loopback."""
+    """Return the advice for a node whose address has a name that its machine resolves to loopback.
+
+    An edit of /etc/hosts would not last, because cloud-init rewrites that file at each boot.
+    """
     host, port = _split(address)
     return (
-        f"in /etc/hosts, give {host} the address that the other machines use, or write "
-        f'listen = "0.0.0.0:{port}" under [node] in {data_files.SETTINGS}'
+        f'set node.listen: write listen = "0.0.0.0:{port}" under [node] in {data_files.SETTINGS}, '
+        f"or give the node an IP address instead of {host}"
     )
 
 

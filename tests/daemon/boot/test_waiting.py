@@ -282,7 +282,7 @@ def hosts(monkeypatch):
 @pytest.mark.parametrize(
     ("own", "listen", "bound", "advice"),
     [
-        ("own", "", "127.0.1.1", "in /etc/hosts, give own"),
+        ("own", "", "127.0.1.1", "set node.listen"),
         ("127.0.0.1", "", "127.0.0.1", "in the cluster file"),
         ("192.0.2.4", "127.0.0.1", "127.0.0.1", "correct node.listen"),
     ],
