@@ -61,6 +61,7 @@ ARGUMENTS: dict[str, tuple[Any, ...]] = {
     "report_snapshot_failed": (2,),
     "report_unreachable": (2,),
     "set_priority": (0.5,),
+    "prefer_successors": ([2],),
     "snapshot_chunk": (SnapshotMeta(1, 1, make_configuration([1])), 0, b"", True),
     "take_ready": (),
     "term_at": (1,),

@@ -7,6 +7,7 @@ import pytest
 
 from raftnode.wire import client as wire
 from raftnode.wire.client import MemberAction, MemberOperation
+from raftnode.wire.codes import Refusal
 from raftnode.wire.hello import decode_hello_answer
 from tests.support.replicas import SETTINGS, Cluster, change, put
 
@@ -67,6 +68,19 @@ def test_failed_connections_outweigh_a_priority():
     cluster.refuse_connections(3, 2)
     cluster.run_for(2 * SETTINGS.election_timeout_max)
     assert successor(cluster, client) == 3
+
+
+@pytest.mark.parametrize("action", [MemberAction.REMOVE, MemberAction.DEMOTE])
+def test_a_leader_keeps_its_vote_if_no_other_voter_reaches_a_quorum(action):
+    cluster, client = led_by_n1(1, 1)
+    cluster.refuse_connections(2, 3)
+    cluster.refuse_connections(3, 2)
+    cluster.run_for(2 * SETTINGS.election_timeout_max)
+    assert client.ask(1, change(client, MemberOperation(action, 1))).reason_code == Refusal.QUORUM
+    assert client.ask(1, change(client, MemberOperation(action, 2), dry_run=True)).changed
+    cluster.heal()
+    cluster.run_for(1.0)
+    assert successor(cluster, client, action.value) == 2
 
 
 def test_a_welcome_without_a_priority_counts_as_1():

@@ -313,7 +313,8 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     It counts only voters that have answered since the command began, have caught up and are not drained. One of them
     must be connected to a quorum; the command waits up to 5 seconds for a missing connection. A member with damaged
     files, invalid settings or TLS files, or a cluster file that its boot line would refuse, cannot be stopped, because
-    it would not start again.
+    it would not start again. If a link between two followers drops all packets, they notice that only after about 15
+    seconds.
 
     - 0: It can be stopped now.
     - 3: There is no such member.

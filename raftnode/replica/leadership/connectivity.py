@@ -102,5 +102,9 @@ class Connectivity(Component):
         lost = ", ".join(f"{name_of(peer)} ({reason})" for peer, reason in sorted(report.items()))
         return f"{name_of(member)} cannot connect to a majority of the voters: not to {lost}"
 
+    def reached_by(self, member: NodeId, nodes: Collection[NodeId]) -> set[NodeId]:
+        """Return the `nodes` for which `member` reports no failed connection."""
+        return set(nodes).difference(self._reports.get(member, ()))
+
     def _is_majority(self, nodes: Collection[NodeId]) -> bool:
         return joint_vote_result(dict.fromkeys(nodes, True), self._node.configuration) is VoteResult.WON

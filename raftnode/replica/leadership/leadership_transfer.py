@@ -7,7 +7,7 @@ leading in all three cases.
 
 import enum
 from collections import deque
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final
 
@@ -70,7 +70,7 @@ class TransfereePicker(Component):
         preferred = self.preferred(status, member_health, status.configuration.voters)
         return max(preferred, key=lambda peer: (self._node.match_index_for(peer), -peer), default=None)
 
-    def preferred(self, status: RaftStatus, member_health: HealthByMember, voters: Container[NodeId]) -> list[NodeId]:
+    def preferred(self, status: RaftStatus, member_health: HealthByMember, voters: Collection[NodeId]) -> list[NodeId]:
         """Return the `voters` that are up and share the best rank: by connections, then draining, then priority.
 
         A priority counts only if the voter has what was committed a heartbeat ago. A lagging voter would make the
@@ -86,6 +86,13 @@ class TransfereePicker(Component):
                 ranks[peer.peer] = (not self._connections_reason(peer.peer), not is_drained, priority)
         best = max(ranks.values(), default=None)
         return [peer for peer, rank in ranks.items() if rank == best]
+
+    def no_successor_reason(self, voters: Collection[NodeId], quorum: int) -> str:
+        """Return why none of these voters could lead the others; empty: one of them reaches a quorum."""
+        if any(len(self._connectivity.reached_by(voter, voters)) >= quorum for voter in voters):
+            return ""
+        names = ", ".join(str(self._address_book.name_of(voter)) for voter in voters)
+        return f"none of the remaining voters ({names}) can connect to a quorum of them"
 
     def unfit_reason(self, status: RaftStatus, target: NodeId, health: MemberHealth) -> str:
         """Return why `target` should not take over now; empty: it can."""

@@ -125,6 +125,11 @@ class MemberRequests(PendingRequests[_Change]):
             accept_quorum_loss=self._accepts_quorum_loss(request),
             caught_up=caught_up,
         )
+        if self._node.node_id not in plan.target.voters and not self._accepts_quorum_loss(request):
+            down = {voter for voter in status.configuration.voters if not member_health[voter].up}
+            remaining = [voter for voter in plan.target.voters if voter not in down]
+            if plan.changes and (reason := self._transferees.no_successor_reason(remaining, plan.after.quorum)):
+                raise ChangeRefused(Refusal.QUORUM, f"the cluster would lose its quorum: {reason}")
         return replace(plan, quota_bytes=self._quota.check_voters(plan.target, force=request.force and not caught_up))
 
     def _accepts_quorum_loss(self, request: wire.ChangeMembers) -> bool:
