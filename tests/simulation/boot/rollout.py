@@ -53,7 +53,7 @@ class Rollout:
     def run(self, names: tuple[str, ...]) -> None:
         """Take as many steps as there are `names`. A machine may be drawn twice.
 
-        Then stop the leader while its followers lack links, or reboot more voters than the cluster can spare.
+        Then reboot the leader while its followers lack links, or more voters than the cluster can spare.
         """
         self._site.note(f"rollout by {self._signal}")
         self._tasks.start(self._take_steps([self._site.machines[self._rng.choice(names)] for _ in names]))
@@ -70,9 +70,10 @@ class Rollout:
             # /readyz judges one node, and cannot see a broken link.
             if self._signal != "/readyz" and self._rng.random() < 0.5:
                 await self._break_links()
-                await self._in_turn(self._voters()[:1], self._take_step)
+                rebooted = self._voters()[:1]
             else:
-                await self._in_turn(self._voters()[len(self._voters()) // 2 :], self._reboot)
+                rebooted = self._voters()[len(self._voters()) // 2 :]
+            await self._in_turn(rebooted, self._reboot)
         self._is_over = True
 
     async def _in_turn(self, machines: list[Machine], take_step: Callable[[Machine], Awaitable[None]]) -> bool:
