@@ -297,23 +297,27 @@ def take_small_steps(cluster: Cluster, monkeypatch: pytest.MonkeyPatch, *, secon
     return steps
 
 
-@pytest.mark.parametrize("busy", [False, True])
-def test_a_busy_node_spends_a_small_share_of_its_time_on_a_snapshot(
-    busy: bool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """And one without requests all of it."""
+@pytest.mark.parametrize(
+    ("busy", "is_awaited", "least", "most"), [(False, False, 0.9, 1), (True, False, 0.05, 0.15), (True, True, 0.4, 0.6)]
+)
+def test_a_busy_node_spends_a_small_share_of_its_time_on_a_snapshot(busy, is_awaited, least, most, monkeypatch):
+    """It spends half while a client waits for the snapshot, and all if it has no requests."""
     cluster, leader, client = node_with_40_keys(20_000)
     cluster.nodes[1].sync_seconds = 0.0005
     now, steps = cluster.nodes[1].clock, take_small_steps(cluster, monkeypatch, seconds_each=0.001)
     began = now()
-    at = client.send(1, wire.TriggerSnapshot(client.next_id()))
-    while client.answer(at) is None:
+    operator = cluster.client()
+    operator.send(1, wire.TriggerSnapshot(operator.next_id()))
+    cluster.nodes[1].turn()
+    if not is_awaited:
+        operator.hang_up()
+    while cluster.replica(1).snapshots.newest is None:
         if busy:
             client.ask(leader, put(client, b"k0", b"new"))
         else:
             cluster.run_for(0.0001)
     assert len(steps) > 10
-    assert now() - began > sum(steps) / 0.2 if busy else now() - began < sum(steps)
+    assert least <= sum(steps) / (sum(steps) + now() - began) <= most
 
 
 @pytest.mark.parametrize(("value_bytes", "keeps_pace"), [(20_000, True), (100_000, False)])
@@ -342,7 +346,7 @@ def test_a_snapshot_keeps_pace_with_writes_in_steps_of_limited_length(
     monkeypatch.setattr(transfers, "STEP_SECONDS", 1)
     monkeypatch.setattr(SnapshotWriter, "write", write)
     monkeypatch.setattr(transfers.SnapshotTaking, "step", step)
-    monkeypatch.setattr(scheduler, "BUSY_SHARE", 1e-9)
+    monkeypatch.setattr(scheduler, "AWAITED_SHARE", 1e-9)
     now = cluster.nodes[1].clock
     monkeypatch.setattr(cluster.replica(1).snapshots, "_clock", lambda: now() + chunks / 1000)
     at, writes = client.send(1, wire.TriggerSnapshot(client.next_id())), 0
@@ -363,7 +367,7 @@ def test_sessions_count_for_the_pace_of_a_snapshot_with_their_memory(
     for _ in range(200):
         client.ask(leader, wire.OpenSession(client.next_id()))
     steps = take_small_steps(cluster, monkeypatch, seconds_each=1e-6)
-    monkeypatch.setattr(scheduler, "BUSY_SHARE", 1e-9)
+    monkeypatch.setattr(scheduler, "AWAITED_SHARE", 1e-9)
     client.send(1, wire.TriggerSnapshot(client.next_id()))
     cluster.run_until(lambda: steps)
     client.ask(leader, put(client, b"k0", bytes(value_bytes)))
@@ -374,7 +378,7 @@ def test_a_snapshot_is_finished_if_the_writes_end_while_it_rests(monkeypatch: py
     """A step that catches up with a write prolongs the rest. The alarm of the shorter rest then rings too early."""
     cluster, leader, client = node_with_40_keys(60_000)
     steps = take_small_steps(cluster, monkeypatch, seconds_each=1e-6)
-    monkeypatch.setattr(scheduler, "BUSY_SHARE", 1e-6)
+    monkeypatch.setattr(scheduler, "AWAITED_SHARE", 1e-6)
     at = client.send(1, wire.TriggerSnapshot(client.next_id()))
     cluster.run_for(0.5)
     assert len(steps) == 1

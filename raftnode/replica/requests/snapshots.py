@@ -126,6 +126,7 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
         """`on_saved(client, snapshot)` is called when a client has confirmed that it has the whole file."""
         super().__init__(context, replies)
         self._snapshots = snapshots
+        snapshots.is_awaited = lambda: bool(self)
         self._files = files
         self._store = store
         self._on_saved = on_saved

@@ -39,6 +39,9 @@ SNAPSHOT_RETRY_SECONDS: Final = 10.0
 BUSY_SHARE: Final = 0.1
 """How much of its time a node spends on taking a snapshot while it also has requests to answer. But see PACE."""
 
+AWAITED_SHARE: Final = 0.5
+"""The same while a client waits for the snapshot."""
+
 PACE: Final = 8
 """A snapshot does not rest until it has written this many bytes for each byte of commands applied since it began.
 
@@ -90,6 +93,8 @@ class Snapshots(Component):
         self._listener = listener
         self.on_damaged: Callable[[str, StorageError], None] = lambda path, error: None
         """Called with the path of a snapshot that cannot be read, and the error."""
+        self.is_awaited: Callable[[], bool] = lambda: False
+        """Returns whether a client waits for a new snapshot."""
         self._send_timer = context.timers.timer(self._send_due)
         self._resume_timer = context.timers.timer(self._resume)
         self._closed = False
@@ -173,6 +178,11 @@ class Snapshots(Component):
     def has_any(self) -> bool:
         """Whether this node has a snapshot, or is taking one."""
         return self.newest is not None or self._taking is not None
+
+    @property
+    def written(self) -> tuple[int, int]:
+        """The index of the snapshot that is being taken, and how many bytes are written; 0 and 0: none."""
+        return (0, 0) if self._taking is None else (self._taking.index, self._taking.written_bytes)
 
     def begin_taking(self) -> bool:
         """Begin to take a snapshot of the applied state. Return whether a snapshot is being taken now.
@@ -299,7 +309,8 @@ class Snapshots(Component):
         now = self._clock()
         # A longer step waited for the disk or for the processor, so that time does not count.
         seconds = min(now - began, STEP_SECONDS)
-        self._rests_until = now + seconds * (1 / BUSY_SHARE - 1)
+        share = AWAITED_SHARE if self.is_awaited() else BUSY_SHARE
+        self._rests_until = now + seconds * (1 / share - 1)
         self._resume_timer.set(self._rests_until)
         return self._rests_until > now
 

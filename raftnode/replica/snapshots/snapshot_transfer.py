@@ -58,13 +58,17 @@ class SnapshotTaking:
         self._session_bytes = machine.session_count * SESSION_OVERHEAD_BYTES
 
     @property
+    def written_bytes(self) -> int:
+        return self._writer.size_bytes
+
+    @property
     def is_behind(self) -> bool:
         """Whether less than `due_bytes` is written.
 
         Sessions count with their size in memory. In the file they are so small that a node could not write them fast
         enough, and would never rest.
         """
-        return self._session_bytes + self._writer.size_bytes < self.due_bytes
+        return self._session_bytes + self.written_bytes < self.due_bytes
 
     def step(self, clock: Callable[[], float]) -> StoredSnapshot | None:
         """Write for about STEP_SECONDS, or up to CATCH_UP_STEPS times as long while the snapshot is behind.
