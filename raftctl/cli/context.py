@@ -37,6 +37,7 @@ from raftnode.config.values import format_duration
 if TYPE_CHECKING:
     from raftctl.bundle.recording import Recording
     from raftctl.cluster.connection import Cluster
+    from raftctl.cluster.patience import Patience
     from raftctl.output.progress import ProgressReporter
     from raftnode.client.connections.tls import TlsConfig
 
@@ -76,6 +77,12 @@ class CommandContext:
         """The seconds that the command may take."""
         given = self.common.get("timeout")
         return self.command.timeout if given is None else float(given)
+
+    def patience(self) -> "Patience":
+        """Return a deadline in `timeout` seconds, which progress moves unless --timeout was given."""
+        from raftctl.cluster.patience import Patience
+
+        return Patience(self.timeout, is_fixed=self.common.get("timeout") is not None)
 
     def option(self, name: str) -> Any:
         """Return the value of one of the command's own options; None if the command has no such option."""
