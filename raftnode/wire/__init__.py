@@ -4,7 +4,7 @@ between clients and nodes   client.py; details.py, past.py and digests.py have a
 the store's commands        kv.py, txn.py and leases.py; calls.py has those of an embedded machine
 the store's other queries   usage.py measures keys; replay.py copies the store for a gateway
 between nodes               peer.py
-in the log and snapshots    entries.py, snapshot.py
+in the log and snapshots    entries.py, snapshot.py; window.py limits the chunks of a snapshot in flight
 security                    tls.py, pem.py, identity.py
 reasons for programs        codes.py; legacy.py derives them from the sentences of older nodes
 names                       address.py for nodes, slots.py for the keys of a lock, gateway.py for gateways

@@ -9,7 +9,7 @@ import pytest
 
 from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import StorageError
-from raftnode.core.messages import InstallSnapshotRequest, InstallSnapshotResponse
+from raftnode.core.messages import InstallSnapshotRequest
 from raftnode.core.types import NodeRole
 from raftnode.replica.snapshots import scheduler
 from raftnode.replica.snapshots import snapshot_transfer as transfers
@@ -320,6 +320,22 @@ def test_a_busy_node_spends_a_small_share_of_its_time_on_a_snapshot(busy, is_awa
     assert least <= sum(steps) / (sum(steps) + now() - began) <= most
 
 
+def test_an_awaited_snapshot_gets_half_of_the_time_beside_slow_fsyncs(monkeypatch):
+    """Each turn waits for the disk for longer than a usual step takes."""
+    cluster, leader, client = node_with_40_keys(60_000)
+    node, real, chunks = cluster.nodes[leader], SnapshotWriter.write, []
+    monkeypatch.setattr(SnapshotWriter, "write", lambda writer, chunk: chunks.append(real(writer, chunk)))
+    snapshots = node.running.snapshots
+    monkeypatch.setattr(snapshots, "_clock", lambda: node.clock() + 0.00101 * len(chunks))
+    client.send(leader, wire.TriggerSnapshot(client.next_id()))
+    node.turn()
+    for fsync_seconds, expected in ((0.005, 5), (0.1, 8)):
+        before = len(chunks)
+        cluster.clock.now += fsync_seconds
+        snapshots.advance_taking()
+        assert len(chunks) - before == expected
+
+
 @pytest.mark.parametrize(("value_bytes", "keeps_pace"), [(20_000, True), (100_000, False)])
 def test_a_snapshot_keeps_pace_with_writes_in_steps_of_limited_length(
     value_bytes: int, keeps_pace: bool, monkeypatch: pytest.MonkeyPatch
@@ -483,7 +499,7 @@ class HalfATransfer:
         cluster = self.cluster
         cluster.network.drop = self._look
         cluster.restart(self.victim)
-        cluster.run_until(lambda: any(offset == self.reached for _, offset, _ in self.chunks))
+        cluster.run_until(lambda: cluster.replica(self.leader).snapshots.progress_of(self.victim)[0] == self.reached)
         assert {source for source, _, _ in self.chunks} == {self.leader}
 
     def _look(self, packet: Frame) -> bool:
@@ -894,31 +910,6 @@ def test_a_snapshot_that_is_no_longer_needed_is_forgotten() -> None:
     cluster.settle()
     assert not node.snapshot_arriving
     assert not [path for path in disk.files() if "snapshot-" in path]
-
-
-def test_a_doubled_answer_does_not_double_the_stream() -> None:
-    """Each chunk that is answered twice is followed by one next chunk."""
-    stored = StoredSnapshot(10, 1, first_configuration([1]), 1000, "", "/x", 0)
-    sending = transfers.SnapshotSending(2, stored)
-    sending.sent(now=5.0)
-    answer = InstallSnapshotResponse(1, 10, 300)
-    assert sending.answered(answer)
-    assert sending.is_due(5.1)
-    sending.sent(now=5.1)
-    assert sending.answered(answer)
-    assert not sending.is_due(5.2)
-    assert sending.is_due(5.1 + transfers.RESEND_SECONDS)
-
-
-def test_a_chunk_is_not_sent_again_while_it_arrives() -> None:
-    """A chunk takes two seconds at 2 Mbit/s, and each copy would delay the next chunk."""
-    sending = transfers.SnapshotSending(2, StoredSnapshot(10, 1, first_configuration([1]), 1000, "", "/x", 0))
-    sending.still_arriving(now=5.0)
-    assert sending.is_due(5.0)
-    sending.sent(now=5.0)
-    sending.still_arriving(now=9.0)
-    assert not sending.is_due(9.1)
-    assert sending.is_due(9.0 + transfers.RESEND_SECONDS)
 
 
 @pytest.mark.parametrize("rate", [0, 500])

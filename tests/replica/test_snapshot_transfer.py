@@ -7,7 +7,7 @@ from raftnode.core.membership import make_configuration
 from raftnode.core.messages import InstallSnapshotRequest, InstallSnapshotResponse
 from raftnode.core.node import RaftNode
 from raftnode.core.storage import MemStorage
-from raftnode.replica.snapshots.snapshot_transfer import SnapshotReceiving, SnapshotSending
+from raftnode.replica.snapshots.snapshot_transfer import RESEND_SECONDS, SnapshotReceiving, SnapshotSending
 from raftnode.storage.snapshot_file import StoredSnapshot
 from raftnode.storage.snapshots import SnapshotRejected, SnapshotStore
 from tests.support.filesystem import SimulatedFilesystem
@@ -82,17 +82,40 @@ def test_a_chunk_whose_beginning_is_lost_is_refused() -> None:
 def test_an_answer_about_another_snapshot_moves_nothing() -> None:
     """It is of an earlier transfer to the same member."""
     store, stored = a_snapshot()
-    sending = SnapshotSending(2, stored)
+    sending = SnapshotSending(stored, 0, 0)
     sending.sent(5.0)
-    assert not sending.answered(InstallSnapshotResponse(3, 9, CHUNK))
-    assert not sending.answered(InstallSnapshotResponse(3, 9, 0, installed=True))
-    assert sending.request(store, 3, 1, 0).offset == 0
-    assert sending.answered(InstallSnapshotResponse(3, 10, CHUNK))
+    assert not sending.answered(InstallSnapshotResponse(3, 9, CHUNK), 5.1)
+    assert not sending.answered(InstallSnapshotResponse(3, 9, 0, installed=True), 5.1)
+    assert (sending.offset, sending.due_at) == (0, 5.0 + RESEND_SECONDS)
+    assert sending.answered(InstallSnapshotResponse(3, 10, CHUNK), 5.1)
     assert sending.request(store, 3, 1, 0).offset == CHUNK
 
 
 def test_the_last_chunk_carries_the_members() -> None:
     """The receiver puts them in force with that chunk."""
     store, stored = a_snapshot()
-    last = SnapshotSending(2, stored).request(store, 3, 1, 0)
+    last = SnapshotSending(stored, 0, 0).request(store, 3, 1, 0)
     assert (last.done, last.configuration) == (True, make_configuration([1, 2, 3]))
+
+
+def test_a_doubled_answer_does_not_double_the_stream() -> None:
+    """Each chunk that is answered twice is followed by one next chunk."""
+    sending = SnapshotSending(a_snapshot()[1], 0, 0)
+    sending.sent(now=5.0)
+    answer = InstallSnapshotResponse(1, 10, CHUNK)
+    assert sending.answered(answer, 5.1)
+    assert sending.due_at <= 5.1
+    sending.sent(now=5.1)
+    assert sending.answered(answer, 5.2)
+    assert sending.due_at == 5.1 + RESEND_SECONDS
+
+
+def test_a_chunk_is_not_sent_again_while_it_arrives() -> None:
+    """A chunk takes two seconds at 2 Mbit/s, and each copy would delay the next chunk."""
+    sending = SnapshotSending(a_snapshot()[1], 0, 0)
+    sending.still_arriving(now=5.0)
+    assert sending.due_at <= 5.0
+    sending.sent(now=5.0)
+    sending.still_arriving(now=9.0)
+    sending.expire(9.1)
+    assert sending.due_at == 9.0 + RESEND_SECONDS

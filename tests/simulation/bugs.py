@@ -451,7 +451,7 @@ def chunks_of_a_snapshot_in_any_order(patch: Patch) -> None:
 
 @noticed_by(r"(agreement|a leader) did not come within", 5)
 def a_snapshot_of_which_the_first_chunk_is_sent_again_and_again(patch: Patch) -> None:
-    patch.setattr(SnapshotSending, "answered", lambda self, response: False)
+    patch.setattr(SnapshotSending, "answered", lambda self, response, now: False)
 
 
 # Answers to clients.

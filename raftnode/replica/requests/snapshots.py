@@ -11,7 +11,7 @@ from raftnode.replica.component import ReplicaContext
 from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies, refused, unreadable
 from raftnode.replica.snapshots.scheduler import Snapshots, snapshot_info
-from raftnode.replica.snapshots.snapshot_transfer import verify_step
+from raftnode.replica.snapshots.snapshot_transfer import CATCH_UP_STEPS, verify_step
 from raftnode.replica.timers import Timers
 from raftnode.storage.filesystem import NoSpaceError, OpenFilesError
 from raftnode.storage.snapshot_file import StoredSnapshot
@@ -172,7 +172,8 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
         if stored is None or self._whole.get(stored.path, 0.0) > self._clock():
             return self._read_piece(client, request)
         try:
-            is_whole = verify_step(self._unread.setdefault(stored.path, self._store.chunks(stored)), self._clock)
+            unread = self._unread.setdefault(stored.path, self._store.chunks(stored))
+            is_whole = verify_step(unread, self._clock, CATCH_UP_STEPS)
         except StorageError as error:
             del self._unread[stored.path]
             if isinstance(error, OpenFilesError):

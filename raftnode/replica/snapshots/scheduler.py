@@ -82,6 +82,7 @@ class Snapshots(Component):
         wal: Wal,
         retention: Retention,
         listener: SnapshotListener,
+        window_bytes_max: int,
     ) -> None:
         super().__init__(context)
         self._machine = machine
@@ -91,6 +92,7 @@ class Snapshots(Component):
         self.retention = retention
         self.compaction = Compaction(context, wal=wal, newest=lambda: self.newest)
         self._listener = listener
+        self._window_bytes_max = window_bytes_max
         self.on_damaged: Callable[[str, StorageError], None] = lambda path, error: None
         """Called with the path of a snapshot that cannot be read, and the error."""
         self.is_awaited: Callable[[], bool] = lambda: False
@@ -103,6 +105,7 @@ class Snapshots(Component):
         self.busy = False
         """Whether anything has arrived since the last step of taking a snapshot."""
         self._rests_until = 0.0
+        self._step_ended_at = 0.0
         self.newest: StoredSnapshot | None = None
         """The newest snapshot on this node's disk."""
         self._newest_damaged = False
@@ -282,11 +285,15 @@ class Snapshots(Component):
         self._taking.due_bytes = PACE * (self.bytes_since - self._bytes_covered)
         if began < self._rests_until and not self._taking.is_behind:
             return False
+        # The other work may have taken longer than the rest, for example with a slow fsync.
+        earned = (began - self._step_ended_at) * AWAITED_SHARE / (1 - AWAITED_SHARE)
+        self._taking.due_seconds = earned if self.is_awaited() else 0.0
         try:
             stored = self._taking.step(self._clock)
         except (NoSpaceError, SnapshotDamaged, StateNotSaved) as error:
             self._taking_failed(error)
             return False
+        self._step_ended_at = self._clock()
         if stored is None:
             return not self._rest(began)
         self._costly_until = self._clock() + self._taking.seconds / COSTLY_SHARE
@@ -412,7 +419,7 @@ class Snapshots(Component):
             raise StorageError("the log was compacted, and there is no snapshot to send")
         self._store.pin(self.newest)
         self.compaction.hold(peer, self.newest)
-        self._sending[peer] = SnapshotSending(peer, self.newest, self._settings.snapshot_send_rate)
+        self._sending[peer] = SnapshotSending(self.newest, self._settings.snapshot_send_rate, self._window_bytes_max)
         self._send_timer.set(self._clock())
         self._emit(
             "snapshot.sending",
@@ -444,16 +451,17 @@ class Snapshots(Component):
                 self._end_sending(peer)
                 self.start_sending(peer)
                 continue
-            if sending.is_due(now) and self._is_whole(sending):
+            sending.expire(now)
+            while now >= sending.due_at and self._is_whole(sending):
                 try:
                     request = sending.request(self._store, node.current_term, node.node_id, node.group_id)
                 except StorageError as error:
                     self.found_damaged(sending.stored.path, error)
-                    continue
+                    break
                 sending.sent(now)
                 self._transport.send_request(peer, request)
         if self._sending:
-            self._send_timer.set(min(sending.resend_at for sending in self._sending.values()))
+            self._send_timer.set(min(sending.due_at for sending in self._sending.values()))
 
     def _is_whole(self, sending: SnapshotSending) -> bool:
         """Check more of a snapshot before it is sent. Return whether the check is complete and found no damage."""
@@ -500,7 +508,7 @@ class Snapshots(Component):
         """Handle a member's response to a chunk of a snapshot."""
         self._node.handle_install_snapshot_response(peer, response)
         sending = self._sending.get(peer)
-        if sending is None or not sending.answered(response):
+        if sending is None or not sending.answered(response, self._clock()):
             return
         if response.installed or sending.done:
             # Done without "installed": the member already had all entries of the snapshot.
@@ -512,7 +520,7 @@ class Snapshots(Component):
             )
             self._end_sending(peer)
         else:
-            self._send_timer.set(sending.resend_at)
+            self._send_timer.set(sending.due_at)
 
     def note_receiving(self, peer: NodeId) -> None:
         """Note that data is still arriving at `peer`, so its chunk is not lost."""
