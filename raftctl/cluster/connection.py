@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftctl.output.output import note
 from raftnode.cli_common.errors import CommandError
+from raftnode.client.connections.connection import ConnectionPool
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, pause, run
@@ -95,6 +96,11 @@ class Cluster:
     def close(self) -> None:
         """Close the kept connections."""
         self._network.close()
+
+    @property
+    def pool(self) -> ConnectionPool:
+        """The kept connections, for a caller that sends several requests at once."""
+        return self._network.scope().pool
 
     def end_with(self, pipe: int | None) -> None:
         """End every wait with BrokenPipeError when the reader of `pipe` closes it. For commands that only print."""

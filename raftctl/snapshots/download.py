@@ -2,6 +2,7 @@
 
 import zlib
 from collections.abc import Iterator
+from contextlib import closing
 from itertools import chain
 from typing import Final
 
@@ -15,6 +16,7 @@ from raftctl.snapshots.nodes import (
     SnapshotUnavailable,
     ask_member,
 )
+from raftctl.snapshots.read_ahead import ReadAhead
 from raftnode.cli_common.errors import (
     ConflictError,
     InternalError,
@@ -75,33 +77,45 @@ def read_pieces(
     snapshot: SnapshotInfo | None = None
     request = ReadSnapshot(0, index, term, 0, min(FIRST_PIECE_BYTES, PIECE_BYTES))
     offset, piece_bytes = 0, request.bytes_max
-    while snapshot is None or offset < snapshot.size_bytes:
-        if snapshot is not None:
-            request = ReadSnapshot(0, snapshot.index, snapshot.term, offset, piece_bytes)
-        is_bound = offset > 0 and not can_restart
-        cluster.deadline = Deadline(ctx.timeout)
-        quick = Deadline(min(ctx.timeout, SNAPSHOT_LEASE_S) / 3)
-        try:
-            piece = ask_member(cluster, member, request, ctx.timeout if only or is_bound else SILENT_S)
-        except MemberLost as error:
-            if not is_bound:
-                raise
-            advice = "repeat the command, which is safe; a copy into a file can continue with another member"
-            raise Unreachable(f"{error.what}, and only part of it was written", error.why, advice) from error
-        snapshot = snapshot or piece.snapshot
-        if piece.snapshot != snapshot:
-            changed = ConflictError(
-                "the node has another snapshot of this index now", f"its file was {snapshot.file}", "repeat the command"
-            )
-            raise SnapshotUnavailable(f"{member.name} has replaced its snapshot", changed)
-        if piece.offset != offset or not piece.data or zlib.crc32(piece.data) != piece.checksum:
-            bad = InternalError(
-                f"{member.route} sent an invalid snapshot chunk",
-                f"at byte {offset} of {snapshot.file}",
-                "repeat the command, or save from another member with --from",
-            )
-            raise SnapshotUnavailable(f"{member.name} sent an invalid snapshot chunk", bad)
-        offset += len(piece.data)
-        if not quick.passed:
-            piece_bytes = min(2 * piece_bytes, PIECE_BYTES)
-        yield piece
+    with closing(ReadAhead(cluster, member.route)) as ahead:
+        while snapshot is None or offset < snapshot.size_bytes:
+            if snapshot is not None:
+                request = ReadSnapshot(0, snapshot.index, snapshot.term, offset, piece_bytes)
+            is_bound = offset > 0 and not can_restart
+            resume_s = ctx.timeout if only or is_bound else SILENT_S
+            cluster.deadline = Deadline(ctx.timeout)
+            quick = Deadline(min(ctx.timeout, SNAPSHOT_LEASE_S) / 3)
+            try:
+                piece = ahead.next_piece() or ask_member(cluster, member, request, resume_s)
+            except MemberLost as error:
+                if not is_bound:
+                    raise
+                advice = "repeat the command, which is safe; a copy into a file can continue with another member"
+                raise Unreachable(f"{error.what}, and only part of it was written", error.why, advice) from error
+            snapshot = snapshot or piece.snapshot
+            _check_piece(member, piece, snapshot, offset)
+            offset += len(piece.data)
+            if not quick.passed:
+                piece_bytes = min(2 * piece_bytes, PIECE_BYTES)
+            if len(piece.data) == PIECE_BYTES:
+                ahead.start(snapshot, offset, PIECE_BYTES)
+            else:
+                # A node may send less than was requested. The later requests then have the wrong offsets.
+                ahead.close()
+            yield piece
+
+
+def _check_piece(member: Member, piece: SnapshotPiece, snapshot: SnapshotInfo, offset: int) -> None:
+    """Raise SnapshotUnavailable unless this is the intact piece of `snapshot` at `offset`."""
+    if piece.snapshot != snapshot:
+        changed = ConflictError(
+            "the node has another snapshot of this index now", f"its file was {snapshot.file}", "repeat the command"
+        )
+        raise SnapshotUnavailable(f"{member.name} has replaced its snapshot", changed)
+    if piece.offset != offset or not piece.data or zlib.crc32(piece.data) != piece.checksum:
+        bad = InternalError(
+            f"{member.route} sent an invalid snapshot chunk",
+            f"at byte {offset} of {snapshot.file}",
+            "repeat the command, or save from another member with --from",
+        )
+        raise SnapshotUnavailable(f"{member.name} sent an invalid snapshot chunk", bad)
