@@ -78,11 +78,16 @@ class CommandContext:
         given = self.common.get("timeout")
         return self.command.timeout if given is None else float(given)
 
+    @property
+    def has_timeout(self) -> bool:
+        """Whether --timeout was given."""
+        return self.common.get("timeout") is not None
+
     def patience(self) -> "Patience":
         """Return a deadline in `timeout` seconds, which progress moves unless --timeout was given."""
         from raftctl.cluster.patience import Patience
 
-        return Patience(self.timeout, is_fixed=self.common.get("timeout") is not None)
+        return Patience(self.timeout, is_fixed=self.has_timeout)
 
     def option(self, name: str) -> Any:
         """Return the value of one of the command's own options; None if the command has no such option."""

@@ -23,6 +23,8 @@ from typing import Any, Final, NamedTuple, TypeVar
 from msgspec.structs import astuple, replace
 
 from raftctl.cluster.connection import Cluster, command_error
+from raftctl.cluster.patience import Patience
+from raftctl.cluster.tasks import AwaitedTask, watch
 from raftctl.output.progress import ProgressReporter
 from raftctl.output.text import bytes_field, escape_key
 from raftnode.client.connections.member_address import MemberAddress
@@ -163,15 +165,21 @@ class KeyPage(NamedTuple):
 
 
 class Comparison:
-    """Compares members. `timeout` is how long each may take for a page; `tick` is called with the progress."""
+    """Compares members. `timeout` is how long each may take for a page; `tick` is called with the progress.
 
-    def __init__(self, cluster: Cluster, sides: Sequence[Side], timeout: float, tick: ProgressReporter) -> None:
+    A digest may take longer while it advances, unless the timeout `is_fixed`.
+    """
+
+    def __init__(
+        self, cluster: Cluster, sides: Sequence[Side], timeout: float, tick: ProgressReporter, *, is_fixed: bool
+    ) -> None:
         self.sides = sides
         self.differences: list[Difference] = []
         self.log = LogFound(1, 0)
         self.keys = KeysFound()
         self._cluster = cluster
         self._timeout = timeout
+        self._is_fixed = is_fixed
         self._tick = tick
 
     @property
@@ -226,9 +234,13 @@ class Comparison:
     def _digests(self, request: Request[D]) -> Answers[D]:
         """Have every member calculate a digest; stop when one fails."""
         addresses = [s.address for s in self.active]
-        return self._cluster.ask(
-            addresses, request, Deadline(self._timeout), enough=lambda found: bool(found.failed or found.failures)
-        )
+        patience = Patience(self._timeout, is_fixed=self._is_fixed)
+        task = AwaitedTask(request, patience, self._tick)
+        # A silent member keeps its whole time, because no other member can answer for it.
+        with watch(self._cluster, addresses, self._timeout / 4, task.on_status):
+            return self._cluster.ask(
+                addresses, request, patience, enough=lambda found: bool(found.failed or found.failures)
+            )
 
     def _agreed(self, found: Answers[KeysDigest]) -> KeysDigest | None:
         """Return the digest that every member has calculated; None if they differ, or if one did not."""

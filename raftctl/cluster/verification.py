@@ -45,8 +45,12 @@ class Verification(NamedTuple):
         return "different" if DIFFERS in found else UNCHECKED if UNCHECKED in found else EQUAL
 
 
-def verify_members(cluster: Cluster, timeout: float, progress: ProgressReporter) -> Verification:
+def verify_members(
+    cluster: Cluster, timeout: float, progress: ProgressReporter, *, is_fixed: bool = True
+) -> Verification:
     """Compare all members. They may catch up until the cluster's deadline, and take `timeout` seconds for each page.
+
+    A digest may take longer while it advances, unless the timeout `is_fixed`.
 
     Raises CommandError if there is no leader, or if the caller lacks a right.
     """
@@ -56,7 +60,7 @@ def verify_members(cluster: Cluster, timeout: float, progress: ProgressReporter)
     sides = [Side(m.id, m.name, m.route, unchecked=_why_not_comparable(m, target)) for m in members]
     # The cluster continued while some members caught up, so compare everything that all of them have now.
     target = min((r for m in members if (r := _reached(m)) >= target), default=target)
-    comparison = Comparison(cluster, sides, timeout, progress)
+    comparison = Comparison(cluster, sides, timeout, progress, is_fixed=is_fixed)
     mismatches = [_mismatches(view, member) for member in members]
     comparison.differences += [m.difference for found in mismatches for m in found if not m.may_be_lag]
     comparison.differences += _wrong_identities(view)

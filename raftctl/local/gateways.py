@@ -67,7 +67,7 @@ def wait_for_gateways(children: Sequence[Child], deadline: Deadline) -> None:
         check_alive(children)
         if not deadline.pause(POLL_S):
             raise UnknownOutcomeError(
-                f"{', '.join(child.name for child in waiting)} did not serve within {deadline.seconds:g} s",
+                f"{', '.join(child.name for child in waiting)} did not serve within {deadline.seconds:.4g} s",
                 "the processes still run",
                 f"see {quote(waiting[0].log_path)}",
                 code="E_TIMEOUT",

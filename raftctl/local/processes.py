@@ -22,6 +22,7 @@ from raftctl.cluster.health import count_up, view_of
 from raftctl.cluster.status_report import status_report
 from raftctl.cluster.view import REJECTED
 from raftctl.output.output import note
+from raftctl.output.progress import ProgressReporter
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import Arguments, advise, join
 from raftnode.cli_common.errors import (
@@ -271,12 +272,30 @@ SETTLE_S: Final = 3.0
 """How long a node may take to end if another program listens at its address. That program may answer us first."""
 
 
+LOADED_BYTES_PER_S: Final = 2 * 1024 * 1024
+"""Even a slow and busy machine loads data at this rate."""
+LOADING_S_MAX: Final = 900.0
+
+
+def loading_s(nodes: Sequence[ClusterNode]) -> float:
+    """Return a generous time for these nodes to load their data. A node reports no progress until it has done so."""
+    size = 0
+    for node in nodes:
+        for directory, _, names in os.walk(node.data_path):
+            for name in names:
+                # A running node may have removed the file since.
+                with suppress(FileNotFoundError):
+                    size += os.lstat(os.path.join(directory, name)).st_size
+    return min(size / LOADED_BYTES_PER_S, LOADING_S_MAX)
+
+
 def wait_for_answers(
     nodes: Sequence[ClusterNode],
     cluster_id: str,
     children: Sequence[Child],
     deadline: Deadline,
     trust: TlsConfig | None,
+    report: ProgressReporter | None = None,
 ) -> None:
     """Wait until every node answers at its address. Raises CommandError if one ended, or another node answers there."""
     settled = Deadline(SETTLE_S if children else 0.0)
@@ -292,8 +311,10 @@ def wait_for_answers(
                 check_identity(node, cluster_id, answering[node.address])
         if len(answering) == len(nodes):
             return
+        silent = [n for n in nodes if n.address not in answering]
+        if report is not None:
+            report(f"waiting for {', '.join(n.name for n in silent)} to load the data and answer")
         if not deadline.pause(POLL_S):
-            silent = [n for n in nodes if n.address not in answering]
             raise _no_answer(silent, children, deadline)
 
 
@@ -305,7 +326,7 @@ def _no_answer(silent: Sequence[ClusterNode], children: Sequence[Child], deadlin
     if ended:
         why, then = f"{', '.join(n.name for n in ended)} started, but then exited", "restart the stopped nodes"
     return UnknownOutcomeError(
-        f"{', '.join(f'{n.name} at {n.address}' for n in silent)} did not answer within {deadline.seconds:g} s",
+        f"{', '.join(f'{n.name} at {n.address}' for n in silent)} did not answer within {deadline.seconds:.4g} s",
         why,
         f"see {quote(os.path.join((ended or silent)[0].data_path, LOG_FILE))}; repeat the command to {then}",
         code="E_TIMEOUT",
@@ -412,7 +433,7 @@ def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: Argument
 def _pause(deadline: Deadline, known: str, reach: Arguments) -> None:
     if not deadline.pause(POLL_S):
         raise UnknownOutcomeError(
-            f"no leader was found within {deadline.seconds:g} s",
+            f"no leader was found within {deadline.seconds:.4g} s",
             "last known: " + known,
             advise("wait for a leader", "wait --leader", *reach),
             code="E_TIMEOUT",

@@ -80,18 +80,25 @@ def _draw(text: str, share: float | None) -> None:
 
 
 @contextmanager
-def reported(text: str) -> Iterator[None]:
-    """Report how long the block has been running, for a request that shows no progress itself."""
+def reported(text: str, *, terminal_only: bool = False) -> Iterator[ProgressReporter]:
+    """Keep reporting how long the block has been running. Yields a reporter that replaces the text."""
     report, begun, over = progress_reporter(), time.monotonic(), threading.Event()
+    latest: tuple[str, float | None] = (text, None)
+    is_shown = _is_terminal() or not terminal_only
+
+    def update(text: str, share: float | None = None) -> None:
+        nonlocal latest
+        latest = (text, share)
 
     def tick() -> None:
-        while not over.wait(IN_PLACE_EVERY_S):
-            report(f"{text}: {human_duration(time.monotonic() - begun)}")
+        while is_shown and not over.wait(IN_PLACE_EVERY_S):
+            doing, share = latest
+            report(f"{doing}: {human_duration(time.monotonic() - begun)}", share)
 
     thread = threading.Thread(target=tick, daemon=True)
     thread.start()
     try:
-        yield
+        yield update
     finally:
         over.set()
         thread.join()

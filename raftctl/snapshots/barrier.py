@@ -12,7 +12,9 @@ from typing import Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import LEADER_S, ROUND_S, fetch_view
+from raftctl.cluster.patience import Patience
 from raftctl.cluster.view import REJECTED, Member, View
+from raftctl.output.progress import reported
 from raftctl.snapshots.nodes import SnapshotUnavailable, ask_member, view_with_time_left
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import Unreachable
@@ -73,7 +75,12 @@ def view_after_election(cluster: Cluster) -> View:
 
 def take_snapshot(cluster: Cluster, member: Member, barrier: Barrier | None) -> SnapshotTaken:
     """Have a member take a snapshot, as `retake_if_stale` says."""
-    return retake_if_stale(cluster, member, barrier, ask_member(cluster, member, TriggerSnapshot(0)))
+    return retake_if_stale(cluster, member, barrier, _trigger(cluster, member))
+
+
+def _trigger(cluster: Cluster, member: Member) -> SnapshotTaken:
+    with reported(f"{member.name} is taking a snapshot") as report:
+        return ask_member(cluster, member, TriggerSnapshot(0), report=report)
 
 
 def retake_if_stale(cluster: Cluster, member: Member, barrier: Barrier | None, taken: SnapshotTaken) -> SnapshotTaken:
@@ -84,14 +91,15 @@ def retake_if_stale(cluster: Cluster, member: Member, barrier: Barrier | None, t
     """
 
     def retake() -> SnapshotTaken:
-        later = ask_member(cluster, member, TriggerSnapshot(0))
+        later = _trigger(cluster, member)
         return SnapshotTaken(later.id, taken.changed or later.changed, later.snapshot)
 
     while barrier is not None:
         if barrier.is_covered_by(taken.snapshot):
             return taken
-        if not _await_applied(cluster, member, max(barrier.commit_index, taken.snapshot.index + 1)):
-            break
+        with reported(f"{member.name} is catching up"):
+            if not _await_applied(cluster, member, max(barrier.commit_index, taken.snapshot.index + 1)):
+                break
         taken = retake()
     return retake() if taken.snapshot.index < (member.applied_index or 0) else taken
 
@@ -109,6 +117,8 @@ def _await_applied(cluster: Cluster, member: Member, index: int) -> bool:
         # If the member is silent, the next request reports why.
         if now is not None and (now.applied_index is None or now.applied_index >= index):
             return True
+        if now is not None and isinstance(cluster.deadline, Patience):
+            _observe_catching_up(cluster.deadline, view, now)
         is_led = barrier_of(view) is not None
         if is_led and now is not None and now.up:
             wait_limit = cluster.deadline.for_one_try(LEADER_S)
@@ -127,6 +137,13 @@ def _await_applied(cluster: Cluster, member: Member, index: int) -> bool:
             code="E_BEHIND",
         ),
     )
+
+
+def _observe_catching_up(patience: Patience, view: View, member: Member) -> None:
+    patience.observe((member.id, "applied"), member.applied_index or 0)
+    if view.leader is not None:
+        sent = next((m.snapshot_sent for m in view.leader.members if m.id == member.id), 0)
+        patience.observe((member.id, "sent"), sent)
 
 
 def why_not_led(view: View) -> str:

@@ -1,18 +1,19 @@
 """Gets snapshots for the snapshot commands from the nodes.
 
 Taking a snapshot may take long, and a member that hangs looks like one that is still working. So the member is also
-asked for its status, which a node always gives at once. If it is silent, another member is asked.
+asked for its status, which a node always gives at once. The status shows the progress. If the member is silent,
+another member is asked.
 """
 
-import threading
-from collections.abc import Callable, Container, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Container, Sequence
 from typing import Any, Final, TypeVar
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster, command_error
 from raftctl.cluster.fetch import LEADER_S, view_when_led
+from raftctl.cluster.tasks import AwaitedTask, watch
 from raftctl.cluster.view import REJECTED, Member, View, find_one_member
+from raftctl.output.progress import ProgressReporter
 from raftctl.output.report import Column
 from raftctl.output.text import format_bytes
 from raftnode.cli_common.advice import advise, join, raftctl
@@ -21,7 +22,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.discovery import SILENT_S
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed, NoNodeAnswers, denied_error, failed_error
-from raftnode.wire.client import ErrorCode, GetStatus, Request, SnapshotInfo
+from raftnode.wire.client import ErrorCode, Request, SnapshotInfo
 
 T = TypeVar("T")
 
@@ -79,10 +80,6 @@ def snapshot_record(node: str, snapshot: SnapshotInfo) -> dict[str, Any]:
     }
 
 
-PROBES_PER_TIMEOUT: Final = 8
-"""How often a member is asked for its status within the time after which it counts as silent."""
-
-
 class MemberLost(Unreachable):
     """The member hangs, has ended or is stopping. Another member may still answer the request."""
 
@@ -99,13 +96,16 @@ class SnapshotUnavailable(Exception):
         super().__init__(what)
 
 
-def ask_watched(cluster: Cluster, addresses: Sequence[str], request: Request[T]) -> tuple[Answers[T], set[str]]:
+def ask_watched(
+    cluster: Cluster, addresses: Sequence[str], request: Request[T], report: ProgressReporter | None = None
+) -> tuple[Answers[T], set[str]]:
     """Send members a request that may take until the deadline, but do not wait for members that fall silent.
 
     Returns the answers, and the silent members.
     """
     silent_s = cluster.deadline.for_one_try(SILENT_S).seconds
-    with _watch(cluster, addresses, silent_s) as silent:
+    task = AwaitedTask(request, cluster.deadline, report)
+    with watch(cluster, addresses, silent_s, task.on_status) as silent:
         found = cluster.ask(
             addresses,
             request,
@@ -119,35 +119,21 @@ def ask_watched(cluster: Cluster, addresses: Sequence[str], request: Request[T])
         return found, set(silent)
 
 
-@contextmanager
-def _watch(cluster: Cluster, addresses: Sequence[str], silent_s: float) -> Iterator[set[str]]:
-    """Keep asking these members for their status. Gives the set of those that did not answer every time."""
-    silent: set[str] = set()
-    over = threading.Event()
-
-    def watch() -> None:
-        while not over.wait(silent_s / PROBES_PER_TIMEOUT):
-            found = cluster.ask(addresses, GetStatus(0), Deadline(silent_s), enough=lambda _: over.is_set())
-            if not over.is_set():
-                silent.update(found.failures)
-
-    thread = threading.Thread(target=watch, daemon=True)
-    thread.start()
-    try:
-        yield silent
-    finally:
-        over.set()
-        thread.join()
-
-
-def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: float = 0.0) -> T:
+def ask_member(
+    cluster: Cluster,
+    member: Member,
+    request: Request[T],
+    resume_s: float = 0.0,
+    *,
+    report: ProgressReporter | None = None,
+) -> T:
     """Return a member's answer to a repeatable request that may take until the deadline.
 
     `resume_s` is how long a lost member may take to come back. Raises MemberLost, SnapshotUnavailable, CommandError.
     """
     wait_limit: Deadline | None = None
     while True:
-        found, silent = ask_watched(cluster, [member.route], request)
+        found, silent = ask_watched(cluster, [member.route], request, report)
         if member.route in found.answers:
             return found.answers[member.route]
         failed = found.failed.get(member.route)
@@ -157,7 +143,7 @@ def ask_member(cluster: Cluster, member: Member, request: Request[T], resume_s: 
                 # The copies of access.toml may differ.
                 raise SnapshotUnavailable(f"{member.name} rejects this client", command_error(denied_error(failure)))
             if cluster.deadline.passed and not silent and wait_limit is None:
-                late = f"{member.name} has not finished within {cluster.deadline.seconds:.3g} s"
+                late = f"{member.name} has not finished within {cluster.deadline.seconds:.4g} s"
                 advice = "set a longer timeout, such as --timeout 10m; repeating the command is safe"
                 raise SnapshotUnavailable(late, Unreachable(late, "it is up, and may still be working", advice))
             why = failure.reason

@@ -656,6 +656,16 @@ class Joining(msgspec.Struct, frozen=True, array_like=True, gc=False):
     reason: str
 
 
+class Task(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """The progress of a snapshot or a digest that covers the entries up to `index`."""
+
+    kind: str
+    """A `TaskKind`. Later versions may add more."""
+    index: int
+    done: int
+    """The bytes written or hashed so far. For a digest of the log, the last entry that is hashed."""
+
+
 class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The state of one node at one moment, for an operator. Indexes are log indexes."""
 
@@ -731,6 +741,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The index after which a restored cluster's own log begins; 0: it began empty, or the node does not know."""
     dialing: tuple[int, ...] = ()
     """The members to which it has no connection now. They appear in `cannot_dial` only after an election timeout."""
+    tasks: tuple[Task, ...] = ()
+    """The snapshot and the digests that the node is working on."""
 
     @property
     def is_first_release(self) -> bool:

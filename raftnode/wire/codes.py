@@ -2,6 +2,7 @@
 
     why a request was refused     `Refusal`      in `Failed.reason_code`            read it with `refusal_of()`
     why a join is unfinished      `JoinState`    in `Joining.state`
+    what a node is working on     `TaskKind`     in `Task.kind`
     why a node's role changed     `RoleCause`    in the event's data, as `code`     `role_cause()`, `electors()`
     who refuses a connection      the REJECT_    in `NodeStatus.cannot_dial_codes`  `dial_refusal()`
                                   constants
@@ -24,6 +25,14 @@ from raftnode.wire.hello import (
     REJECT_REMOVED,
     REJECT_VERSION,
 )
+
+
+class TaskKind(StrEnum):
+    """Work that takes long on a large node."""
+
+    SNAPSHOT = "snapshot"
+    KEYS_DIGEST = "keys-digest"
+    LOG_DIGEST = "log-digest"
 
 
 class JoinState(StrEnum):

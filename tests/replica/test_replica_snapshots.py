@@ -336,6 +336,17 @@ def test_an_awaited_snapshot_gets_half_of_the_time_beside_slow_fsyncs(monkeypatc
         assert len(chunks) - before == expected
 
 
+def test_the_status_shows_how_much_of_a_snapshot_is_written(monkeypatch):
+    cluster, _, client = node_with_40_keys(60_000)
+    take_small_steps(cluster, monkeypatch, seconds_each=1e-6)
+    monkeypatch.setattr(scheduler, "AWAITED_SHARE", 1e-6)
+    at, status = client.send(1, wire.TriggerSnapshot(client.next_id())), cluster.replica(1).status
+    cluster.run_for(0.5)
+    assert status().tasks == (wire.Task("snapshot", *cluster.replica(1).snapshots.written),)
+    cluster.run_until(lambda: client.answer(at))
+    assert status().tasks == ()
+
+
 @pytest.mark.parametrize(("value_bytes", "keeps_pace"), [(20_000, True), (100_000, False)])
 def test_a_snapshot_keeps_pace_with_writes_in_steps_of_limited_length(
     value_bytes: int, keeps_pace: bool, monkeypatch: pytest.MonkeyPatch

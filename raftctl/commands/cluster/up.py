@@ -32,6 +32,7 @@ from raftctl.local.gateways import gateway_of, start_gateways, url_of, wait_for_
 from raftctl.local.processes import (
     HOW_TO_MOVE,
     Child,
+    loading_s,
     lock_held,
     raftnode_command,
     start_node,
@@ -41,6 +42,7 @@ from raftctl.local.processes import (
     wait_for_start,
 )
 from raftctl.local.removed_nodes import non_members, unlisted_nodes
+from raftctl.output.progress import reported
 from raftctl.output.report import Report
 from raftctl.pki.local_cluster import gateway_credentials
 from raftnode.cli_common.advice import Arguments, advise, advise_shell, join, raftctl
@@ -92,7 +94,8 @@ def up(
     skipped; if no other node is left to start, the exit code is 6. A node listens at the address in its data directory:
     editing the cluster file does not move it.
 
-    If no node leads in time, or one fails while others that were started keep running, the exit code is 7.
+    If no node leads in time, or one fails while others that were started keep running, the exit code is 7. Without
+    --timeout, nodes with a lot of data get up to 15 minutes to load it.
 
     If the nodes use TLS, the credentials come from the first of: --credentials, RAFTCTL_CREDENTIALS, pki/admin next to
     the cluster file, a node's data directory.
@@ -106,7 +109,7 @@ def up(
     file = load_cluster_file(cluster_file, warn=ctx.note)
     picked = _on_this_machine(ctx, file, file.pick(node), is_named=bool(node))
     chosen = _startable(picked)
-    deadline = Deadline(ctx.timeout)
+    deadline, loading = ctx.patience(), ctx.patience()
     credentials = credentials or chosen_credentials(file)
     trust = _load_trust(credentials, needed=wait and not dry_run) if credentials else None
     removed = _skip_removed(ctx, file, chosen, trust)
@@ -128,12 +131,18 @@ def up(
     reach = ("-e", ",".join(addresses.values()), *(("--credentials", credentials) if credentials else ()))
 
     report = None
-    with tell_if_interrupted(lambda: _left_running(children, cluster_file, reach)):
+    with (
+        tell_if_interrupted(lambda: _left_running(children, cluster_file, reach)),
+        reported("waiting for the nodes to start", terminal_only=True) as progress,
+    ):
         try:
             for n in stopped:
                 children.append(start_node(n.name, n.data_path, raftnode_command("run", "--data-dir", n.data_path)))
             if wait:
-                wait_for_answers(chosen, cluster_id, children, deadline, trust)
+                loading.allow(loading_s(chosen))
+                wait_for_answers(chosen, cluster_id, children, loading, trust, progress)
+                deadline.allow(ctx.timeout)
+                progress("waiting for a leader")
                 with Cluster(list(addresses.values()), deadline, cluster_id, trust) as cluster:
                     required = not node and len(picked) == len(file.nodes)
                     report = wait_for_leader(cluster, children, reach, required=required)
@@ -143,6 +152,7 @@ def up(
             gateways = start_gateways(file, lacking, gateway_port, certificates)
             children += gateways
             if report is not None and any(member["role"] == "leader" for member in report.data["members"]):
+                progress("waiting for the gateways")
                 wait_for_gateways(gateways, deadline)
         except CommandError as error:
             running = still_running(stopped, cluster_id, children, deadline, trust)

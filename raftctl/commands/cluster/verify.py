@@ -17,6 +17,7 @@ from raftctl.cluster.comparison import Difference
 from raftctl.cluster.problems import replaced_problems
 from raftctl.cluster.verification import DIFFERS, EQUAL, UNCHECKED, Verification, verify_members
 from raftctl.cluster.view import Member, View
+from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import advise, advise_shell, join, raftctl
@@ -30,7 +31,8 @@ def verify(ctx: CommandContext) -> None:
     It compares values and revisions, or digests for embedded nodes, but not sessions. Clients may continue to write,
     but under constant writes the command may ignore TTLs. Equal members may show different configuration indexes.
 
-    --timeout applies to the wait for the same state, and then to each page. These exit codes have a special meaning:
+    --timeout applies to the wait for the same state, and then to each digest or page. Without it, the command waits
+    while a digest advances. These exit codes have a special meaning:
 
     - 3: Something differs. The output names the members, and the first log entry or key that differs.
     - 4: A member is behind, or could not be read completely. It counts as unchecked, never as equal.
@@ -46,8 +48,8 @@ def verify(ctx: CommandContext) -> None:
 
     Example: raftctl cluster verify --timeout 1m
     """
-    with ctx.cluster() as cluster:
-        found = verify_members(cluster, ctx.timeout, ctx.progress())
+    with ctx.cluster() as cluster, reported("waiting for the leader and the members") as progress:
+        found = verify_members(cluster, ctx.timeout, progress, is_fixed=ctx.has_timeout)
     ctx.output.emit(_report(found))
     _check_equal(found)
 

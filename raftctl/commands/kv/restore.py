@@ -98,6 +98,8 @@ def restore(
     Nothing is written if the keys do not fit into the quota. They are buffered in TMPDIR. If the command stops, run it
     again.
 
+    The command rebuilds the earlier state on this machine, so it needs as much memory as a node.
+
     Example: raftctl kv restore greeting --dry-run
     """
     require_one(deletion=deletion, at=at, revision=revision, snapshot=snapshot)

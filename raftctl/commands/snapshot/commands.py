@@ -108,6 +108,8 @@ def trigger(
     leader cannot take one, the most up-to-date other member does. With --all or --node, an error names the members that
     failed or stayed behind; the exit code is 7 if one of them may still take a snapshot.
 
+    Without --timeout, the command waits while the snapshot advances.
+
     Example: raftctl snapshot trigger --node n2
     """
     if node and all_:
@@ -115,6 +117,7 @@ def trigger(
             "--all and --node cannot be used together", "--all means every member that is up", "use only one of them"
         )
     with ctx.cluster() as cluster:
+        cluster.deadline = ctx.patience()
         view = view_after_election(cluster) if node or all_ else view_with_time_left(cluster)
         barrier = barrier_of(view)
         chosen = choose(view, node, all_=all_)
@@ -158,8 +161,7 @@ def _take_on_leader(ctx: CommandContext, cluster: Cluster, view: View, leader: M
     """Return the answer of the leader, or of the member that replaces it. Raises the errors of `_take`."""
 
     def take(member: Member) -> SnapshotTaken:
-        with reported(f"{member.name} is taking a snapshot"):
-            return take_snapshot(cluster, member, barrier_of(view))
+        return take_snapshot(cluster, member, barrier_of(view))
 
     try:
         return snapshot_from_any_member(ctx, cluster, leader, take)
@@ -185,8 +187,8 @@ def _take(
 
     Raises that error if there is no answer.
     """
-    with reported(f"taking a snapshot on {', '.join(m.name for m in chosen)}"):
-        found, _ = ask_watched(cluster, [m.route for m in chosen], TriggerSnapshot(0))
+    with reported(f"taking a snapshot on {', '.join(m.name for m in chosen)}") as report:
+        found, _ = ask_watched(cluster, [m.route for m in chosen], TriggerSnapshot(0), report)
     errors: list[CommandError] = []
     for member in chosen:
         failure = found.failures.get(member.route)
@@ -196,8 +198,7 @@ def _take(
             errors.append(error)
         else:
             try:
-                with reported(f"{member.name} is taking a snapshot"):
-                    found.answers[member.route] = retake_if_stale(cluster, member, barrier, found.answers[member.route])
+                found.answers[member.route] = retake_if_stale(cluster, member, barrier, found.answers[member.route])
             except MemberLost as lost:
                 errors.append(_unknown(member, lost.why, raftctl("snapshot list --node", member.name)))
             except SnapshotUnavailable as cause:

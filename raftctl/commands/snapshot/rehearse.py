@@ -30,7 +30,7 @@ from raftctl.cluster.view import View
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
-from raftctl.local.processes import Child, raftnode_command, start_node, wait_for_answers, wait_for_leader
+from raftctl.local.processes import Child, loading_s, raftnode_command, start_node, wait_for_answers, wait_for_leader
 from raftctl.offline.snapshot_contents import keys_needed, read_expiring
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report
@@ -170,7 +170,8 @@ def rehearse(
 ) -> None:
     """Test a backup: restore it into a temporary cluster on this machine, read all keys, and report how long that took.
 
-    It needs as much space as SNAPSHOT in TMPDIR or /tmp, and cleans up even if it fails or is interrupted.
+    On this machine, it needs as much memory as a node, and as much space as SNAPSHOT in TMPDIR or /tmp. It cleans up
+    even if it fails or is interrupted.
 
     If a live cluster is named, the command says how many entries the backup is behind. It compares the keys that were
     not written since the backup and do not expire during the rehearsal. --timeout applies to the new node's election,
@@ -329,7 +330,8 @@ def _restored(ctx: CommandContext, stored: StoredSnapshot) -> Iterator[Cluster]:
             with whole_file(os.path.join(node.data_path, data_files.SETTINGS)) as write:
                 write(template(SETTINGS).encode())
             trust = _secure(plan)
-            deadline = Deadline(ctx.timeout)
+            deadline = ctx.patience()
+            deadline.allow(loading_s(plan.nodes))
             with uninterrupted():
                 run = raftnode_command("run", "--data-dir", node.data_path)
                 children.append(start_node(node.name, node.data_path, run))

@@ -20,7 +20,6 @@ from raftctl.cluster.view import Member, View, find_one_member
 from raftctl.local.atomic_write import check_target, destination, is_special, is_standard_output, refuse_terminal
 from raftctl.log.moment import AT, require_one
 from raftctl.log.rebuilt_snapshot import ALL, COMMITTED, save_offline, save_past
-from raftctl.output.progress import reported
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.snapshots.barrier import (
@@ -118,9 +117,9 @@ def save(
     catch up, the exit code is 4. Without a leader, the backup has what one member has applied, and a warning says what
     may be missing. With --existing, the member with the newest snapshot serves it.
 
-    The copy resumes after a broken connection. Without --from, another member takes over if one cannot serve a snapshot
-    or makes no progress within --timeout, so the command may take that long for each member. A copy into a pipe cannot
-    switch members.
+    Without --timeout, the command waits while the snapshot advances. With it, each member has that long to take the
+    snapshot, and then to send each piece. Without --from, another member takes over if one fails or runs out of time.
+    The copy resumes after a broken connection, but a copy into a pipe cannot switch members.
 
     FILE appears only when it is on disk and verified. The report, with the index, term, size and SHA-256, goes to
     standard error if FILE is -. `entries_missing` counts the later entries, which may be uncommitted.
@@ -376,9 +375,8 @@ def _save_from(
     """
     index = term = 0
     if not existing:
-        cluster.deadline = Deadline(ctx.timeout)
-        with reported(f"{member.name} is taking a snapshot"):
-            taken = take_snapshot(cluster, member, barrier)
+        cluster.deadline = ctx.patience()
+        taken = take_snapshot(cluster, member, barrier)
         index, term = taken.snapshot.index, taken.snapshot.term
     pieces = read_pieces(ctx, cluster, member, index, term, can_restart=target.is_file, only=only)
     # Do not open a pipe before there is something to write: until then, another member can give the snapshot.

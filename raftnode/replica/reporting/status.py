@@ -1,6 +1,6 @@
 """Builds the status of one node: one value with everything that an operator may need to know."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
@@ -20,7 +20,8 @@ from raftnode.replica.requests.quota import Quota
 from raftnode.replica.snapshots.healing import Healer
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.storage.data_dir import public_instance, restored_index_of
-from raftnode.wire.client import MemberStatus, NodeStatus
+from raftnode.wire.client import MemberStatus, NodeStatus, Task
+from raftnode.wire.codes import TaskKind
 
 
 class StatusReport(Component):
@@ -61,6 +62,8 @@ class StatusReport(Component):
         self._instances = instances
         self._started = context.clock()
         self._started_wall = started_wall
+        self.digest_tasks: Callable[[], Iterable[Task]] = tuple
+        """Returns the progress of the digests that are being calculated."""
 
     def __call__(self, member_health: HealthByMember | None = None) -> NodeStatus:
         """Return the status as it is now. `member_health`: the members' states, if they were asked."""
@@ -122,7 +125,14 @@ class StatusReport(Component):
             joining=self._process.unfinished_join(),
             restored_index=restored_index,
             dialing=self._connectivity.dialing,
+            tasks=tuple(self._tasks()),
         )
+
+    def _tasks(self) -> Iterator[Task]:
+        index, written = self._snapshots.written
+        if index:
+            yield Task(TaskKind.SNAPSHOT.value, index, written)
+        yield from self.digest_tasks()
 
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:
         sent, size = self._snapshots.progress_of(member.id)

@@ -4,7 +4,7 @@ To compare members, each digests its keys as they are after the same entry. On a
 each node begins as soon as it has applied the entry, and goes on to apply others in the meantime.
 """
 
-from collections.abc import Generator, Hashable
+from collections.abc import Generator, Hashable, Iterator
 from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
@@ -18,7 +18,8 @@ from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import ReplicaContext
 from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies, compacted
-from raftnode.wire.client import Answer, ErrorCode, Failed, GetKeysDigest, GetLogDigest, KeysDigest, LogDigest
+from raftnode.wire.client import Answer, ErrorCode, Failed, GetKeysDigest, GetLogDigest, KeysDigest, LogDigest, Task
+from raftnode.wire.codes import TaskKind
 from raftnode.wire.digests import log_digest_input
 
 ENTRIES_AT_ONCE: Final = 1000
@@ -43,6 +44,7 @@ class _KeysDigest(PendingRequest):
     index: int
     work: Work | None = None
     """Calculates the digest; None: the entry is not applied yet."""
+    hashed_bytes: int = 0
 
 
 class Digests(PendingRequests[_KeysDigest]):
@@ -55,6 +57,8 @@ class Digests(PendingRequests[_KeysDigest]):
         self._current: _KeysDigest | None = None
         self._log_digests: dict[tuple[int, int], Any] = {}
         """The hash objects of the latest digests, by their first and last entry; the oldest first."""
+        self._log_tasks: dict[object, Task] = {}
+        """The progress of each unfinished digest of the log, by its hash object."""
 
     @property
     def has_work(self) -> bool:
@@ -65,6 +69,12 @@ class Digests(PendingRequests[_KeysDigest]):
     def awaited(self) -> int:
         """The entry after which to call `read_keys()`, before the next entry is applied; 0: none."""
         return 0 if self._current is None or self._current.work is not None else self._current.index
+
+    def tasks(self) -> Iterator[Task]:
+        """Yield the progress of the unfinished digests."""
+        if self._current is not None:
+            yield Task(TaskKind.KEYS_DIGEST.value, self._current.index, self._current.hashed_bytes)
+        yield from list(self._log_tasks.values())
 
     def of_log(self, client: Hashable, request: GetLogDigest) -> None:
         """Answer with the digest when all entries are read. This may take many turns."""
@@ -99,7 +109,7 @@ class Digests(PendingRequests[_KeysDigest]):
         """Begin the digest that waited for the last applied entry."""
         assert self._current is not None, "a digest waits for this entry"
         assert isinstance(self._machine, DigestedMachine), "no other machine is asked for a digest"
-        self._current.work = _digest_keys(self._current.request_id, self._machine)
+        self._current.work = _digest_keys(self._current, self._machine)
         # The first step keeps the present state of the keys.
         self.go_on()
 
@@ -115,17 +125,22 @@ class Digests(PendingRequests[_KeysDigest]):
         digest, position = sha256(), request.first
         if request.after < request.last and (earlier := kept.get((request.first, request.after))):
             digest, position = earlier.copy(), request.after + 1
-        while position <= request.last:
-            last = min(request.last, position + ENTRIES_AT_ONCE - 1)
-            while not log.prepare(position):
+        try:
+            while position <= request.last:
+                self._log_tasks[digest] = Task(TaskKind.LOG_DIGEST.value, request.last, position - 1)
+                last = min(request.last, position + ENTRIES_AT_ONCE - 1)
+                while not log.prepare(position):
+                    yield
+                try:
+                    entries = log.read(position, last, BYTES_AT_ONCE)
+                except LogCompacted as error:
+                    return compacted(request.id, error)
+                digest.update(log_digest_input(entries))
+                position += len(entries)
                 yield
-            try:
-                entries = log.read(position, last, BYTES_AT_ONCE)
-            except LogCompacted as error:
-                return compacted(request.id, error)
-            digest.update(log_digest_input(entries))
-            position += len(entries)
-            yield
+        finally:
+            # This also runs if the work is dropped because its client has disconnected.
+            self._log_tasks.pop(digest, None)
         kept.pop((request.first, request.last), None)
         kept[request.first, request.last] = digest
         if len(kept) > LOG_DIGESTS_KEPT:
@@ -158,7 +173,7 @@ def _step(work: Work) -> Answer | None:
     return None
 
 
-def _digest_keys(request_id: int, machine: DigestedMachine) -> Work:
+def _digest_keys(pending: _KeysDigest, machine: DigestedMachine) -> Work:
     digest, count = sha256(), len(machine)
     with closing(machine.times_input()) as times:
         # The first piece keeps the times as they are now, at the same entry as the keys.
@@ -168,8 +183,9 @@ def _digest_keys(request_id: int, machine: DigestedMachine) -> Work:
             for pieces, update in ((machine.digest_input(), digest.update), (times, of_times.update)):
                 for number, piece in enumerate(pieces):
                     update(piece)
+                    pending.hashed_bytes += len(piece)
                     if number % PIECES_AT_ONCE == 0:
                         yield
         except StateNotSaved as error:
-            return Failed(request_id, ErrorCode.REFUSED, str(error))
-    return KeysDigest(request_id, count, digest.digest(), of_times.digest() if clock else b"")
+            return Failed(pending.request_id, ErrorCode.REFUSED, str(error))
+    return KeysDigest(pending.request_id, count, digest.digest(), of_times.digest() if clock else b"")

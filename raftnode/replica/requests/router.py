@@ -104,6 +104,7 @@ class Router(Component):
             context, admin_requests=admin_requests, replies=replies, transferees=transferees, transfers=transfers
         )
         self.digests = Digests(context, machine=machine.inner, log=log, replies=replies)
+        status.digest_tasks = self.digests.tasks
         self.snapshots = SnapshotRequests(
             context,
             snapshots=snapshots,

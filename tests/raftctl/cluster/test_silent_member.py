@@ -225,7 +225,7 @@ def test_a_member_may_be_silent_before_it_is_asked(
     cluster: FakeCluster, cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """snapshot save: near the end of its time, the watch of a member can be faster than the request."""
-    monkeypatch.setattr(nodes, "_watch", lambda _cluster, addresses, _seconds: nullcontext(set(addresses)))
+    monkeypatch.setattr(nodes, "watch", lambda _cluster, addresses, *_: nullcontext(set(addresses)))
     got = cli(f"snapshot save {tmp_path}/a --from n1 --timeout 200ms")
     assert (got.code, "n1 does not answer" in got.err) == (4, True), got.err
 

@@ -154,7 +154,7 @@ def test_progress_stands_in_one_line_that_what_follows_wipes(cluster: FakeCluste
 
 
 def test_a_request_that_takes_long_shows_for_how_long(cluster: FakeCluster) -> None:
-    """A node gives no news of a snapshot before it is taken."""
+    """An older node gives no news of a snapshot before it is taken."""
     seen = threading.Event()
 
     def answer(_node: int, request: object) -> None:

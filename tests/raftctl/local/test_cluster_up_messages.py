@@ -1,11 +1,11 @@
-"""At its timeout, raftctl cluster up does not claim that nodes run which have ended."""
+"""How long raftctl cluster up waits for nodes, and what it says about them."""
 
 from pathlib import Path
 
 import pytest
 
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.processes import wait_for_answers
+from raftctl.local.processes import loading_s, wait_for_answers
 from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 
@@ -16,3 +16,18 @@ def test_a_node_that_was_running_at_the_start_has_ended(made: Path) -> None:
     with pytest.raises(UnknownOutcomeError) as caught:
         wait_for_answers(file.nodes[:1], file.given_id, [], Deadline(0.1), None)
     assert caught.value.why == "n1 started, but then exited"
+
+
+def test_the_wait_names_the_nodes_that_do_not_answer_yet(made):
+    file, shown = load_cluster_file(str(made)), []
+    with pytest.raises(UnknownOutcomeError):
+        wait_for_answers(file.nodes[:2], file.given_id, [], Deadline(0.1), None, shown.append)
+    assert shown[-1] == "waiting for n1, n2 to load the data and answer"
+
+
+@pytest.mark.parametrize(("mib", "seconds"), [(0, 0), (800, 400), (8000, 900)])
+def test_the_time_to_load_grows_with_the_data(made, mib, seconds):
+    nodes = load_cluster_file(str(made)).nodes
+    with Path(nodes[0].data_path, "sparse").open("wb") as file:
+        file.truncate(mib * 2**20)
+    assert loading_s(nodes) == pytest.approx(seconds, abs=5)

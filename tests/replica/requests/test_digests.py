@@ -180,3 +180,19 @@ def test_a_digest_continues_none_with_another_first_entry() -> None:
         stage.turns()
         ((_, answer),) = stage.parts.desk.take()
         assert answer.sha256 == sha256(log_digest_input(stage.parts.node.log_entries_range(first, last))).digest()
+
+
+def test_digests_report_their_progress_until_their_client_leaves(monkeypatch):
+    monkeypatch.setattr(digests, "ENTRIES_AT_ONCE", 1)
+    monkeypatch.setattr(digests, "PIECES_AT_ONCE", 1)
+    stage = Stage()
+    stage.digests.of_keys("c", wire.GetKeysDigest(1, 3))
+    stage.digests.of_log("c", wire.GetLogDigest(2, 1, 3))
+    before = list(stage.digests.tasks())
+    assert [(task.kind, task.index) for task in before] == [("keys-digest", 3), ("log-digest", 3)]
+    stage.parts.replies.resume()
+    stage.digests.go_on()
+    assert all(now.done > then.done for now, then in zip(stage.digests.tasks(), before, strict=True))
+    stage.digests.forget("c")
+    stage.parts.replies.forget("c")
+    assert not list(stage.digests.tasks())
