@@ -4,5 +4,6 @@ change.py       evaluates, confirms and makes a change, and waits until every me
 operations.py   the operations on one member, such as removing it
 stop.py         decides whether a member can be stopped
 catch_up.py     adds a member, and waits until it has caught up
+advance.py      decides whether that member still advances
 plan.py         plans the steps from the present members to those of cluster.toml; no I/O
 """

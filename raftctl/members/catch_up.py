@@ -10,6 +10,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import LEADER_S, POLL_S, as_leader_sees
 from raftctl.cluster.view import Member, View
+from raftctl.members.advance import Advance
 from raftctl.members.change import FOLLOW, MemberChange
 from raftctl.output.text import format_bytes
 from raftnode.cli_common.advice import Advice, ShellCommand, advise, advise_shell, raftctl
@@ -169,12 +170,19 @@ def change_when_caught_up(
     The leader itself waits, for SLICE_S at a time. In between, this checks the member's progress, and that it is still
     a member. A node of 0.1.0 refuses at once, so this polls it. `added`: this command made it a member, so raftnode
     join has not run yet. `again` is the command to continue, for errors and interruptions. `data_dir` is the member's.
+
+    Without --timeout, the wait lasts while the learner advances, and the caller's next steps get the whole limit again.
     """
     change, first_id = change_for(member), member.id
     ctx, cluster, name = change.ctx, change.cluster, member.name
     report = ctx.progress()
     lost: UnknownOutcomeError | None = None
     known = progress_text(view, member)
+    patience = ctx.patience()
+    advance = Advance(patience)
+    # An explicit --timeout counts from the start of the command.
+    if not patience.is_fixed:
+        cluster.deadline = patience
     hinted = added
     if added and not member.up:
         ctx.note(*start_hint(ctx, view, name, member.address, data_dir, added=True))
@@ -188,6 +196,7 @@ def change_when_caught_up(
     with tell_if_interrupted(left), access_explained(name, again, lambda: lost, added=added):
         while True:
             known = progress_text(view, member)
+            advance.observe(member, view.commit_index)
             done, of = (member.match_index or 0, view.commit_index)
             if member.snapshot_bytes:
                 done, of = member.snapshot_sent, member.snapshot_bytes
@@ -196,6 +205,7 @@ def change_when_caught_up(
             try:
                 if member.promotable or slice_.seconds:
                     changed = change.propose(slice_.seconds).changed
+                    patience.allow(ctx.timeout)
                     return member, changed or lost is not None or member.id != first_id
             except UnknownOutcomeError as error:
                 lost = error
@@ -217,15 +227,19 @@ def change_when_caught_up(
                 ctx.note(*start_hint(ctx, view, name, member.address, data_dir, added=False))
                 hinted = True
             if lost is not None and change.was_made(view):
+                patience.allow(ctx.timeout)
                 return member, True
         if lost is not None:
             change.fail_unknown(lost)
         why = f"last known: {known}"
+        if not patience.is_fixed:
+            why = f"{advance.standstill}; {why}"
         first: str = FOLLOW
         if (obstacle := _find_obstacle(ctx, cluster, member)) is not None:
             why, first = f"{obstacle.what}: {obstacle.why}; {why}", obstacle.next_step
+    waited_s = max(ctx.timeout, int(patience.seconds))
     raise UnknownOutcomeError(
-        f"{name} is still a learner after {ctx.timeout:g} s", why, first + "; " + _go_on(name, again), code="E_TIMEOUT"
+        f"{name} is still a learner after {waited_s:g} s", why, first + "; " + _go_on(name, again), code="E_TIMEOUT"
     )
 
 

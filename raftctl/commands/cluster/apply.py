@@ -203,6 +203,9 @@ def apply(
 
     Repeating the command continues where it stopped. Removing a member needs confirmation.
 
+    Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
+    progress. With --timeout, the limit is for the whole command.
+
     If it stops early, the steps already taken are not undone. The exit codes are then:
 
     - 6: After the next step, the cluster would tolerate fewer failures than it does now and than it will at the end.

@@ -59,6 +59,9 @@ def add(
     If the cluster is still starting, the command waits for it until --timeout. Repeating the command continues where
     it stopped.
 
+    Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
+    progress. With --timeout, the limit is for the whole command.
+
     Example: raftctl member add n4 --address 10.0.0.4:7001
     """
     if learner and observer:
@@ -150,6 +153,9 @@ def replace(
     The swap is one change (joint consensus), and needs confirmation. Start the new node with the boot line or with
     raftnode join, before or after this command. If the cluster is still starting, the command waits for it. After a
     timeout, repeat the command to continue. OLD may also be a joining node that has not had its vote yet.
+
+    Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
+    progress. With --timeout, the limit is for the whole command.
 
     In JSON, `done` says whether the swap was made; if it was not, `next` is the command that continues.
 
