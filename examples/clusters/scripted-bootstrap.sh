@@ -25,7 +25,7 @@
 #   --join               join a running cluster; a voter gets its vote when it has caught up
 #   --replace MEMBER     with --join: take the vote of this member, which is down; see replace-dead-node.sh
 #   --backup FILE        form the cluster from this file of `raftctl snapshot save`; see restore.sh
-#   --timeout SECONDS    how long to wait for the cluster, and then for the node (default: 300)
+#   --timeout SECONDS    how long to wait for the cluster, and then for the node (default: 300, or while it catches up)
 #   --no-wait            return when the node runs; a voter that joins then needs `raftctl member add`
 #   --no-start           prepare the machine, and print how to start the node
 #   --install-only       install the programs, and do nothing else
@@ -49,7 +49,7 @@ checkout=$(cd "$here/../.." && pwd)
 . "$here/machine.bash"
 
 name='' cluster_file='' credentials='' package='' replaced='' backup='' prefix='' python=''
-join=no background=no goal=member timeout=300
+join=no background=no goal=member timeout=300 is_fixed=no
 while [ $# -gt 0 ]; do
   case $1 in
     -h | --help) usage && exit 0 ;;
@@ -64,7 +64,7 @@ while [ $# -gt 0 ]; do
         --package) package=$2 ;;
         --replace) replaced=$2 ;;
         --backup) backup=$2 ;;
-        --timeout) timeout=$2 ;;
+        --timeout) timeout=$2 is_fixed=yes ;;
         --prefix) prefix=$2 ;;
         --python) python=$2 ;;
       esac
@@ -255,6 +255,14 @@ if [ "$goal" = no-wait ]; then exit 0; fi
 # 6. The membership. A node's certificate lets it ask the others, and add itself.
 export RAFTCTL_ENDPOINTS=$endpoints RAFTCTL_CREDENTIALS=$data/tls
 unset RAFTCTL_CONTEXT RAFTCTL_TOKEN_FILE
+# Without --timeout, the limit counts from the node's last progress. A package before 0.9.0 has only a fixed limit.
+patiently() { # the whole command
+  if [ $is_fixed = no ] && "$python" -P -c 'import raftctl.deploy.patient' 2>/dev/null; then
+    "$python" -P -m raftctl.deploy.patient "$timeout" "${@:2}"
+  else
+    "$@" --timeout "${timeout}s"
+  fi
+}
 say "waiting for the cluster"
 raftctl wait --up "$name" --timeout "${timeout}s" >/dev/null
 if [ -n "$replaced" ]; then
@@ -263,9 +271,9 @@ if [ -n "$replaced" ]; then
     fail "$replaced works, and was not replaced" \
       "if it has to go all the same: $replace -e $endpoints --credentials $(quoted "$data/tls")"
   fi
-  raftctl member replace "$replaced" "$name" --address "$address" --timeout "${timeout}s" --yes >&2
+  patiently raftctl member replace "$replaced" "$name" --address "$address" --yes >&2
 elif [ $join = yes ] && [ "$kind" = voter ]; then
-  raftctl member add "$name" --address "$address" --timeout "${timeout}s" >&2
+  patiently raftctl member add "$name" --address "$address" >&2
 fi
 say "$name works"
 raftctl status

@@ -72,15 +72,17 @@ def deploy(
 
     See OPERATE A CLUSTER in raft-operations(7) for the tasks, and DEPLOYMENTS in raft-operations(7) for the rules.
 
-    --timeout applies to each step. Exit code 7 means that something was changed and something is left, which the error
-    names. After the codes 2 to 6, 8 and 9, nothing was changed.
+    --timeout applies to each step. Without it, downloads, backups and new members may take as long as they advance.
+
+    Exit code 7 means that something was changed and something is left, which the error names. After the codes 2 to 6,
+    8 and 9, nothing was changed.
 
     Example: raftctl deploy prod/cluster.toml --dry-run
     """
     _check_options(ctx)
     # The cluster and the credentials come from the directory alone.
     os.environ.pop("RAFTCTL_TOKEN_FILE", None)
-    machines = Machines(user or "", ctx.timeout)
+    machines = Machines(user or "", ctx.timeout, is_fixed=ctx.patience().is_fixed)
     if list_backups:
         retrieval.list_backups(ctx, Path(file), machines)
         return

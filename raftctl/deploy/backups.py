@@ -15,6 +15,7 @@ from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts
 from raftctl.deploy.revisions import Evidence
 from raftctl.deploy.site import Site, run_quietly
+from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import Deployment, Placement, decode_deployment
 from raftctl.offline.data_dir import chunks_of, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import read_ttls
@@ -31,6 +32,8 @@ from raftnode.wire.kv import SHORT_TTL_MS_MAX
 
 UNKNOWN_TTL_MS: Final = 60_000
 """The longest TTL of a lock that is assumed if no directory of the old cluster can be read."""
+TAR_FAILED: Final = 74
+"""The exit code of the step `copy` if the machine cannot read its directory."""
 
 
 class Backup(NamedTuple):
@@ -111,17 +114,23 @@ def restore_options(cluster_id: str, backup: Path) -> list[str]:
 def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
     """Yield temporary copies of the directories that have data, the best one first. Raises CommandError."""
     with tempfile.TemporaryDirectory(prefix="raft-survivors.") as folder:
+        unreadable: list[str] = []
 
         def copy(place: Placement) -> str:
             target = Path(folder, str(place))
             target.mkdir()
-            site.machines.download(place, site.files_for(place), "copy", target)
+            try:
+                site.machines.download(place, site.files_for(place), "copy", target)
+            except MachineError as error:
+                if error.exit_code == TAR_FAILED:
+                    unreadable.append(place.host)
+                raise
             return str(target)
 
         copies, failures = site.machines.each(_holders(facts), copy)
         if failures:
             why = "; ".join(f"{host}: {reason}" for host, reason in failures.items())
-            raise Unreachable("cannot copy a directory that may be the best one", why, "correct that, or move it away")
+            raise Unreachable("cannot copy a directory that may be the best one", why, _copy_advice(unreadable))
         with storage_errors():
             found = mark_reformatted([read_survivor(path) for path in copies.values()])
         for survivor in found:
@@ -137,11 +146,28 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
         yield ranked
 
 
+def _copy_advice(unreadable: list[str]) -> str:
+    """Offer to give up only the directories that their own hosts cannot read. A bad link says nothing about data."""
+    if not unreadable:
+        return "keep that directory, which may have writes that the others lack; correct the cause, and try again"
+    hosts = ", ".join(sorted(unreadable))
+    return f"correct that; or move the directory on {hosts} away, which loses any writes that the others lack"
+
+
 def possible_losses(ranked: list[Survivor]) -> list[str]:
     """Return what each directory has, and what may be lost."""
     named = [replace(survivor, data_dir=Path(survivor.data_dir).name) for survivor in ranked]
     said = [f"{survivor.data_dir}: {remark}" for survivor in named for remark in remarks(survivor, named)]
     return [f"{named[0].data_dir} has the best directory; all its entries are kept", *said]
+
+
+def uncompared(facts: Facts) -> list[str]:
+    """Warn of each member's machine that gave no report. A stalled download of an earlier run may still block it."""
+    return [
+        f"warning: the directory of {place} was not compared, and may be better: {facts.failures[place.host]}"
+        for place in facts.members
+        if place.host in facts.failures
+    ]
 
 
 def rescue(site: Site, facts: Facts, target: Path) -> None:

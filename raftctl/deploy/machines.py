@@ -39,6 +39,8 @@ BEGIN: Final = b"\nraftctl-deploy: begin\n"
 DONE: Final = b"\nraftctl-deploy: done\n"
 BULKY: Final = ("install", "backup", "package")
 """The steps whose files go to a disk. The others stay in memory, because they may be keys."""
+DOWNLOADS: Final = ("copy", "read_backup", "read_staged", "package")
+"""The steps whose output may be large."""
 GRACE_S: Final = 30.0
 """How much longer than the machine's own time limit a step may take."""
 SILENCE_S: Final = 60
@@ -66,10 +68,10 @@ def operator() -> str:
 
 
 class Machines:
-    """The machines, reached with one login. `timeout` is for each step."""
+    """The machines, reached with one login. `timeout` is for each step; progress extends it unless it `is_fixed`."""
 
-    def __init__(self, user: str, timeout: float) -> None:
-        self.user, self.timeout = user, timeout
+    def __init__(self, user: str, timeout: float, *, is_fixed: bool = False) -> None:
+        self.user, self.timeout, self.is_fixed = user, timeout, is_fixed
         self._ssh = Ssh(user, timeout + GRACE_S)
         self._run: dict[str, bytes] = {}
         """The file that names this run, while it takes locks."""
@@ -152,7 +154,11 @@ class Machines:
     def output_of(self, place: Placement, files: Files, *words: str) -> Iterator[IO[bytes]]:
         """Run a step, and yield its output as a file. Raises MachineError."""
         with tempfile.TemporaryFile(buffering=0) as output:
-            self._ssh.run(place.host, self._script(place, words), self._with_scripts(files), output)
+            script, sent = self._script(place, words), self._with_scripts(files)
+            if words[0] in DOWNLOADS:
+                self._ssh.download(place.host, script, sent, output, is_fixed=self.is_fixed)
+            else:
+                self._ssh.run(place.host, script, sent, output)
             if not _trim(output):
                 raise MachineError("the machine reported nothing")
             yield output

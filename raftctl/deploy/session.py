@@ -9,7 +9,7 @@ import msgspec
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
-from raftctl.deploy.backups import Backup, comparison, possible_losses, survivors, undo_advice, undo_file
+from raftctl.deploy.backups import Backup, comparison, possible_losses, survivors, uncompared, undo_advice, undo_file
 from raftctl.deploy.certificates import admin_credentials, check_names, rotation_advice
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.locks import Locks
@@ -215,7 +215,7 @@ class DeploySession:
                 state = msgspec.structs.replace(facts.state, members=(*facts.state.members, *unknown))
                 return self._compare_survivors(with_reports(self._site, replace(facts, state=state), unknown))
             if not count_voters(ranked).quorum:
-                return facts, possible_losses(ranked)
+                return facts, [*possible_losses(ranked), *uncompared(facts)]
         if facts.state.source != RESCUE:
             raise RefusedError(
                 "the majority is not lost",

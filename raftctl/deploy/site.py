@@ -1,5 +1,6 @@
 """The directory of a cluster file, and the ways to reach its machines and nodes."""
 
+import copy
 import io
 import json
 import os
@@ -136,14 +137,17 @@ class Site:
     def ask(self, path: str, *words: str, cluster_id: str = "") -> dict[str, Any]:
         """Run a command of raftctl on the cluster, and return its result. Raises CommandError."""
         cluster = ("-e", ",".join(self.endpoints), f"--cluster-id={cluster_id or self.state.cluster_id}")
-        return run_quietly(
-            path, *words, *cluster, "--credentials", admin_credentials(self.pki), f"--timeout={self.timeout}s"
-        )
+        options = [*cluster, "--credentials", admin_credentials(self.pki)]
+        if self.machines.is_fixed:
+            options.append(f"--timeout={self.timeout}s")
+        return run_quietly(path, *words, *options, default_timeout=self.timeout)
 
 
-def run_quietly(path: str, *words: str) -> dict[str, Any]:
+def run_quietly(path: str, *words: str, default_timeout: float | None = None) -> dict[str, Any]:
     """Run a command of raftctl in this process, and return its JSON instead of printing it. Raises CommandError."""
-    command = registry.load(path)
+    command = copy.copy(registry.load(path))
+    if default_timeout is not None:
+        command.timeout = default_timeout
     raw = parse(command, [*words, "-o", "json"])
     assert raw is not None, "the command line is valid"
     with redirect_stdout(io.StringIO()) as output:

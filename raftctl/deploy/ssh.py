@@ -10,12 +10,16 @@ import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO
+from typing import IO, Final
 
+from raftctl.cluster.patience import Patience
+from raftctl.output.text import format_bytes
 from raftnode.cli_common.text import quote, quote_path
 from raftnode.client.deadline import Deadline
 
 Files = Mapping[str, Path | bytes]
+
+DOWNLOAD_POLL_S: Final = 0.2
 
 
 class MachineError(Exception):
@@ -37,10 +41,23 @@ class Ssh:
     def run(self, host: str, script: str, files: Files, output: IO[bytes] | int = subprocess.DEVNULL) -> None:
         """Run a script to its end."""
         with self.started(host, script, output) as call:
-            # If ssh ends early, its own message says why.
-            with suppress(BrokenPipeError), call.input:
-                write_archive(call.input, files)
+            call.send(files)
             call.wait(self._timeout)
+
+    def download(self, host: str, script: str, files: Files, output: IO[bytes], *, is_fixed: bool) -> None:
+        """Run a script that fills a file. Unless the limit `is_fixed`, it counts from the last byte that arrived."""
+        with self.started(host, script, output) as call:
+            call.send(files)
+            patience = Patience(self._timeout, is_fixed=is_fixed)
+            while not call.ends_within(DOWNLOAD_POLL_S):
+                size = os.fstat(output.fileno()).st_size
+                patience.observe("bytes", size)
+                if not patience.passed:
+                    continue
+                if is_fixed:
+                    raise MachineError(f"it did not finish in time: --timeout ended it after {format_bytes(size)}")
+                raise MachineError(f"the download stalled for {self._timeout:g} s after {format_bytes(size)}")
+            call.wait(0)
 
     @contextmanager
     def started(self, host: str, script: str, output: IO[bytes] | int) -> Iterator["SshCall"]:
@@ -80,6 +97,12 @@ class SshCall:
         assert process.stdin is not None, "it is a pipe"
         self.process, self.input, self._errors = process, process.stdin, errors
 
+    def send(self, files: Files) -> None:
+        """Send the script's whole input. This has no time limit, because ssh detects a dead connection."""
+        # If ssh ends early, its own message says why.
+        with suppress(BrokenPipeError), self.input:
+            write_archive(self.input, files)
+
     def exchange(self, data: bytes, end: bytes, timeout: float) -> bytes:
         """Send data, and return the output before `end`. The script may keep running. Raises MachineError."""
         assert self.process.stdout is not None, "it was started with a pipe"
@@ -95,13 +118,18 @@ class SshCall:
             output += more
         return output.partition(end)[0]
 
+    def ends_within(self, seconds: float) -> bool:
+        try:
+            self.process.wait(seconds)
+        except subprocess.TimeoutExpired:
+            return False
+        return True
+
     def wait(self, timeout: float) -> None:
         """Wait for its end. Raises MachineError unless it succeeds."""
-        try:
-            code = self.process.wait(timeout)
-        except subprocess.TimeoutExpired:
-            raise MachineError("it did not finish in time") from None
-        if code:
+        if not self.ends_within(timeout):
+            raise MachineError("it did not finish in time")
+        if code := self.process.returncode:
             self._errors.seek(0)
             lines = self._errors.read().decode(errors="replace").splitlines()[-12:]
             said = "; ".join(line.strip().removeprefix("steps.sh: ") for line in lines if line.strip())

@@ -245,7 +245,13 @@ step_stop_gateway() { halt raftnode-gateway; }
 step_examine() { raftctl recover "$data" -o json || [ $? = 3 ]; }
 
 # Prints the data directory without its keys. tar exits with 1 if a running node has changed a file.
-step_copy() { tar -C "$data/" --anchored --exclude ./tls --exclude ./lost+found --exclude ./events -chf - . || [ $? = 1 ]; }
+step_copy() {
+  local code=0
+  tar -C "$data/" --anchored --exclude ./tls --exclude ./lost+found --exclude ./events -chf - . || code=$?
+  # 1: a file has changed during the copy. 2: a file cannot be read, which is TAR_FAILED in backups.py.
+  [ $code != 2 ] || exit 74
+  [ $code -le 1 ]
+}
 
 [ -d "$sysroot/run/systemd/system" ] || fail "this machine does not run systemd" "see USE CLOUD-INIT OR ANSIBLE in raft-operations(7)"
 if [ -e hold ]; then take_lock; fi
