@@ -1,6 +1,6 @@
 """Answers requests from a bundle instead of nodes, so that commands work unchanged."""
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
@@ -37,6 +37,7 @@ from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ConnectionFailed, NoNodeAnswers
+from raftnode.storage.event_index import EventIndex
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, EventRecord, Failed, LogEntryView, Request
 from raftnode.wire.details import NodeDetails, encode_details
@@ -52,6 +53,7 @@ class _Events:
     records: list[EventRecord] = field(default_factory=list)
     sequences: list[int] = field(default_factory=list)
     lost: list[int] = field(default_factory=list)
+    index: EventIndex = field(default_factory=EventIndex)
     complete_since: str = ""
 
 
@@ -128,6 +130,7 @@ class RecordedNode:
             found.records.append(msgspec.convert(line, EventRecord, from_attributes=True))
             found.sequences.append(sequence)
             found.lost.append(lost)
+            found.index.add(sequence, line.type, follows_gap=bool(lost))
             lost = 0
         return replace(found, complete_since=since)
 
@@ -136,7 +139,23 @@ class RecordedNode:
         events = self._events
         asked = int(request.cursor.partition(":")[2] or 0)
         start = bisect_right(events.sequences, asked)
-        position = asked
+        omitted = ""
+        if request.newest is None:
+            records, position = self._page(request, asked)
+        else:
+            sequences, position, omitted_until = events.index.select(request.newest, asked, request.limit)
+            selected = (events.records[bisect_left(events.sequences, sequence)] for sequence in sequences)
+            records = [record for record in selected if fnmatchcase(record.type, request.types or "*")]
+            omitted = f"{self._node.id}:{omitted_until}" if omitted_until else ""
+        follows = start < len(events.records) and events.sequences[start] == asked + 1
+        lost = events.lost[start] if request.cursor and start < len(events.records) and not follows else 0
+        since = "" if request.cursor else events.complete_since
+        return wire.EventsResult(0, records, f"{self._node.id}:{position}", lost, since, omitted)
+
+    def _page(self, request: wire.GetEvents, position: int) -> tuple[list[EventRecord], int]:
+        """Return the matching events after a sequence, and the sequence after which the next page continues."""
+        events = self._events
+        start = bisect_right(events.sequences, position)
         records: list[EventRecord] = []
         for at in range(start, len(events.records)):
             if len(records) >= request.limit or (at > start and events.lost[at]):
@@ -144,10 +163,7 @@ class RecordedNode:
             position, record = events.sequences[at], events.records[at]
             if not request.types or fnmatchcase(record.type, request.types):
                 records.append(record)
-        follows = start < len(events.records) and events.sequences[start] == asked + 1
-        lost = events.lost[start] if request.cursor and start < len(events.records) and not follows else 0
-        since = "" if request.cursor else events.complete_since
-        return wire.EventsResult(0, records, f"{self._node.id}:{position}", lost, since)
+        return records, position
 
     # The log.
 

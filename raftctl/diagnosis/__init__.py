@@ -1,6 +1,7 @@
 """The checks of `raftctl doctor`. Begin with diagnose.py, which lists them.
 
     gather.py           collects the facts from the cluster
+    event_reader.py     chooses and reads the events that the checks need
     findings.py         the types of facts and findings, and their output
     shared.py           joins the findings that several members share, for a terminal
     diagnose.py         runs the checks, and prints the line for --check

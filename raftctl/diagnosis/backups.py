@@ -49,7 +49,7 @@ def find_old_backups(facts: Facts) -> Iterator[Finding]:
 
     Each node records the backups that it gave, but loses the record with its disk, so all nodes must answer.
     """
-    if facts.view.leader is None or any(m.name not in facts.nodes for m in facts.view.members):
+    if facts.view.leader is None or facts.unread or any(m.name not in facts.nodes for m in facts.view.members):
         return
     saved = [e.ts for e in facts.events if e.type == "snapshot.saved"]
     save = raftctl("snapshot save backup.snap")

@@ -39,6 +39,8 @@ def find_recorded_damage(facts: Facts) -> Iterator[Finding]:
             continue
         name = member.name
         own = [damage for damage in recorded if damage.found.node == name]
+        if name in facts.unread:
+            own = [damage for damage in own if damage.end is not None]
         logs = [damage for damage in own if damage.end is None and damage.kind == "log"]
         snapshots = [damage for damage in own if damage.end is None and damage.kind != "log"]
         if logs and logs[-1].is_self_healing:

@@ -30,6 +30,17 @@ QUIET_S: Final = 15.0
 REFUSED_S: Final = 75.0
 """A node that was refused within this time is still trying, because a repeated refusal is recorded once a minute."""
 
+UNREAD: Final = "events.unread"
+
+
+def find_unread_events(facts: Facts) -> Iterator[Finding]:
+    """Members whose newest events were not read. `find_undescribed()` reports a missing right."""
+    if facts.unread and facts.denial is None:
+        names = sorted(facts.unread)
+        text = f"the newest events of {name_list(names)} were not read, so findings may be missing"
+        evidence = tuple(f"{name}: {facts.unread[name]}" for name in names)
+        yield Finding(Severity.NOTE, UNREAD, "", text, raftctl("doctor --timeout 1m"), evidence=evidence)
+
 
 def find_flapping(facts: Facts) -> Iterator[Finding]:
     """Leaders that are lost repeatedly, as `events explain` reports it."""
@@ -48,16 +59,18 @@ def find_flapping(facts: Facts) -> Iterator[Finding]:
         text = f"{'at least ' * bool(missing)}{count} unplanned elections in the last hour"
         look = raftctl("events explain --since 1h")
         severity = Severity.NOTE
-        if not _has_ended(facts, lost):
+        if facts.unread or not _has_ended(facts, lost):
             severity = Severity.WARNING
             evidence += ("this warning becomes a note when the elections have stopped for a while",)
         yield Finding(severity, "leader.flapping", "", text, look, evidence=evidence)
 
 
 def _without_events(facts: Facts, begin: str) -> list[str]:
-    """Return the members that gave no events, and those that were removed since `begin`, whose events are gone."""
+    """Return the members that gave no events or only some, and those that were removed since `begin`."""
     removed = {str(e.data.get("member")) for e in facts.events if e.type == "member.removed" and e.ts >= begin}
-    return sorted(removed | ({member.name for member in facts.view.members} - {e.node for e in facts.events}))
+    return sorted(
+        removed | set(facts.unread) | ({member.name for member in facts.view.members} - {e.node for e in facts.events})
+    )
 
 
 def _unplanned(incident: Incident) -> int:
@@ -118,7 +131,8 @@ def _is_settled(facts: Facts, event: EventRecord) -> bool:
     # An event has the id instead of the name only if the member was not known yet.
     was_old = called != peer.name or event.data.get("code") in (REJECT_NODE, REJECT_REMOVED)
     was_started = any(e.type == "node.started" and e.node == peer.name and e.ts > event.ts for e in facts.events)
-    return (was_old or (was_started and peer.up)) and by.id not in peer.status.cannot_dial
+    may_have_started = was_started or peer.name in facts.unread
+    return (was_old or (may_have_started and peer.up)) and by.id not in peer.status.cannot_dial
 
 
 def _removed_nodes(facts: Facts) -> Iterator[tuple[str, str]]:
@@ -137,7 +151,7 @@ def _removed_nodes(facts: Facts) -> Iterator[tuple[str, str]]:
 def find_failed_snapshots(facts: Facts) -> Iterator[Finding]:
     """Nodes whose latest attempt to save a snapshot failed. Nodes before 0.4.0 say so only in their events."""
     types = ("snapshot.failed", "snapshot.taken", "snapshot.installed")
-    latest = {event.node: event for event in facts.events if event.type in types}
+    latest = {event.node: event for event in facts.events if event.type in types and event.node not in facts.unread}
     failed = {name: e for name, e in latest.items() if e.type == "snapshot.failed" and facts.member(name) is not None}
     problems = {name: snapshot_problem(name, str(event.data.get("reason"))) for name, event in failed.items()}
     problems |= {problem.subject: problem for problem in facts.view.problems if problem.code == SNAPSHOT_FAILED}

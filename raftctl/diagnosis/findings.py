@@ -89,7 +89,7 @@ class Facts:
     unreached: Collection[str] = ()
     """The addresses whose machine does not answer either."""
     events: Sequence[EventRecord] = ()
-    """The events of all nodes, in one order and with corrected times.
+    """The events of all nodes that `EventReader` chooses, in one order and with corrected times.
 
     None is in the future. Such an event has the earliest time that it can have, which may be UNKNOWN_TIME.
     """
@@ -121,6 +121,8 @@ class Facts:
     """The running nodes of a cluster that this one has replaced, by their addresses."""
     setup: Manual = field(default_factory=Manual)
     """How the daemons are operated."""
+    unread: Mapping[str, str] = field(default_factory=dict)
+    """The members that gave their status but not their newest events, with the reason."""
 
     @property
     def remedies(self) -> Manual:

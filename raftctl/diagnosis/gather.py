@@ -1,7 +1,6 @@
 """Gathers the facts for the doctor, all through `Cluster`."""
 
 import os
-from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import chain
@@ -13,6 +12,7 @@ from raftctl.cluster.gateway_health import ask_gateways
 from raftctl.cluster.health import view_of
 from raftctl.cluster.view import Member, View
 from raftctl.diagnosis.event_checks import REFUSED_S
+from raftctl.diagnosis.event_reader import EventReader
 from raftctl.diagnosis.findings import UNKNOWN_TIME, Facts, usual_clock
 from raftctl.diagnosis.node_directory import NodeProcess, find_process
 from raftctl.diagnosis.remedies import find_remedies, nodes_with_credentials
@@ -25,7 +25,7 @@ from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.system import machine_id
 from raftnode.config.values import FUTURE_S, rfc3339
 from raftnode.wire.address import same_address
-from raftnode.wire.client import EventRecord, GetEvents, GetStatus, NodeStatus, StatusResult
+from raftnode.wire.client import EventRecord, GetStatus, NodeStatus, StatusResult
 from raftnode.wire.hello import REJECT_REMOVED, REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET
 
 DETAILS_S: Final = 2.0
@@ -33,31 +33,6 @@ REMOVED_S: Final = 1.0
 
 DATES: Final = (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET)
 """The codes for refusing a certificate because of its dates."""
-
-
-class EventReader:
-    """Reads the nodes' events. It keeps them, so that a live screen asks only for the new ones."""
-
-    def __init__(self) -> None:
-        self._events: dict[tuple[int, str], list[EventRecord]] = defaultdict(list)
-        self._cursors: dict[tuple[int, str], str] = defaultdict(str)
-
-    def read(self, cluster: Cluster, view: View) -> list[list[EventRecord]]:
-        """Return the events of each member that has given its status, as far as it answers."""
-        nodes: dict[str, tuple[int, str]] = {m.route: (m.id, m.status.instance_id) for m in view.members if m.status}
-        wanted = list(nodes)
-
-        def request(address: str) -> GetEvents:
-            return GetEvents(0, self._cursors[nodes[address]])
-
-        while wanted:
-            answers = cluster.ask(wanted, request, cluster.deadline.capped(DETAILS_S)).answers
-            # A page also ends where events are missing, so only an unchanged cursor is the end.
-            wanted = [at for at in wanted if at in answers and answers[at].cursor != self._cursors[nodes[at]]]
-            for address, answer in answers.items():
-                self._events[nodes[address]] += answer.events
-                self._cursors[nodes[address]] = answer.cursor
-        return [self._events[node] for node in nodes.values()]
 
 
 def gather(
@@ -83,13 +58,14 @@ def gather(
     # Ask for the details first, because they show why nodes are slow, and slow nodes may leave no time for the rest.
     found, silent, denial = ask_details(cluster, [*places.values(), *removed], cluster.deadline.capped(DETAILS_S))
     nodes = {name: found[address] for name, address in places.items() if address in found}
-    streams = (reader or EventReader()).read(cluster, view)
+    live = {} if cluster.is_recorded else {m.id: nodes[m.name] for m in view.members if m.name in nodes}
+    reader = reader or EventReader()
+    streams = reader.read(cluster, view, ahead_by_id(live))
     refused = _refused_as_removed(chain.from_iterable(streams), rfc3339(cluster.now - REFUSED_S))
     late = dict(_ask_removed(cluster, refused, removed))
     removed |= late
     found |= ask_details(cluster, late, cluster.deadline.capped(REMOVED_S))[0]
     foreign_nodes = ask_details(cluster, asked.foreign_ids, cluster.deadline.capped(DETAILS_S), any_cluster=True)[0]
-    live = {} if cluster.is_recorded else {m.id: nodes[m.name] for m in view.members if m.name in nodes}
     offsets = clock_offsets(ahead_by_id(live))
     # A bundle may be from another machine, or old.
     machine = "" if cluster.is_recorded else machine_id()
@@ -121,6 +97,7 @@ def gather(
         not_listening=asked.not_listening,
         unreached=asked.unreached,
         events=without_future(events, future, UNKNOWN_TIME),
+        unread=reader.unread,
         processes=processes,
         apart={name for name, (process, path) in here.items() if _is_apart((view.name, name), process, path)},
         elsewhere=dict(_find_moved(view, asked)),

@@ -6,6 +6,7 @@ from typing import Final
 
 from raftctl.cluster.status_report import headline, verdict
 from raftctl.cluster.view import Member, View
+from raftctl.diagnosis.event_checks import UNREAD
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings
 from raftctl.diagnosis.member_figures import events_of, figure_rows, figures_record
 from raftctl.diagnosis.nodes import UNCHECKED
@@ -36,7 +37,7 @@ def member_report(
     """
     view = facts.view
     own, others = _divided(facts, member, findings)
-    events = events_of(facts, member, routine=wide)[-EVENTS_MAX:]
+    events = [] if member.name in facts.unread else events_of(facts, member, routine=wide)[-EVENTS_MAX:]
     name, state = f"member {escape_text(member.name)}  ", member.state_text.upper().replace("-", " ")
     lines = wrap_message(headline(view), width)
     highlights = [verdict(view), Highlight("\n".join([*lines, name]), state)]
@@ -74,6 +75,7 @@ def _divided(facts: Facts, member: Member, findings: Sequence[Finding]) -> tuple
     # Several members share the note that they were not checked. Without it, this one would seem to be fine.
     unchecked = member.name in facts.undescribed
     own = [f for f in findings if f.subject == member.name or (unchecked and (f.code, f.subject) == (UNCHECKED, ""))]
+    own += [finding for finding in findings if finding.code == UNREAD]
     problems = [finding for finding in findings if finding not in own and finding.severity is not Severity.NOTE]
     return by_urgency([*own, *(f for f in problems if not f.subject)]), [f for f in problems if f.subject]
 

@@ -20,6 +20,7 @@ from raftctl.cluster.view import Member, View, find_one_member
 from raftctl.events.clocks import clock_offsets, median_ahead
 from raftctl.events.fields import INF, node_id_of, seconds_of, sequence_of
 from raftctl.events.ordering import in_order
+from raftctl.events.tail import Tail
 from raftctl.offline.data_dir import storage_errors
 from raftctl.output.output import note
 from raftctl.output.text import human_duration, shown_time
@@ -32,6 +33,7 @@ from raftnode.config import data_files
 from raftnode.config.values import FUTURE_S, rfc3339
 from raftnode.storage.data_dir import read_identity
 from raftnode.storage.event_files import EventFiles
+from raftnode.storage.event_index import OTHER_TYPES
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.wire.client import EventRecord, EventsResult, GetEvents
 from raftnode.wire.counted import counted
@@ -196,6 +198,8 @@ class EventStream:
         """The nodes of the cursor, until the members are known."""
         self._gaps: list[LostEvents] = []
         self._events: dict[int, list[EventRecord]] = {}
+        self._omitted_until: dict[int, int] = {}
+        """The sequence after which `_events` is complete, for each node that has omitted events."""
         self.clock_offsets: dict[int, float] = {}
         """How far each wrong clock is ahead, by node id."""
         self._ahead: dict[int, float] = {}
@@ -247,12 +251,51 @@ class EventStream:
         Slow members are read last, so that the time is enough for the others. Raises Unreachable if no member has given
         all of its events.
         """
-        waiting, slow = self._sources, dict[str, Member]()
-        is_any_read = False
+        self._read_pages(self._sources)
+        # Ask for this last, because a node of 0.1.0 hangs up.
+        self._compare_clocks()
+        return self._merged()
+
+    def read_newest(self, count: int) -> list[LostEvents | StreamedEvent]:
+        """Like `read_all()`, but a member may omit all except its newest `count` events of each type."""
+        self._read_pages(self._sources, {OTHER_TYPES: count})
+        self._compare_clocks()
+        return self._merged()
+
+    def read_tail(self, tail: Tail) -> list[LostEvents | StreamedEvent]:
+        """Like `read_all()`, but a member may omit the events that do not affect the output of `tail`."""
+        self._read_pages(self._sources, tail.newest)
+        self._compare_clocks()
+        while self._omitted_until:
+            events = list(in_order(self._events.values(), self.clock_offsets, self.future))
+            starts = tail.starts(events, self.clock_offsets, self.future)
+            short = {node: start for node, start in starts.items() if start < self._omitted_until.get(node, 0)}
+            if not short:
+                break
+            self._read_again(short)
+        return self._merged()
+
+    def _read_again(self, starts: Mapping[int, int]) -> None:
+        """Read all events after these sequences, by node id. The selected events stay if a member stops answering."""
+        gaps, read = list(self._gaps), dict(self._read)
+        self._read.update(starts)
+        self._omitted_until.update(starts)
+        self._read_pages({route: member for route, member in self._sources.items() if member.id in starts})
+        # The first reading has found the same gaps.
+        self._gaps = gaps
+        for node in starts:
+            self._read[node] = max(self._read[node], read[node])
+            unique = {event.cursor: event for event in self._events[node]}
+            self._events[node] = sorted(unique.values(), key=sequence_of)
+
+    def _read_pages(self, waiting: dict[str, Member], newest: dict[str, int] | None = None) -> None:
+        """Store the events of these members, up to their last ones. `newest` is that of `GetEvents`."""
+        slow: dict[str, Member] = {}
+        is_any_read = len(waiting) < len(self._sources)
         while waiting or slow:
             if not waiting:
                 waiting, slow = slow, {}
-            found, late = self._ask_page(waiting)
+            found, late = self._ask_page(waiting, newest)
             for failed in found.failed.values():
                 raise command_error(failed_error(failed))
             more = {route: m for route, m in waiting.items() if route in found.answers and self._take(m, found)}
@@ -261,11 +304,10 @@ class EventStream:
                 self._lose(address, found.failures[address], is_last=not is_any_read)
             slow |= {route: member for route, member in waiting.items() if route in late}
             waiting = more
-        # Ask for this last, because a node of 0.1.0 hangs up.
-        self._compare_clocks()
-        return self._merged()
 
-    def _ask_page(self, sources: dict[str, Member]) -> tuple[Answers[EventsResult], set[str]]:
+    def _ask_page(
+        self, sources: dict[str, Member], newest: dict[str, int] | None
+    ) -> tuple[Answers[EventsResult], set[str]]:
         """Ask for the next events. Return the answers, and the members that are slower than the others."""
         late: set[str] = set()
         pace = Deadline(PACE_S)
@@ -275,7 +317,7 @@ class EventStream:
                 late.update(address for address in sources if not found.is_settled(address))
             return bool(late)
 
-        return self._ask(sources, 0.0, enough), late
+        return self._ask(sources, 0.0, enough, newest), late
 
     def _lose(self, address: str, failure: ConnectionFailed, *, is_last: bool) -> None:
         """Continue without a member that does not answer in time. Raises Unreachable as `read_all()` does.
@@ -308,7 +350,11 @@ class EventStream:
         return self._merged(), bool(self._sources) and not found.failed and not found.failures
 
     def _ask(
-        self, sources: dict[str, Member], seconds: float, enough: Callable[[Answers[EventsResult]], bool]
+        self,
+        sources: dict[str, Member],
+        seconds: float,
+        enough: Callable[[Answers[EventsResult]], bool],
+        newest: dict[str, int] | None = None,
     ) -> Answers[EventsResult]:
         """Ask for the next events, for which the nodes may wait `seconds`, until there are `enough` answers."""
 
@@ -317,7 +363,7 @@ class EventStream:
             cursor = f"{node}:{self._read[node]}" if node in self._read else ""
             # With several nodes, read all types: the order depends on the other events too.
             types = "" if self._node is None else self._types
-            return GetEvents(0, cursor, types, PAGE, round(seconds * 1000))
+            return GetEvents(0, cursor, types, PAGE, round(seconds * 1000), newest)
 
         deadline = Deadline(seconds + GRACE_S) if seconds else self._cluster.deadline.for_one_try(GRACE_S)
         return self._cluster.ask(sources, request, deadline, enough=enough)
@@ -334,6 +380,8 @@ class EventStream:
         elif answer.lost:
             self._gaps.append(LostEvents(source.name, answer.lost))
         self._events.setdefault(node, []).extend(answer.events)
+        if answer.omitted_until:
+            self._omitted_until[node] = parse_cursor(answer.omitted_until)[node]
         moved, self._read[node] = self._read.get(node) != position, position
         return moved
 
@@ -351,7 +399,7 @@ class EventStream:
             if is_wanted and ts >= self._since[node] and (not self._until or ts <= self._until):
                 merged.append(StreamedEvent(event, format_cursor(self._passed)))
         self._passed.update(self._read)
-        self._gaps, self._events = [], {}
+        self._gaps, self._events, self._omitted_until = [], {}, {}
         return merged
 
     def _compare_clocks(self) -> None:

@@ -61,6 +61,11 @@ class EventTable:
         """When it is due at the latest, by `time.monotonic()`."""
         self._has_folded = self._has_explained = False
 
+    @property
+    def folds(self) -> bool:
+        """Whether routine events are only counted."""
+        return self._routine is not None
+
     def show(self, found: Sequence[LostEvents | StreamedEvent], *, last: int | None = None) -> None:
         """Print the events that the nodes have now. `last` limits the events, without those that are folded."""
         items = [(item, self._is_routine(item)) for item in found]

@@ -13,10 +13,10 @@ from raftnode.daemon.log import LogWriter
 from raftnode.daemon.start_check import no_data
 from raftnode.provisioning.format import data_dir_problem, taken_problem
 from raftnode.provisioning.peer_records import is_without_data
-from raftnode.replica.reporting.events import EVENTS_PER_BOOT, EventLog
+from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.snapshots.compaction import archived_at_start
 from raftnode.storage.data_dir import DataDir, DataDirError
-from raftnode.storage.event_files import EventFiles
+from raftnode.storage.event_files import EVENTS_PER_BOOT, EventFiles
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.guard import DataDirTaken
 from raftnode.storage.legacy_plaintext import LegacyPlaintext

@@ -7,6 +7,7 @@ The data directory:
     guard.py               refuses to write if its path leads to another data directory
     address_overrides.py   the members' new addresses in addresses.json
     event_files.py         the node's events
+    event_index.py         selects the newest events of each type
     legacy_plaintext.py    decides whether an upgraded node may run without TLS
     inspect.py             reads it without changing it, even if it is damaged
     replay.py              rebuilds the state at an index

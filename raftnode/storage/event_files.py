@@ -12,7 +12,7 @@ All events in the files are in memory too, so that no reader waits for the disk.
 
 import posixpath
 import re
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from contextlib import suppress
 from sys import intern
@@ -22,10 +22,14 @@ from zlib import crc32
 import msgspec
 
 from raftnode.core.errors import StorageError
+from raftnode.storage.event_index import EventIndex
 from raftnode.storage.filesystem import File, Filesystem, read_whole
 
 FILE_BYTES: Final = 1024 * 1024
 FILES_MAX: Final = 8
+
+EVENTS_PER_BOOT: Final = 1_000_000_000
+"""The number of sequences for one run's events, enough for three years with ten events a second."""
 
 _NAME: Final = re.compile(r"events-\d{20}\.jsonl")
 _CHECK: Final = b',"crc32":'
@@ -64,6 +68,10 @@ class KeptEvent(NamedTuple):
         """The whole event."""
         return _decoder.decode(self.line)
 
+    def follows(self, sequence: int) -> bool:
+        """Return whether this event is the next after that number, or the first of a run."""
+        return self.sequence == sequence + 1 or self.sequence % EVENTS_PER_BOOT == 1
+
 
 class EventFiles:
     """The newest events of a node. Without a file system they are in memory only.
@@ -71,6 +79,7 @@ class EventFiles:
     Attributes:
         problem: Why the newest events are not on the disk; empty if they are.
         alive_until: The time that `note_alive()` last kept before this start; empty: unknown.
+        index: The sequences of all kept events, by type.
     """
 
     def __init__(
@@ -88,6 +97,7 @@ class EventFiles:
         self._file_bytes = file_bytes
         self._files_max = files_max
         self._files: list[_EventFile] = []
+        self.index = EventIndex()
         self.alive_until = ""
         if fs is not None and fs.is_directory(directory):
             self._load(fs)
@@ -103,6 +113,7 @@ class EventFiles:
     def append(self, event: StoredEvent) -> None:
         """Keep an event, and try to write it."""
         kept = _kept(event, _line_of(event))
+        self._add_to_index([kept])
         if not self._files or self._files[-1].size_bytes + len(kept.line) > self._file_bytes:
             self._begin_file(kept.sequence)
         self._files[-1].append(kept)
@@ -143,6 +154,11 @@ class EventFiles:
             if file.events[-1].sequence > sequence:
                 yield from file.events[bisect_right(file.events, sequence, key=_sequence) :]
 
+    def at(self, sequence: int) -> KeptEvent:
+        """Return the event with a number that `index` has."""
+        file = self._files[bisect_left(self._files, sequence, key=lambda file: file.events[-1].sequence)]
+        return file.events[bisect_left(file.events, sequence, key=_sequence)]
+
     def newest_first(self) -> Iterator[KeptEvent]:
         """Give all events, newest first."""
         for file in reversed(self._files):
@@ -156,11 +172,21 @@ class EventFiles:
             except StorageError as error:
                 self.problem = str(error)
             if file.events:
+                self._add_to_index(file.events)
                 self._files.append(file)
+
+    def _add_to_index(self, events: list[KeptEvent]) -> None:
+        """Index the next events, before they are added to the files."""
+        previous = self.last_sequence
+        for event in events:
+            self.index.add(event.sequence, event.type, follows_gap=not event.follows(previous))
+            previous = event.sequence
 
     def _begin_file(self, sequence: int) -> None:
         """Begin a file. Remove the oldest one to make room for it, and any without events."""
-        del self._files[: max(0, len(self._files) - self._files_max + 1)]
+        if (excess := len(self._files) - self._files_max + 1) > 0:
+            self.index.drop_until(self._files[excess - 1].events[-1].sequence)
+            del self._files[:excess]
         self._files.append(_EventFile(posixpath.join(self._directory, f"events-{sequence:020d}.jsonl")))
         if self._fs is not None:
             kept = {file.path for file in self._files}

@@ -346,7 +346,8 @@ class GetLog(Request["LogResult"], frozen=True, array_like=True, gc=False, tag=3
 class GetEvents(Request["EventsResult"], frozen=True, array_like=True, gc=False, tag=32):
     """Ask for the node's events after `cursor` (empty: the oldest kept); wait up to `wait_ms` for one.
 
-    `types` is a glob such as `member.*`; empty for all.
+    `types` is a glob such as `member.*`; empty for all. `newest` asks for only that many of each type, see
+    `raftnode.storage.event_index`. Nodes up to 0.8.0 ignore it.
     """
 
     right: ClassVar = Right.STATUS
@@ -355,6 +356,7 @@ class GetEvents(Request["EventsResult"], frozen=True, array_like=True, gc=False,
     types: str = ""
     limit: Count = 1000
     wait_ms: Number = 0
+    newest: dict[str, Number] | None = None
 
     def wait_s(self) -> float:
         return self.wait_ms / 1000
@@ -887,6 +889,8 @@ class EventsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6
     cursor: str
     lost: int = 0
     complete_since: str = ""
+    omitted_until: str = ""
+    """The cursor after which `GetEvents.newest` omits no event; empty if it omits none at all."""
 
 
 class CallerResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=71):

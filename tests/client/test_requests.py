@@ -53,8 +53,8 @@ FIXED: list[tuple[Request[Any], str]] = [
     (GetStatus(7, with_declarations=True), "941e07c2c3"),
     (GetLog(7, 1, 9), "9a1f07010900cd03e8ce0010000001c3c2"),
     (GetLog(7, 1, 9, 5, 10, 100), "9a1f070109050a6401c3c2"),
-    (GetEvents(7), "962007a0a0cd03e800"),
-    (GetEvents(7, "1:4411", "member.*", 5, 1000), "962007a6313a34343131a86d656d6265722e2a05cd03e8"),
+    (GetEvents(7), "972007a0a0cd03e800c0"),
+    (GetEvents(7, "1:4411", "member.*", 5, 1000), "972007a6313a34343131a86d656d6265722e2a05cd03e8c0"),
     (
         ChangeMembers(7, [MemberOperation(MemberAction.ADD_LEARNER, 0, "n4", "h:1")], True, True),
         "9728079195ab6164645f6c6561726e657200a26e34a3683a31c2c3c300a0",
@@ -88,6 +88,10 @@ def test_a_request_has_the_bytes_that_it_always_had(request_: Request[Any], body
 def test_a_renewal_of_an_earlier_client_has_no_leases() -> None:
     """Earlier nodes skip the field, as they do with every field that they do not know."""
     assert decode_request(bytes.fromhex("9319079192c4016b09")) == KeepAlive(7, [(b"k", 9)])
+
+
+def test_an_earlier_client_asks_for_all_events() -> None:
+    assert decode_request(bytes.fromhex("962007a0a0cd03e800")) == GetEvents(7)
 
 
 def test_a_promotion_of_an_earlier_client_has_no_condition() -> None:

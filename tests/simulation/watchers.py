@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from raftnode.core.types import EntryKind
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.replica.reporting.events import EVENTS_PER_BOOT
+from raftnode.storage.event_files import EVENTS_PER_BOOT
 from raftnode.storage.snapshot_file import SnapshotDamaged
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire import client as wire

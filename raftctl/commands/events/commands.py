@@ -14,6 +14,7 @@ from raftctl.cli.time_range import SINCE, UNTIL, chosen_range
 from raftctl.cluster.connection import Cluster
 from raftctl.commands.events.format import (
     COLUMNS,
+    HIDDEN_LEVELS,
     LEVEL,
     NODE,
     TYPE,
@@ -25,6 +26,7 @@ from raftctl.commands.events.format import (
 )
 from raftctl.events.stream import EventStream, LostEvents, StreamedEvent, or_offline, read_range
 from raftctl.events.table import EventTable
+from raftctl.events.tail import Tail
 from raftctl.output.output import note
 from raftctl.output.report import Report, StreamedList
 from raftnode.cli_common.advice import advise, raftctl
@@ -110,7 +112,12 @@ def tail(
         stream = EventStream(cluster, type_, node, range)
         with or_offline(raftctl("events list --data-dir DIR")):
             stream.find_members()
-        found = stream.read_all()
+        table = EventTable(ctx.output, folds=not type_) if ctx.output.is_terminal_table else None
+        if since is None and until is None:
+            found = stream.read_tail(Tail(lines, type_, HIDDEN_LEVELS[level], folds=table is not None and table.folds))
+        else:
+            # An event at any position may have such a time, because clocks can be wrong.
+            found = stream.read_all()
         if not any(isinstance(item, StreamedEvent) for item in found):
             check_type(type_)
         found = at_level(found, level)
@@ -119,7 +126,6 @@ def tail(
             shown = [item.event.ts for item in last if isinstance(item, StreamedEvent)]
             now = rfc3339(stream.now)
             stream.new_nodes_since = min(max(shown, default=now), now)
-        table = EventTable(ctx.output, folds=not type_) if ctx.output.is_terminal_table else None
         table.show(found, last=lines if since is None else None) if table else _emit(ctx, last)
         cluster.end_with(ctx.output.pipe)
         known = Deadline(POLL_S)

@@ -10,8 +10,9 @@ from raftctl.cluster.certificates import present_access
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.view import Member, find_member, find_one_member
 from raftctl.diagnosis.diagnose import diagnose
+from raftctl.diagnosis.event_reader import EventReader
 from raftctl.diagnosis.findings import Facts, Finding
-from raftctl.diagnosis.gather import EventReader, gather
+from raftctl.diagnosis.gather import gather
 from raftctl.diagnosis.member_report import member_report
 from raftctl.output.output import note
 from raftctl.output.report import Report

@@ -101,12 +101,12 @@ class SamplingThread(threading.Thread):
             self.events_missing = f"events are missing: {error.what}"
 
     def _read_events(self, view: View) -> None:
-        """Read the new events; the first time, all events. Raises CommandError."""
+        """Read the new events; the first time, the newest of each type. Raises CommandError."""
         self._sampler.limit_more()
         answering = {m.id for m in view.members if m.status is not None}
         if answering != self._sources:
             self._stream.find_members(view)
-            found = self._stream.read_all()
+            found = self._stream.read_newest(EVENTS_MAX)
             self._sources = answering
         else:
             found, _ = self._stream.wait(0.0)

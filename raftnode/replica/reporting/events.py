@@ -4,12 +4,11 @@ A cursor is "<node id>:<sequence>". The sequence grows by one with each event of
 the run, so it also grows at a restart, even if the last events before it were lost.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from datetime import datetime
 from fnmatch import fnmatchcase
 from functools import cache
 from math import inf
-from typing import Final
 
 import msgspec
 
@@ -17,11 +16,8 @@ from raftnode.config.values import rfc3339
 from raftnode.core.clock import BOOT_CLOCK
 from raftnode.replica.reporting.repeats import EventValue as EventValue
 from raftnode.replica.reporting.repeats import Occurrence, Repeats
-from raftnode.storage.event_files import EventFiles, KeptEvent, StoredEvent
+from raftnode.storage.event_files import EVENTS_PER_BOOT, EventFiles, KeptEvent, StoredEvent
 from raftnode.wire.client import EventRecord
-
-EVENTS_PER_BOOT: Final = 1_000_000_000
-"""The number of sequences for one run's events, enough for three years with ten events a second."""
 
 
 class EventLog:
@@ -114,15 +110,12 @@ class EventLog:
         but are no longer stored; -1: an unknown number. If more events are missing later, the result ends before the
         gap, and the next result reports it. Raises ValueError for a cursor of another node.
         """
-        asked = self._sequence(cursor) if cursor else None
-        lost = 0 if asked is None else self._lost_after(asked)
-        # The cursor is ahead of the last event if the data directory was replaced by an older copy.
-        position = self._before_oldest if asked is None or asked > self._last else asked
-        matches = cache(lambda type: not types_glob or fnmatchcase(type, types_glob))
+        position, lost = self._resume(cursor)
+        matches = _matcher(types_glob)
         found: list[EventRecord] = []
         begins = True
         for event in self._files.after(position):
-            if len(found) >= limit or not (begins or event.sequence in (position + 1, _run_of(event.sequence) + 1)):
+            if len(found) >= limit or not (begins or event.follows(position)):
                 break
             begins, position = False, event.sequence
             if matches(event.type):
@@ -130,6 +123,24 @@ class EventLog:
         else:
             position = self._last
         return found, self._cursor(position), lost
+
+    def select(
+        self, cursor: str, types_glob: str, limit: int, newest: Mapping[str, int]
+    ) -> tuple[list[EventRecord], str, int, str]:
+        """Like `after()`, but return only the events that `newest` selects, and add `EventsResult.omitted_until`."""
+        position, lost = self._resume(cursor)
+        matches = _matcher(types_glob)
+        page = self._files.index.select(newest, position, limit)
+        found = [self._record(event) for event in map(self._files.at, page.sequences) if matches(event.type)]
+        return found, self._cursor(page.position), lost, self._cursor(page.omitted_until) if page.omitted_until else ""
+
+    def _resume(self, cursor: str) -> tuple[int, int]:
+        """Return the sequence after which a reader continues, and how many events it has lost."""
+        if not cursor:
+            return self._before_oldest, 0
+        asked = self._sequence(cursor)
+        # The cursor is ahead of the last event if the data directory was replaced by an older copy.
+        return self._before_oldest if asked > self._last else asked, self._lost_after(asked)
 
     def newest(self, types: Collection[str]) -> EventRecord | None:
         """Return the newest event that has one of these types."""
@@ -205,6 +216,10 @@ class EventLog:
         if int(node) != self._node_id:
             raise ValueError(f"the cursor {cursor} is from node {int(node)}; this is node {self._node_id}")
         return int(sequence)
+
+
+def _matcher(types_glob: str) -> Callable[[str], bool]:
+    return cache(lambda type: not types_glob or fnmatchcase(type, types_glob))
 
 
 def _run_of(sequence: int) -> int:

@@ -226,15 +226,24 @@ class Polls(PendingRequests[Poll]):
         return wire.LogResult(request.id, [], self._node.commit_index, self._log.first_index)
 
     def _events_after(self, client: Hashable, request: wire.GetEvents) -> wire.EventsResult | Failed:
+        omitted = ""
         try:
-            found, cursor, lost = self._events.after(request.cursor, request.types, request.limit)
+            if request.newest is None:
+                found, cursor, lost = self._events.after(request.cursor, request.types, request.limit)
+            else:
+                found, cursor, lost, omitted = self._events.select(
+                    request.cursor, request.types, request.limit, request.newest
+                )
         except ValueError as error:
             return Failed(request.id, ErrorCode.BAD_REQUEST, str(error))
         complete_since = "" if request.cursor else self._events.complete_since
-        return wire.EventsResult(request.id, self._shown(client, found), cursor, lost, complete_since)
+        return wire.EventsResult(request.id, self._shown(client, found), cursor, lost, complete_since, omitted)
 
     def _new_events(self, client: Hashable, request: wire.GetEvents) -> Answer | None:
         answer = self._events_after(client, request)
+        if request.newest is not None:
+            # A selection never waits, so that no later turn repeats its work.
+            return answer
         return answer if isinstance(answer, Failed) or answer.events or answer.lost else None
 
 

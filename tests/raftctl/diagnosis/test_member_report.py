@@ -11,8 +11,8 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import NodeReport, fetch_view
 from raftctl.cluster.gateway_health import Gateway
 from raftctl.diagnosis.diagnose import diagnose
+from raftctl.diagnosis.event_reader import EventReader
 from raftctl.diagnosis.findings import Facts, Finding, Severity
-from raftctl.diagnosis.gather import EventReader
 from raftctl.diagnosis.member_report import member_report
 from raftctl.output.report import Report
 from raftctl.output.shell_commands import screen_lines
