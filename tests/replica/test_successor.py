@@ -5,6 +5,7 @@ from dataclasses import replace
 import msgspec
 import pytest
 
+from raftnode.core.messages import TimeoutNowRequest
 from raftnode.wire import client as wire
 from raftnode.wire.client import MemberAction, MemberOperation
 from raftnode.wire.codes import Refusal
@@ -81,6 +82,17 @@ def test_a_leader_keeps_its_vote_if_no_other_voter_reaches_a_quorum(action):
     cluster.heal()
     cluster.run_for(1.0)
     assert successor(cluster, client, action.value) == 2
+
+
+def test_a_transfer_is_answered_if_it_repeats_one_that_was_given_up():
+    """After a pause, the replica gives a transfer up at once, but the core ends it only with its next tick."""
+    cluster, client = led_by_n1(1, 1)
+    cluster.network.drop = lambda frame: isinstance(frame.message, TimeoutNowRequest)
+    first = client.send(1, wire.TransferLeadership(client.next_id(), 2))
+    cluster.run_until(lambda: cluster.replica(1).node.transfer_target)
+    cluster.replica(1)._transfers.give_up()
+    assert client.answer(first).outcome == wire.UNKNOWN
+    assert isinstance(client.ask(1, wire.TransferLeadership(client.next_id(), 2)), wire.Failed)
 
 
 def test_a_welcome_without_a_priority_counts_as_1():

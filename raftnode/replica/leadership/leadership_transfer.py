@@ -187,8 +187,11 @@ class Transfers(Component):
         self._node.transfer_leadership(target)
         waiting = [on_end] if on_end else []
         if repeated:
-            self._begun[-1].on_end += waiting
-            return
+            if not self._begun[-1].ended:
+                self._begun[-1].on_end += waiting
+                return
+            # It was given up during a pause of this node. The core's outcome now belongs to the new request.
+            self._begun.pop()
         deadline = self._clock() + self._patience
         self._begun.append(_Begun(target, by, deadline, waiting))
         self.latest_by, self.latest_at = by, self._clock()
