@@ -82,7 +82,7 @@ def deploy(
     _check_options(ctx)
     # The cluster and the credentials come from the directory alone.
     os.environ.pop("RAFTCTL_TOKEN_FILE", None)
-    machines = Machines(user or "", ctx.timeout, is_fixed=ctx.patience().is_fixed)
+    machines = Machines(user or "", ctx.timeout, is_fixed=ctx.has_timeout)
     if list_backups:
         retrieval.list_backups(ctx, Path(file), machines)
         return

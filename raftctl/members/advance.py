@@ -21,6 +21,7 @@ class Advance:
         self._transfers = 0
         self._sent = 0
         self._size = 0
+        self._counted_size = 0
 
     @property
     def standstill(self) -> str:
@@ -46,7 +47,11 @@ class Advance:
             self._transfers += 1
         self._sent, self._size = sent, size
         if self._transfers > TRANSFERS_MAX:
+            if size == self._counted_size:
+                # The same snapshot again: only getting further than before is progress.
+                self._patience.observe(("sent", TRANSFERS_MAX), sent)
             return
+        self._counted_size = size
         self._patience.observe(("sent", self._transfers), sent)
         if size - sent <= TAIL_BYTES:
             self._patience.allow(self._patience.idle_s + size / LOAD_BYTES_PER_S)

@@ -296,10 +296,10 @@ def _go_on(name: str, again: str) -> str:
 
 def progress_text(view: View, member: Member) -> str:
     """Return a learner's progress in words."""
+    silent = "" if member.up else ", and does not answer"
     if member.snapshot_bytes:
         sent, size = format_bytes(member.snapshot_sent), format_bytes(member.snapshot_bytes)
-        return f"{member.name} has {sent} of a snapshot of {size}"
-    silent = "" if member.up else ", and does not answer"
+        return f"{member.name} has {sent} of a snapshot of {size}{silent}"
     return f"{member.name} has {member.match_index or 0} of {counted(view.commit_index, 'entry')}{silent}"
 
 

@@ -30,6 +30,8 @@ STORIES = {
     "add": (ADD, STEADY, ""),
     "replace": ("member replace n3 n4 --address 127.0.0.1:8 --yes", STEADY, ""),
     "one restart": (ADD, lags(1) + sent(80) + STEADY, ""),
+    "further than ever": (ADD, sent(2, 1, 2, 1, 2) + STEADY, ""),
+    "never further": (ADD, sent(*[1, 2] * 15), "started a snapshot"),
     "slow load": (ADD, sent(*[99] * 9), ""),
     "explicit": (ADD + " --timeout 60s", STEADY, "still a learner after 60 s"),
     "stalled": (ADD, sent(*[5] * 20), "has not gained"),
