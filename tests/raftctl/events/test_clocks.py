@@ -71,8 +71,10 @@ def test_a_start_in_the_future_is_not_a_downtime_of_a_year(cluster: FakeCluster,
 def test_an_event_in_the_future_does_not_hide_those_of_a_node_that_returns(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    streams, read_all = [], EventStream.read_all
-    monkeypatch.setattr(EventStream, "read_all", lambda stream: streams.append(stream) or read_all(stream))
+    streams, read_tail = [], EventStream.read_tail
+    monkeypatch.setattr(
+        EventStream, "read_tail", lambda stream, tail: streams.append(stream) or read_tail(stream, tail)
+    )
     script(cluster, (YEAR, "n1 1 node.started"))
     cli("events tail")
     assert streams[0].new_nodes_since <= rfc3339(time.time() + 1)
