@@ -7,6 +7,7 @@ Asking the nodes:
     fetch.py             asks all nodes for their status
     gateways.py          asks the store and the gateways about the gateways
     health.py            judges the answers, and returns the `View` of view.py
+    member_state.py      decides the state of each member for that
     patience.py          decides how long to wait for work that advances
     tasks.py             follows the progress of a snapshot or a digest
     verification.py      checks that the members have the same log and keys, with comparison.py

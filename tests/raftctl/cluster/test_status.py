@@ -8,6 +8,7 @@ import pytest
 
 from raftctl.cluster.connection import command_error
 from raftctl.cluster.health import SAVE_FIRST, build_view
+from raftctl.cluster.member_state import Attempts
 from raftctl.cluster.problems import replaced_data, replaced_problems
 from raftctl.cluster.status_report import status_report
 from raftctl.cluster.view import find_member
@@ -67,7 +68,9 @@ def test_a_cluster_without_a_leader_says_why() -> None:
         leader_id=None,
         no_leader_reason="no leader was heard from; this node campaigns in 0.4 s",
     )
-    view = build_view([asking, refusing], {"10.0.0.3:1"}, failures={"10.0.0.3:1": "connection refused"})
+    view = build_view(
+        [asking, refusing], Attempts(refused={"10.0.0.3:1"}, failures={"10.0.0.3:1": "connection refused"})
+    )
     assert view.health == "no-leader"
     assert view.reasons == (
         "there is no leader",
@@ -85,15 +88,18 @@ def test_the_first_node_of_a_new_cluster_says_what_it_waits_for() -> None:
     members = [MemberStatus(i, f"n{i}", f"h:{i}", "voter") for i in (1, 2, 3)]
     status = make_status(1, members, leader_id=None, term=0, last_log_index=0, commit_index=0, applied_index=0)
     silent = {"h:2": "connection refused", "h:3": "no answer"}
-    assert build_view([status], failures=silent).reasons == (
+    assert build_view([status], Attempts(failures=silent)).reasons == (
         "a new cluster elects its first leader when 2 of its 3 voters are running: start n2 or n3",
         "n2 at h:2: connection refused; n3 at h:3: no answer",
     )
     (condition,) = build_conditions(
         leader=False, members=None, voters=None, up=["n1"], applied_to=None, lag=None, health=None
     )
-    assert condition(build_view([status], failures=silent)).endswith("start n2 or n3")
-    assert MAJORITY_LOST in build_view([msgspec.structs.replace(status, last_log_index=1)], failures=silent).reasons
+    assert condition(build_view([status], Attempts(failures=silent))).endswith("start n2 or n3")
+    assert (
+        MAJORITY_LOST
+        in build_view([msgspec.structs.replace(status, last_log_index=1)], Attempts(failures=silent)).reasons
+    )
 
 
 def test_a_stale_leader_is_not_the_leader() -> None:
@@ -108,7 +114,7 @@ def test_a_silent_member_that_the_leader_hears_is_unreachable_not_down() -> None
     heard = [MEMBERS[0], MEMBERS[1], msgspec.structs.replace(MEMBERS[2], last_contact_ms=50)]
     leader = msgspec.structs.replace(LEADER, members=heard)
     assert build_view([leader, FOLLOWER]).members[2].state == "unreachable"
-    assert build_view([leader, FOLLOWER], {"10.0.0.3:1"}).members[2].state == "down"
+    assert build_view([leader, FOLLOWER], Attempts(refused={"10.0.0.3:1"})).members[2].state == "down"
 
 
 def test_a_wiped_member_is_rejected_and_does_not_count_as_up() -> None:
@@ -193,7 +199,7 @@ def test_what_the_leader_heard_from_a_members_last_process_proves_nothing() -> N
 def test_a_proved_member_that_answers_elsewhere_is_up() -> None:
     """Its own address refuses us, perhaps because of a firewall; it answered at another one."""
     own = make_status(3, MEMBERS, term=12, leader_id=1, commit_index=10485, applied_index=10485)
-    assert build_view([proved(MemberState.UP), FOLLOWER, own], {"10.0.0.3:1"}).health == "healthy"
+    assert build_view([proved(MemberState.UP), FOLLOWER, own], Attempts(refused={"10.0.0.3:1"})).health == "healthy"
 
 
 def test_a_full_voter_that_cannot_store_a_new_term_is_full_and_not_isolated() -> None:
@@ -609,7 +615,9 @@ def test_a_leader_that_only_its_followers_hear_is_named() -> None:
     """With who cannot connect to it, where and why: "no node leads" would be untrue."""
     third = make_status(3, MEMBERS, term=12, leader_id=1, cannot_dial=REFUSED)
     follower = msgspec.structs.replace(FOLLOWER, cannot_dial=REFUSED)
-    view = build_view([follower, third], {"10.0.0.1:1"}, failures={"10.0.0.1:1": "connection refused"})
+    view = build_view(
+        [follower, third], Attempts(refused={"10.0.0.1:1"}, failures={"10.0.0.1:1": "connection refused"})
+    )
     assert (view.health, view.leader, view.voters_up) == ("leader-unreachable", None, 3)
     assert (view.members[0].role, view.members[0].state) == ("leader", "unreachable")
     assert view.reasons[0] == (
@@ -677,10 +685,10 @@ def test_a_leader_that_was_restarted_does_not_know_that_it_never_saw_a_member() 
 def test_voters_behind_a_partition_may_have_a_leader() -> None:
     members = [MemberStatus(i, f"n{i}", f"h{i}:1", "voter") for i in range(1, 6)]
     minority = [make_status(i, members) for i in (1, 2)]
-    view = build_view(minority, unreached=["h3:1", "h4:1", "h5:1"])
+    view = build_view(minority, Attempts(unreached=["h3:1", "h4:1", "h5:1"]))
     assert view.reasons[0].endswith("; the voters that cannot be reached from here may have a quorum")
     assert view.without_leader == "no reachable node is the leader"
-    view = build_view(minority, refused=["h3:1"], unreached=["h4:1", "h5:1"])
+    view = build_view(minority, Attempts(refused=["h3:1"], unreached=["h4:1", "h5:1"]))
     assert (view.reasons[0], view.without_leader) == ("2 voters are up and 3 are needed", "there is no leader")
 
 
@@ -703,7 +711,7 @@ def test_a_member_that_runs_but_cannot_be_reached_is_not_just_down() -> None:
     """Its requests for votes reach the leader, which cannot connect to it. Of one that is dead the reason is clear."""
     heard = [MEMBERS[0], MEMBERS[1], msgspec.structs.replace(MEMBERS[2], last_contact_ms=1500)]
     leader = msgspec.structs.replace(LEADER, members=heard, cannot_dial={3: "connection refused"})
-    view = build_view([leader, FOLLOWER], {"10.0.0.3:1"})
+    view = build_view([leader, FOLLOWER], Attempts(refused={"10.0.0.3:1"}))
     assert view.members[2].state == "down"
     assert (view.problems[0].code, view.problems[0].subject) == ("connection.failed", "n3")
     assert view.reasons[0].startswith("n1 ")
@@ -746,7 +754,9 @@ def test_a_member_that_the_others_do_not_trust_is_not_merely_down() -> None:
 def test_a_node_that_refuses_this_client_is_not_down() -> None:
     """A client that was revoked sees only the nodes that do not know it yet."""
     why = "the certificate of dev was revoked"
-    seen = build_view([FOLLOWER], failures={"10.0.0.1:1": why, "10.0.0.3:1": why}, denied={"10.0.0.1:1", "10.0.0.3:1"})
+    seen = build_view(
+        [FOLLOWER], Attempts(failures={"10.0.0.1:1": why, "10.0.0.3:1": why}, denied={"10.0.0.1:1", "10.0.0.3:1"})
+    )
     assert [member.state for member in seen.members] == ["unreachable", "healthy", "unreachable"]
     assert f"n3 rejects this client: {why}" in seen.reasons
 
@@ -787,7 +797,9 @@ def test_a_leader_that_uses_up_the_time_is_up_if_it_is_heard(cluster: FakeCluste
 
 
 def test_a_node_whose_machine_does_not_answer_may_run() -> None:
-    view = build_view([LEADER, FOLLOWER], failures={"10.0.0.3:1": "no route to host"}, unreached=["10.0.0.3:1"])
+    view = build_view(
+        [LEADER, FOLLOWER], Attempts(failures={"10.0.0.3:1": "no route to host"}, unreached=["10.0.0.3:1"])
+    )
     assert view.reasons == ("n3 is down or partitioned",)
 
 

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftctl.cluster.health import build_view
+from raftctl.cluster.member_state import Attempts
 from raftctl.diagnosis.diagnose import HEALTH, diagnose
 from raftctl.diagnosis.findings import Facts
 from raftnode.wire.client import GetStatus, MemberStatus, NodeStatus, StatusResult
@@ -138,7 +139,7 @@ def test_a_bundle_does_not_give_up_that_node_either() -> None:
     """A bundle has only the refusal of the other cluster's node."""
     leader = leading(1, 4, {1: "up", 2: "up", 3: "down"})
     refusals = {"10.0.0.3:1": f"another cluster answers there: this is cluster beef (demo), not cluster {CLUSTER_ID}"}
-    found = diagnose(Facts(0, build_view([leader], foreign=refusals), failures=refusals), HEALTH)[0]
+    found = diagnose(Facts(0, build_view([leader], Attempts(foreign=refusals)), failures=refusals), HEALTH)[0]
     assert (found.code, found.next) == ("voter.foreign", "raftctl status -e 10.0.0.3:1")
 
 

@@ -23,6 +23,7 @@ import pytest
 
 from raftctl.cluster.fetch import NodeReport
 from raftctl.cluster.health import build_view
+from raftctl.cluster.member_state import Attempts
 from raftctl.cluster.problems import replaced_problems
 from raftctl.diagnosis import event_checks as record
 from raftctl.diagnosis import node_directory
@@ -496,7 +497,9 @@ def test_elections_that_go_on_say_what_ends_the_warning() -> None:
 
 
 def test_a_member_that_is_down_for_maintenance_is_called_drained() -> None:
-    view = build_view([m.status for m in make_view().members if m.status is not None][:2], {"10.0.0.3:1"})
+    view = build_view(
+        [m.status for m in make_view().members if m.status is not None][:2], Attempts(refused={"10.0.0.3:1"})
+    )
     view = view._replace(members=tuple(m._replace(drained=m.name == "n3") for m in view.members))
     (found,) = diagnose(replace(healthy(), view=view), HEALTH)
     assert "n3 is drained, so it may have been stopped for maintenance" in found.evidence
@@ -575,7 +578,7 @@ def test_what_to_do_with_a_silent_node_depends_on_its_process(
 ) -> None:
     """As far as it can be seen from here; `status` begins with the same words, unless the process can be seen."""
     statuses = [m.status for m in make_view().members if m.status is not None][:2]
-    view = build_view(statuses, {"10.0.0.3:1"}, failures={"10.0.0.3:1": "connection refused"})
+    view = build_view(statuses, Attempts(refused={"10.0.0.3:1"}, failures={"10.0.0.3:1": "connection refused"}))
     facts = replace(
         healthy(),
         view=view,
@@ -601,7 +604,7 @@ def test_a_node_that_is_cut_off_does_not_call_the_others_down() -> None:
     # Only a leader says how the members are.
     members = [msgspec.structs.replace(m, state=None, last_contact_ms=None) for m in status.members]
     alone = msgspec.structs.replace(status, leader_id=None, members=members)
-    view = build_view([alone], failures=others, unreached=others)
+    view = build_view([alone], Attempts(failures=others, unreached=others))
     found = diagnose(replace(healthy(), view=view, nodes={"n2": healthy().nodes["n2"]}, failures=others), HEALTH)
     assert [finding.code for finding in found] == ["node.cut-off", "quorum.lost"]
     assert found[0].text.startswith("n2: ")
@@ -609,7 +612,7 @@ def test_a_node_that_is_cut_off_does_not_call_the_others_down() -> None:
     assert "down" not in " ".join(line for finding in found for line in finding.lines())
     # Where a machine refuses the connection, it is reached.
     refused = others | {"10.0.0.1:1": "connection refused"}
-    view = build_view([alone], {"10.0.0.1:1"}, failures=refused, unreached=["10.0.0.3:1"])
+    view = build_view([alone], Attempts(refused={"10.0.0.1:1"}, failures=refused, unreached=["10.0.0.3:1"]))
     assert view.reasons[1:3] == (
         "n1 is down or listening on another address: connection refused",
         "n3 is down or partitioned: no route to host",
@@ -631,7 +634,7 @@ def test_all_findings_say_what_is_known_of_a_process(process: int | None, said: 
     """A node whose process runs is not down, and a node without a process is not cut off."""
     alone = make_status(2, [wire.MemberStatus(*member, "voter") for member in MEMBERS], term=1)
     failures = {"10.0.0.1:1": "connection refused", "10.0.0.3:1": "no route to host"}
-    view = build_view([alone], {"10.0.0.1:1"}, failures=failures, unreached=["10.0.0.3:1"])
+    view = build_view([alone], Attempts(refused={"10.0.0.1:1"}, failures=failures, unreached=["10.0.0.3:1"]))
     processes = {"n3": NodeProcess("/d", 3, CLUSTER_ID, "10.0.0.3:1", process, False)}
     found = {f.subject: f for f in diagnose(replace(healthy(), view=view, processes=processes), HEALTH)}
     assert found["n3"].text.partition(": ")[0] == said
@@ -730,7 +733,12 @@ def test_a_data_directory_that_nobody_knows_is_not_guessed() -> None:
     statuses = [m.status for m in make_view().members if m.status is not None][:2]
     refused = {"10.0.0.3:1": "connection refused"}
     nodes = {name: NodeReport(describe(name, peer_data_dirs={})) for name in NAMES[:2]}
-    facts = replace(healthy(), view=build_view(statuses, refused, failures=refused), nodes=nodes, not_listening=refused)
+    facts = replace(
+        healthy(),
+        view=build_view(statuses, Attempts(refused=refused, failures=refused)),
+        nodes=nodes,
+        not_listening=refused,
+    )
     found = diagnose(facts)[0]
     assert found.next == "raftctl doctor --data-dir DATA_DIR"
     assert "DATA_DIR" in found.evidence[-1]
@@ -741,7 +749,7 @@ def test_a_leader_at_a_wrong_address_is_asked_where_it_is() -> None:
     statuses = [m.status for m in make_view().members if m.status is not None][1:]
     unable = [msgspec.structs.replace(s, cannot_dial={1: "connection refused"}) for s in statuses]
     process = NodeProcess("/d 1", 1, CLUSTER_ID, "10.0.0.1:1", 42, False, listen="10.0.0.7:1")
-    view = build_view(unable, {"10.0.0.1:1"}, failures={"10.0.0.1:1": "connection refused"})
+    view = build_view(unable, Attempts(refused={"10.0.0.1:1"}, failures={"10.0.0.1:1": "connection refused"}))
     found = diagnose(replace(healthy(), view=view, processes={"n1": process}), HEALTH)[0]
     command = "raftctl member update n1 --address 10.0.0.7:1 -e 10.0.0.7:1"
     assert (found.severity, found.subject, found.next) == ("critical", "n1", command)
@@ -755,7 +763,7 @@ def test_a_leader_that_a_member_reaches_keeps_its_address(unable: tuple[int, ...
         lost = {1: "connection refused"} if status.node_id in unable else {}
         statuses[position] = msgspec.structs.replace(status, cannot_dial=lost, leader_contact_ms=50)
     process = NodeProcess("/d 1", 1, CLUSTER_ID, "10.0.0.1:1", 42, False, listen="10.0.0.7:1")
-    view = build_view(statuses, {"10.0.0.1:1"}, failures={"10.0.0.1:1": "connection refused"})
+    view = build_view(statuses, Attempts(refused={"10.0.0.1:1"}, failures={"10.0.0.1:1": "connection refused"}))
     (found,) = diagnose(replace(healthy(), view=view, processes={"n1": process}), HEALTH)
     assert "member update" not in found.next
     assert any("add that to -e" in line for line in found.evidence) == (not unable)
@@ -783,7 +791,7 @@ def test_a_wiped_voter_is_removed_only_if_the_others_have_a_quorum() -> None:
     statuses = [m.status for m in make_view().members if m.status is not None]
     wiped = msgspec.structs.replace(statuses[2], last_log_index=0, leader_id=None, counters={"dials_rejected": 9})
     alone = msgspec.structs.replace(statuses[1], leader_id=None)
-    view = build_view([alone, wiped], {"10.0.0.1:1"}, failures={"10.0.0.1:1": "connection refused"})
+    view = build_view([alone, wiped], Attempts(refused={"10.0.0.1:1"}, failures={"10.0.0.1:1": "connection refused"}))
     facts = replace(healthy(), view=view, not_listening=["10.0.0.1:1"])
     found = diagnose(facts, HEALTH)
     assert [f.code for f in found] == ["voter.rejected", "voter.down", "quorum.lost"]
@@ -882,7 +890,7 @@ def test_a_member_that_was_added_and_never_ran_has_to_join() -> None:
             for s in statuses
         }
         shown = [msgspec.structs.replace(s, members=members[s.node_id], tls=wire.TlsStatus("off")) for s in statuses]
-        view = build_view(shown, {"10.0.0.4:1"}, failures={"10.0.0.4:1": "connection refused"})
+        view = build_view(shown, Attempts(refused={"10.0.0.4:1"}, failures={"10.0.0.4:1": "connection refused"}))
         found = diagnose(replace(healthy(), view=view, not_listening=["10.0.0.4:1"]), HEALTH)[0]
         assert (found.subject, found.on) == ("n4", "n4")
         # The members cannot see whether it has joined.
@@ -898,7 +906,7 @@ def test_a_new_member_that_is_cut_off_may_run() -> None:
     statuses = [m.status for m in make_view().members if m.status is not None]
     shown = [msgspec.structs.replace(s, members=[*s.members, added], tls=wire.TlsStatus("off")) for s in statuses]
     failures = {added.address: "no route to host"}
-    view = build_view(shown, failures=failures, unreached=failures)
+    view = build_view(shown, Attempts(failures=failures, unreached=failures))
     found = diagnose(replace(healthy(), view=view, failures=failures, unreached=failures), HEALTH)[0]
     assert found.text == "n4 was added, and has never answered the leader: no route to host"
     assert any(line.endswith("raftctl doctor --data-dir DATA_DIR") for line in found.evidence)
@@ -920,7 +928,7 @@ def test_every_reason_of_the_health_is_in_a_finding() -> None:
     alone = make_view().members[1].status
     assert alone is not None
     status = msgspec.structs.replace(alone, leader_id=None, no_leader_reason="this node campaigns")
-    view = build_view([status], {"10.0.0.1:1", "10.0.0.3:1"})
+    view = build_view([status], Attempts(refused={"10.0.0.1:1", "10.0.0.3:1"}))
     found = diagnose(replace(healthy(), view=view), HEALTH)
     told = " ".join(f"{f.text} {' '.join(f.evidence)}" for f in found)
     assert view.health == "no-quorum"
@@ -1016,7 +1024,9 @@ def test_a_member_keeps_its_data_if_the_stranger_has_another_directory(tmp_path:
     address = make_view().members[2].address
     foreign = {address: "another cluster answers there"}
     file = ClusterFile(tmp_path / "cluster.toml", "demo", "", "", (ClusterNode(3, "n3", address, Path("/srv/new")),))
-    facts = Facts(NOW, build_view(statuses, foreign=foreign, failures=foreign), failures=foreign, cluster_file=file)
+    facts = Facts(
+        NOW, build_view(statuses, Attempts(foreign=foreign, failures=foreign)), failures=foreign, cluster_file=file
+    )
     found = diagnose(replace(facts, foreign_directories={address: "/srv/old"}), HEALTH)[0]
     assert (found.code, found.next) == ("voter.foreign", "ss -ltnp 'sport = :1'")
     assert found.evidence[-1].endswith("raftnode run --data-dir /srv/new")

@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Protocol
 
 from raftctl.cluster.health import build_view
+from raftctl.cluster.member_state import Attempts
 from raftctl.cluster.view import View, find_member
 from raftctl.commands.wait import build_conditions
 from raftctl.members.stop import evaluate_stop
@@ -191,7 +192,7 @@ class Rollout:
         statuses = [answer.status for answer in answers.values() if isinstance(answer, StatusResult)]
         refused = [address for address, answer in answers.items() if answer == REFUSED]
         waiting = {address: answer for address, answer in answers.items() if isinstance(answer, Waiting)}
-        return build_view(statuses, refused, waiting=waiting) if statuses else None
+        return build_view(statuses, Attempts(refused=refused, waiting=waiting)) if statuses else None
 
 
 def _is_ready(machine: Machine) -> bool:
