@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from msgspec.structs import replace
+
 from raftctl.cluster.certificates import certificate_problems, reload_problems
 from raftctl.cluster.member_state import Attempts, Survey, newest_list
 from raftctl.cluster.problems import (
@@ -37,6 +39,7 @@ from raftnode.client.dispatch.discovery import address_of_member
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
 from raftnode.wire.client import NodeStatus, StatusResult
+from raftnode.wire.codes import dial_refusal
 from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import MemberState
 
@@ -52,6 +55,8 @@ _EXPLAINED: Final = {
 }
 """Explains the states whose names do not explain themselves."""
 
+
+_REACHES_NONE: Final = "it is running, but cannot connect to any other member; check its network and firewall"
 
 _ALL_ANSWERED: Final = Attempts()
 
@@ -114,7 +119,10 @@ def _reported_problems(
     welcome = {m.id for m in members if m.state != REJECTED and not m.waiting}
     listed = [m for m in survey.source.members if m.id in welcome]
     reporting = [s for s in statuses if s.node_id in welcome]
-    connections = connection_problems(listed, reporting, _with_forwarding(members, failures), survey.leader_id)
+    # A member that is cut off fails to reach each of the others, which is not their problem.
+    cut_off = {m.id for m in members if _is_cut_off(m, members)}
+    dialing = [replace(s, cannot_dial={}, cannot_dial_codes={}) if s.node_id in cut_off else s for s in reporting]
+    connections = connection_problems(listed, dialing, _with_forwarding(members, failures), survey.leader_id)
     # Nodes with the old data refuse those of a new cluster, so this is not a network problem.
     causes = replaced_problems(statuses) or connections
     found = [*forming_problems(survey.leader), *copy_problems(statuses), *causes, *damage_problems(reporting)]
@@ -177,30 +185,53 @@ def _judge(
         return "no-quorum", tuple(_other_cluster_problems(members, foreign, up, quorum))
     unreachable = leader is None and any(m.role == "leader" for m in members)
     odd = [m for m in members if m.state != HEALTHY and not (unreachable and m.role == "leader")]
-    problems = (*found, *(_member_problem(m, attempts, found, has_quorum=up >= quorum) for m in odd))
+    cut_off = [m for m in odd if _is_cut_off(m, members)]
+    problems = (
+        *(Problem(f"{m.kind}.{ISOLATED}", m.name, f"{m.name} is isolated: {_REACHES_NONE}") for m in cut_off),
+        *found,
+        *(_member_problem(m, attempts, found, has_quorum=up >= quorum) for m in odd if m not in cut_off),
+    )
     if leader is None and not unreachable:
         problems += tuple(_election_problems(members, attempts.failures))
     if unreachable:
         return LEADER_UNREACHABLE, problems
     if up < quorum:
         left = sum(m.kind == "voter" and m.state not in _MAYBE_LOST for m in members)
-        # The nodes of a new cluster have no data to save.
-        has_data = any(m.status is not None and has_taken_part(m.status) for m in members)
-        save = f"{SAVE_FIRST}: see THE MAJORITY IS LOST in raft-operations(7)"
-        lost = (Problem("majority.lost", "", save),) if left < quorum and has_data else ()
+        lost = _majority_lost(members) if left < quorum else ()
         text = f"{count_up(up)} and {quorum} are needed"
         if leader is None and may_work_unseen(members, quorum):
             text += "; the voters that cannot be reached from here may have a quorum"
+        elif leader is None and sum(_may_be_behind_firewall(m) for m in members) >= quorum:
+            text += "; if a firewall rejects the connections to the others, they may have a quorum"
         return "no-quorum", (Problem("quorum.lost", "", text), *problems, *lost)
     if leader is None:
         return "no-leader", (Problem("leader.none", "", "there is no leader"), *problems)
     return ("degraded", problems) if problems else (HEALTHY, ())
 
 
+def _may_be_behind_firewall(member: Member) -> bool:
+    return member.kind == "voter" and member.state == DOWN and (member.is_closed or member.is_unreached)
+
+
+def _majority_lost(members: Sequence[Member]) -> tuple[Problem, ...]:
+    """Return the advice to save the data. The nodes of a new cluster have none."""
+    if not any(m.status is not None and has_taken_part(m.status) for m in members):
+        return ()
+    return (Problem("majority.lost", "", f"{SAVE_FIRST}: see THE MAJORITY IS LOST in raft-operations(7)"),)
+
+
+def _is_cut_off(member: Member, members: Sequence[Member]) -> bool:
+    """Return whether a member does not answer the leader, and gets no answer from any other member."""
+    own = member.status
+    if member.state != ISOLATED or own is None or len(members) < 3:
+        return False
+    return all(m.id in own.cannot_dial and not dial_refusal(own, m.id) for m in members if m is not member)
+
+
 def _cut_off_problems(
     alone: str, members: Sequence[Member], quorum: int, attempts: Attempts, found: Sequence[Problem]
 ) -> Iterator[Problem]:
-    """If only one node answers and cannot reach the others, give the reason: its own network, not the other members."""
+    """If only one node answers and cannot reach the others, give both causes: its own network, or lost machines."""
     yield Problem(CUT_OFF, alone, f"{alone}: this node cannot reach any other member: check its network first")
     yield Problem("quorum.lost", "", f"only {alone} answers, and {quorum} voters are needed")
     yield from found
@@ -210,6 +241,7 @@ def _cut_off_problems(
         if m.status is not None and m.state != HEALTHY
     )
     yield from _election_problems(members, attempts.failures)
+    yield from _majority_lost(members)
 
 
 def _other_cluster_problems(

@@ -7,7 +7,7 @@ The first row that applies decides. A member is up if it can acknowledge an entr
     yes          the leader reports a fault, or does not hear it            that, starting, isolated   no
     yes                                                                     full                       no
     yes                                                                     electing, lagging, healthy yes
-    no           the only member that answers is cut off, as we are         unreachable                no
+    no           one member answers; neither it nor we reach a machine      unreachable                no
     no           the others follow it                                       unreachable                if it runs
     no           another cluster answers at its address                     foreign                    no
     no           the leader hears it                                        unreachable                yes
@@ -20,10 +20,11 @@ The first row that applies decides. A member is up if it can acknowledge an entr
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from raftctl.cluster.problems import followed_leader, replaced_data, replaced_problems
+from raftctl.cluster.problems import cannot_reach, followed_leader, replaced_data, replaced_problems
 from raftctl.cluster.view import DOWN, FOREIGN, FULL, HEALTHY, ISOLATED, REJECTED, STARTING, Member
 from raftnode.client.connections.membership import find_leader
 from raftnode.wire.client import MemberStatus, NodeStatus
+from raftnode.wire.codes import is_dial_answered
 from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import LAGGING_ENTRIES, MemberState
 
@@ -153,9 +154,19 @@ class Survey:
         # With two members, it is not known which one is cut off.
         if len(answering) != 1 or len(silent) < 2 or self.leader_id not in (None, answering[0].id):
             return ""
-        if self._addresses_fail or any(known.runs_unseen or not known.is_unreached for known in silent):
+        if not all(map(self._is_machine_silent, silent)):
             return ""
         return answering[0].name or str(answering[0].id)
+
+    def _is_machine_silent(self, known: Evidence) -> bool:
+        """Return whether neither we nor a node reaches a member's machine. A refusal comes from a machine."""
+        member = known.listed.id
+        if not known.is_unreached or known.runs_unseen or member in self._attempts.heard:
+            return False
+        if any(is_dial_answered(peer, member) for peer in known.failed_peers):
+            return False
+        # A node notices a dead connection only after a while. Until then our attempt decides, if it proves anything.
+        return not self._addresses_fail or any(cannot_reach(status, member) for status in self._statuses)
 
     def _decide(self, known: Evidence) -> tuple[str, bool]:
         """Return a member's state, and whether it is up, as the table above says."""
@@ -263,5 +274,5 @@ class Survey:
             is_closed=known.is_refused and not is_hidden,
             waiting=known.waiting,
             answered_at=self._attempts.answered_at.get(listed.id, ""),
-            is_unforwarded=is_hidden and state == UNREACHABLE,
+            is_unforwarded=is_hidden and state == UNREACHABLE and not self.lone_member,
         )

@@ -689,7 +689,9 @@ def test_voters_behind_a_partition_may_have_a_leader() -> None:
     assert view.reasons[0].endswith("; the voters that cannot be reached from here may have a quorum")
     assert view.without_leader == "no reachable node is the leader"
     view = build_view(minority, Attempts(refused=["h3:1"], unreached=["h4:1", "h5:1"]))
-    assert (view.reasons[0], view.without_leader) == ("2 voters are up and 3 are needed", "there is no leader")
+    firewall = "if a firewall rejects the connections to the others, they may have a quorum"
+    assert view.reasons[0] == f"2 voters are up and 3 are needed; {firewall}"
+    assert view.without_leader == "there is no leader"
 
 
 def test_a_silent_voter_may_have_the_old_data_too() -> None:
