@@ -4,6 +4,7 @@ None of these makes a cluster degraded, because scripts wait for a healthy clust
 """
 
 import http.client
+import ssl
 import threading
 import time
 from collections.abc import Iterator, Sequence
@@ -12,7 +13,7 @@ from urllib.parse import urlsplit
 
 from raftctl.cluster.gateways import ASK_S, read_metrics
 from raftctl.cluster.problems import Problem
-from raftctl.cluster.view import DOWN, HEALTHY, View
+from raftctl.cluster.view import DOWN, HEALTHY, Member, View
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import raftctl
 from raftnode.config.values import rfc3339
@@ -64,6 +65,10 @@ def ask_gateways(view: View, authorities: str | None, within_s: float = ASK_S) -
         for node, url in sorted(urls.items())
         if node in members or former.get(url) == node
     }
+    for member in view.members:
+        if member.id in found and _runs_out_of_reach(member):
+            reason = "neither it nor its member's own address can be reached from here"
+            found[member.id] = found[member.id]._replace(state=UNKNOWN, reason=reason)
     is_local = all(_is_loopback(f"//{m.address}") for m in view.members)
 
     def ask(node: int) -> None:
@@ -82,6 +87,13 @@ def ask_gateways(view: View, authorities: str | None, within_s: float = ASK_S) -
     return [gateway for gateway in found.values() if gateway.member or gateway.answers]
 
 
+def _runs_out_of_reach(member: Member) -> bool:
+    """Return whether a member runs, but its own address fails from here. Then its gateway's silence proves nothing."""
+    if member.status is not None:
+        return bool(member.answered_at)
+    return member.is_unforwarded or (member.up and (member.is_unreached or member.is_closed))
+
+
 def _is_loopback(url: str) -> bool:
     try:
         return is_loopback(urlsplit(url).hostname or "")
@@ -90,6 +102,7 @@ def _is_loopback(url: str) -> bool:
 
 
 def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
+    """Return the gateway with its answer. An unknown gateway stays unknown if the connection fails."""
     if authorities is None and gateway.url.startswith("https://"):
         return gateway._replace(state=UNKNOWN, reason="it uses TLS, and this command has no credentials")
     try:
@@ -97,9 +110,13 @@ def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
         ends = (sample for sample in samples if sample.name == CLIENT_END_METRIC)
         ending = tuple((end.labels["kind"], end.labels["client"], rfc3339(end.value)) for end in ends)
         access = next((sample.labels["access"] for sample in samples if sample.name == TLS_METRIC), None)
-    except ConnectionRefusedError:
-        return gateway._replace(state=DOWN, reason="nothing listens there")
-    except (OSError, ValueError, LookupError, OverflowError, http.client.HTTPException) as error:
+    except (ssl.SSLError, ValueError, LookupError, OverflowError, http.client.HTTPException) as error:
+        return gateway._replace(state=UNREACHABLE, reason=str(error)[:200])
+    except OSError as error:
+        if gateway.state == UNKNOWN:
+            return gateway
+        if isinstance(error, ConnectionRefusedError):
+            return gateway._replace(state=DOWN, reason="nothing listens there, or a firewall rejects the connection")
         return gateway._replace(reason=str(error)[:200])
     healthy = next((sample.value for sample in samples if sample.name == HEALTHY_METRIC), None)
     if healthy is None:

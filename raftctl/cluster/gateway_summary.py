@@ -40,4 +40,6 @@ def with_gateways(report: Report, gateways: Sequence["Gateway"]) -> Report:
     """Return a report with the gateways in its title and its JSON."""
     if states := [each.state for each in gateways if each.member and each.state != "unknown"]:
         report = report._replace(title=f"{report.title}, {states.count(HEALTHY)}/{counted(len(states), 'gateway')} up")
+    if unknown := sum(each.state == "unknown" for each in gateways):
+        report = report._replace(title=f"{report.title}, {counted(unknown, 'gateway')} unknown")
     return report._replace(data={**report.data, "gateways": [each.record() for each in gateways]})

@@ -80,6 +80,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     backups.find_unchecked_backups,
     backups.find_old_backups,
     nodes.find_undescribed,
+    gateways.find_unchecked_gateways,
     event_checks.find_unread_events,
 )
 """All checks. Equally urgent findings are shown in this order, so that causes come before their effects."""

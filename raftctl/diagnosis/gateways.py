@@ -6,7 +6,8 @@ from raftctl.cluster.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gatewa
 from raftctl.cluster.view import DOWN, HEALTHY
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.remedies import Step
-from raftnode.cli_common.advice import advise, advise_shell
+from raftnode.cli_common.advice import advise, advise_shell, raftctl
+from raftnode.cli_common.text import name_list
 
 
 def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
@@ -28,6 +29,21 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
         # A firewall may keep only this machine from the gateways.
         severity = Severity.WARNING if may_serve or code == f"gateway.{UNREACHABLE}" else Severity.CRITICAL
         yield Finding(severity, code, name, fact, evidence=tuple(evidence)).with_step(step)
+
+
+def find_unchecked_gateways(facts: Facts) -> Iterator[Finding]:
+    """Gateways that could not be asked from here, and may have missed a revocation. Only TLS has an access.toml."""
+    names: dict[str, list[str]] = {}
+    for each in facts.gateways:
+        if each.state == UNKNOWN and each.url.startswith("https://"):
+            names.setdefault(each.reason, []).append(each.member)
+    for reason, members in names.items():
+        subject = members[0] if len(members) == 1 else ""
+        whose = subject or f"each of {name_list(members)}"
+        text = f"could not compare the access.toml of the gateway of {whose}: {reason}; check on its machine"
+        # The endpoints of this command may not work there, so they are not added.
+        check = str(raftctl("tls status"))
+        yield Finding(Severity.NOTE, "gateway.unchecked", subject, text, check, members[0])
 
 
 def find_missed_revocations(facts: Facts) -> Iterator[Finding]:

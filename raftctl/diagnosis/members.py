@@ -24,7 +24,7 @@ from raftctl.cluster.problems import (
 )
 from raftctl.cluster.view import CUT_OFF, DOWN, FOREIGN, FULL, Member
 from raftctl.cluster.waiting import JOINING, forming_problems, outsider_problems
-from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
+from raftctl.diagnosis.findings import MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.diagnosis.remedies import Step
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise, advise_shell, raftctl
@@ -32,7 +32,7 @@ from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.values import rfc3339
 from raftnode.wire import legacy
-from raftnode.wire.address import is_loopback, normal_address, parse_address, parse_member_address, same_address
+from raftnode.wire.address import parse_address, parse_member_address, same_address
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.codes import JoinState
 
@@ -97,13 +97,16 @@ def _reach(facts: Facts) -> tuple[str, ...]:
 
 
 def find_moved_members(facts: Facts) -> Iterator[Finding]:
-    """Members that moved while there was no leader: the operator must tell the nodes their new addresses."""
+    """Members that answer only at other addresses, while there is no leader.
+
+    From here, a move looks the same as a partition that is seen through forwarded ports.
+    """
     statuses = [m.status for m in facts.view.members if m.status is not None]
     lost = {node for status in statuses for node in status.cannot_dial}
     # If other nodes can connect to a member, its different address is only this machine's view.
     found = [m for m in facts.view.members if m.name in facts.elsewhere and not _is_reached(m, statuses)]
-    found = [m for m in found if not _is_tunnel(facts.elsewhere[m.name], m)]
-    if facts.view.leader is not None or not any(m.id in lost for m in found):
+    missed = next((m for m in found if m.id in lost), None)
+    if facts.view.leader is not None or missed is None:
         return
     places = ", ".join(f"{m.name} answers at {facts.elsewhere[m.name]}, not at {m.address}" for m in found)
     directories = dict.fromkeys(facts.data_dir(m.name) for m in facts.view.members)
@@ -114,19 +117,15 @@ def find_moved_members(facts: Facts) -> Iterator[Finding]:
         Severity.CRITICAL,
         "members.moved",
         "",
-        f"members have moved, and the others cannot find them: {places}",
-        MANUAL,
+        f"either members have moved, or they are partitioned and answer through forwarded ports: {places}",
         evidence=(
-            f"stop all nodes, run this {where}, then start them:",
+            "if these are tunnels or published ports, change no address: check the members' network and firewalls",
+            f"only if the members now reach each other at these addresses, stop all nodes, run this {where}, "
+            "then start them:",
             *commands,
             f"full procedure: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
         ),
-    )
-
-
-def _is_tunnel(address: str, member: Member) -> bool:
-    """Return whether a member of another machine has answered at an address that only this machine can use."""
-    return is_loopback(normal_address(address)[0]) and not is_loopback(normal_address(member.address)[0])
+    ).with_step(_check_connections(facts, missed))
 
 
 def _is_reached(member: Member, statuses: Sequence[NodeStatus]) -> bool:
@@ -146,6 +145,8 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
         missing = [m for m in view.members if m.kind == "voter" and not m.up]
         if missing and cut_off is None:
             evidence.insert(0, "; ".join(_known_state(facts, m) or f"{m.name} is {m.condition}" for m in missing))
+        if sum(m.is_closed and m.name not in facts.processes for m in missing) >= view.quorum:
+            evidence.append("if a firewall rejects the connections to these voters, they may still take writes")
         if any(p.code == "majority.lost" for p in view.problems):
             evidence.append(f"{SAVE_FIRST}: see {facts.recovery_section('THE MAJORITY IS LOST')}")
             evidence += facts.remedies.recover_after_saving()
@@ -302,9 +303,11 @@ def _down_elsewhere(facts: Facts, member: Member) -> Iterator[str]:
     is_closed = member.address in facts.not_listening
     if is_closed and facts.remedies.start_all():
         # The finding's next step starts it.
-        yield advise("to see why it has stopped, run on its machine", "doctor --data-dir", node.data_dir)
+        reason = "unless a firewall rejects the connection, it has stopped; to see why, run on its machine"
+        yield advise(reason, "doctor --data-dir", node.data_dir)
     elif is_closed:
-        reason = f"nothing listens at {member.address}; if {member.name} is not running, start it"
+        closed = f"nothing listens at {member.address}, or a firewall rejects the connection"
+        reason = f"{closed}; if {member.name} is not running, start it"
         yield facts.remedies.start(node).advice(reason)
         if member.kind == "learner" and not (node.is_service or facts.view.is_embedded):
             yield f"if {member.name} has joined by the boot line, use that line instead, or it never asks for its vote"

@@ -18,7 +18,7 @@ _REFUSES: Final = ("refuses connections", "refuse connections")
 def describe_present(incident: Incident, view: View) -> str:
     """Return what is known about an incident that has no recorded end; empty if the doubt remains."""
     if _obstacles(view):
-        return NO_WRITES
+        return _verdict(view)
     if view.leader is None or view.rivals or view.voters_up < view.quorum:
         return ""
     if any(outage.ended == INF for outage in incident.outages):
@@ -38,11 +38,19 @@ def describe_writes(view: View) -> str:
     if not _seems_stopped(view):
         return ""
     if obstacles := _obstacles(view):
-        return f"{NO_WRITES}: {', '.join(obstacles)}"
+        return f"{_verdict(view)}: {', '.join(obstacles)}"
     silent = [member.name for member in view.members if member.kind == "voter" and member.status is None]
     if not silent:
         return ""
     return f"writes may be impossible now: the nodes that answer have no quorum without {name_list(silent)}"
+
+
+def _verdict(view: View) -> str:
+    """Return that the cluster takes no writes, with a condition if that follows only from refused connections."""
+    may_work = [m for m in view.members if m.kind == "voter" and _obstacle(m, view) in (None, _REFUSES)]
+    if len(may_work) >= view.quorum:
+        return f"unless a firewall rejects the connections, {NO_WRITES}"
+    return NO_WRITES
 
 
 def _seems_stopped(view: View) -> bool:

@@ -91,10 +91,12 @@ def status(
     gateway that does not serve.
 
     In JSON, `quota` has `data_bytes`, `quota_bytes`, `exceeded`, and the `member` with the smallest quota. Each of
-    `gateways` has a `state`: healthy, unhealthy, down, unreachable or unknown (not asked). A member has `drained`, and
-    if it answers, `snapshot_failure`, `damaged_files` (the reason for each path), `reload_failures` (why it still uses
-    old settings or files), and `tls`, which has the fields of TlsStatus except `renew_at`, with null for an empty
-    string. See STATUS REQUESTS in raftnode-protocol(7).
+    `gateways` has a `state`: healthy, unhealthy, down, unreachable or unknown. A gateway is unknown if it was not
+    asked, or if its member runs, but neither its URL nor that member's own address can be reached from here.
+
+    A member has `drained`, and if it answers, `snapshot_failure`, `damaged_files` (the reason for each path),
+    `reload_failures` (why it still uses old settings or files), and `tls`, which has the fields of TlsStatus except
+    `renew_at`, with null for an empty string. See STATUS REQUESTS in raftnode-protocol(7).
 
     `waiting` lists the nodes without data that are not members, with their `reason` and `advice`. `clusters` is empty
     unless several clusters have this name; it then has the `members` and the `last_log_index` of each, from the node at

@@ -769,13 +769,6 @@ def test_a_leader_that_a_member_reaches_keeps_its_address(unable: tuple[int, ...
     assert any("add that to -e" in line for line in found.evidence) == (not unable)
 
 
-def test_the_end_of_a_tunnel_is_not_a_new_address() -> None:
-    members = [wire.MemberStatus(i, f"n{i}", f"10.0.0.{i}:1", "voter") for i in (1, 2, 3)]
-    statuses = [make_status(i, members, cannot_dial={3 - i: "timed out", 3: "refused"}) for i in (1, 2)]
-    facts = replace(healthy(), view=build_view(statuses), elsewhere={f"n{i}": f"localhost:{i}" for i in (1, 2)})
-    assert "members.moved" not in [found.code for found in diagnose(facts)]
-
-
 def test_all_moved_members_are_named_before_each_is_missed() -> None:
     """Nodes that have just started do not know yet whom they cannot connect to."""
     members = [wire.MemberStatus(i, f"n{i}", f"10.0.0.{i}:1", "voter", 0, 0, "", 0, False) for i in (1, 2, 3)]
