@@ -6,7 +6,7 @@ from typing import Final
 from raftctl.diagnosis.findings import UNKNOWN_TIME, Facts, Finding, Severity
 from raftctl.diagnosis.remedies import Step
 from raftctl.output.text import human_duration
-from raftnode.cli_common.advice import advise_shell, raftctl
+from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.text import name_list
 from raftnode.config.values import rfc3339
 
@@ -52,7 +52,7 @@ def find_old_backups(facts: Facts) -> Iterator[Finding]:
     if facts.view.leader is None or facts.unread or any(m.name not in facts.nodes for m in facts.view.members):
         return
     saved = [e.ts for e in facts.events if e.type == "snapshot.saved"]
-    save = raftctl("snapshot save backup.snap")
+    save = facts.remedies.save_backup().command
     if not saved:
         text = (
             "no reachable node has recorded a backup: replication protects against machine failures, not against "

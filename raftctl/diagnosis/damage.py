@@ -4,7 +4,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from raftctl.cluster.problems import DAMAGED, describe_damage
-from raftctl.diagnosis.findings import MANUAL_PAGE, Facts, Finding, Severity
+from raftctl.diagnosis.findings import Facts, Finding, Severity
+from raftctl.diagnosis.remedies import Step
 from raftctl.events.damage import Damage, find_damage
 from raftctl.events.fields import seconds_of
 from raftctl.output.text import human_duration
@@ -21,14 +22,13 @@ LISTED_MAX: Final = 3
 """The most files that a finding lists."""
 
 CHECK_DISK: Final = "journalctl --dmesg --priority warning"
-REPLACE: Final = f"replace the member: see REPLACE A NODE in {MANUAL_PAGE}"
 
 
 def find_damaged_files(facts: Facts) -> Iterator[Finding]:
     """Members whose status has damaged files."""
     for member in facts.view.members:
         if member.status is not None and (files := member.status.damaged_files):
-            yield _healing(member.name, [describe_damage(file, reason) for file, reason in files.items()])
+            yield _healing(facts, member.name, [describe_damage(file, reason) for file, reason in files.items()])
 
 
 def find_recorded_damage(facts: Facts) -> Iterator[Finding]:
@@ -45,7 +45,7 @@ def find_recorded_damage(facts: Facts) -> Iterator[Finding]:
         snapshots = [damage for damage in own if damage.end is None and damage.kind != "log"]
         if logs and logs[-1].is_self_healing:
             # The node found the damage after it had given its status.
-            yield _healing(name, [damage.reason for damage in logs])
+            yield _healing(facts, name, [damage.reason for damage in logs])
         elif logs:
             yield _not_healing(facts, name, logs)
         elif snapshots:
@@ -57,13 +57,17 @@ def find_recorded_damage(facts: Facts) -> Iterator[Finding]:
             yield from _healed(facts, name, own)
 
 
-def _healing(name: str, reasons: Sequence[str]) -> Finding:
+def _replace(facts: Facts) -> str:
+    return f"replace the member: see {facts.remedies.section('REPLACE A NODE')}"
+
+
+def _healing(facts: Facts, name: str, reasons: Sequence[str]) -> Finding:
     """Return the finding for a node that has not healed its files yet."""
     text = f"{name} has {counted(len(reasons), 'damaged file')}: do not restart it, because it would not start again"
     evidence = (
         *_listed(reasons),
         f"{name} heals itself with a new snapshot; it first needs free disk space, and a leader to commit its entries",
-        f"if the damage remains although {name} has both, {REPLACE}",
+        f"if the damage remains although {name} has both, {_replace(facts)}",
     )
     wait = raftctl("wait --health healthy --timeout 5m")
     return Finding(Severity.CRITICAL, DAMAGED, name, text, wait, evidence=evidence)
@@ -74,7 +78,7 @@ def _not_healing(facts: Facts, name: str, logs: Sequence[Damage]) -> Finding:
     text = f"the log of {name} is damaged: do not restart or upgrade it, because it would not start again"
     evidence = (
         *_listed([f"{damage.found.ts}: {damage.reason}" for damage in logs]),
-        f"its version does not heal a log; if the next command still finds damage, {REPLACE}",
+        f"its version does not heal a log; if the next command still finds damage, {_replace(facts)}",
         f"if it finds none, {name} has compacted its log since; a restart is then safe, and clears this finding",
     )
     verify = raftctl("log verify --data-dir", facts.data_dir(name))
@@ -92,13 +96,14 @@ def _healed(facts: Facts, name: str, own: Sequence[Damage]) -> Iterator[Finding]
     text = f"{name} had {files}, healed {human_duration(age)} ago; check its disk"
     evidence = (
         *_listed([f"{damage.found.ts}: {damage.reason}" for damage in recent]),
-        f"if the disk reports errors or files are damaged again, {REPLACE}",
+        f"if the disk reports errors or files are damaged again, {_replace(facts)}",
     )
     severity = Severity.NOTE
     if age < WARNING_S:
         severity = Severity.WARNING
         evidence += ("this warning becomes a note one day after the repair",)
-    yield Finding(severity, "storage.healed", name, text, CHECK_DISK, facts.machine_of(name), evidence)
+    step = facts.remedies.on_host(name, Step(CHECK_DISK, facts.machine_of(name)))
+    yield Finding(severity, "storage.healed", name, text, evidence=evidence).with_step(step)
 
 
 def _listed(lines: Sequence[str]) -> list[str]:

@@ -93,7 +93,8 @@ def diagnose(facts: Facts, checks: Sequence[Check] = CHECKS) -> list[Finding]:
     """Return what is wrong, the most urgent first."""
     if facts.view.rivals:
         checks = SPLIT_CHECKS
-    return by_urgency(map(_explain_unknown, chain.from_iterable(check(facts) for check in checks)))
+    found = chain.from_iterable(check(facts) for check in checks)
+    return by_urgency(_explain_unknown(finding.placed(facts.remedies)) for finding in found)
 
 
 def _explain_unknown(finding: Finding) -> Finding:

@@ -70,7 +70,8 @@ def diagnose_directories(
         found += diagnose_running(directory, node) if node is not None and not directory.removed else ()
         if not any(finding.code == "disk.full" for finding in found):
             found += _disk(directory)
-    return by_urgency(found)
+    remedies = find_remedies(is_embedded=False)
+    return by_urgency(finding.placed(remedies) for finding in found)
 
 
 def _name(directory: NodeDirectory) -> str:
@@ -156,7 +157,8 @@ def _past(directory: NodeDirectory) -> Iterator[Finding]:
     if past.damage:
         text = f"the retained past of {name} is damaged: {past.damage[0]}"
         evidence = (*past.damage[1:], ONLY_THE_PAST)
-        yield Finding(Severity.WARNING, "past.damaged", name, text, CHECK_DISK, evidence=evidence)
+        step = _remedies(directory).on_host(name, Step(CHECK_DISK))
+        yield Finding(Severity.WARNING, "past.damaged", name, text, evidence=evidence).with_step(step)
 
 
 def _disk(directory: NodeDirectory) -> Iterator[Finding]:
@@ -172,7 +174,8 @@ def _disk(directory: NodeDirectory) -> Iterator[Finding]:
         full = free < FULL_BYTES
         severity, code = (Severity.CRITICAL, "disk.full") if full else (Severity.WARNING, "disk.nearly-full")
         text = f"the disk of {_name(directory)} has {format_bytes(free)} of {format_bytes(size)} left"
-        yield Finding(severity, code, _name(directory), text, find_large_files(path), _name(directory))
+        step = _remedies(directory).make_room(_name(directory), Step(find_large_files(path), _name(directory)))
+        yield Finding(severity, code, _name(directory), text).with_step(step)
 
 
 def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
@@ -185,7 +188,7 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
     if error.code in TLS_ERRORS:
         step = remedies.send_files([name], Step(raftctl("tls node", name), "", (AT_AUTHORITY,)))
     elif system_error(error) == errno.EADDRINUSE:
-        step = Step("ss -ltnp")
+        step = remedies.check_machine(name, Step("ss -ltnp"))
     elif error.code in LISTEN_ERRORS:
         step = remedies.change_settings(_target(directory))
     evidence += step.instructions

@@ -179,7 +179,7 @@ class Facts:
 
     def recovery_section(self, heading: str) -> str:
         """Return the section of the manual about lost data. Embedded nodes have one section for all cases."""
-        return LOST_DIRECTORY if self.view.is_embedded else f"{heading} in {MANUAL_PAGE}"
+        return LOST_DIRECTORY if self.view.is_embedded else self.remedies.section(heading)
 
     @property
     def is_on_one_machine(self) -> bool:
@@ -236,6 +236,10 @@ class Finding(NamedTuple):
     def with_step(self, step: Step) -> "Finding":
         """Return the finding with this next step."""
         return self._replace(next=step.command, on=step.on, evidence=(*self.evidence, *step.instructions))
+
+    def placed(self, remedies: Manual) -> "Finding":
+        """Return the finding with a command that reaches the member's machine, if the setup has such a command."""
+        return self.with_step(remedies.on_member(Step(self.next, self.on)))
 
     def completed(self, complete: Callable[[Arguments], Arguments]) -> "Finding":
         """Return the finding with the options that its commands need. `complete` adds them to a command."""

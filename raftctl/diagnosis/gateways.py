@@ -6,7 +6,7 @@ from raftctl.cluster.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gatewa
 from raftctl.cluster.view import DOWN, HEALTHY
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.remedies import Step
-from raftnode.cli_common.advice import advise, advise_shell, raftctl
+from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.text import name_list
 
 
@@ -16,13 +16,13 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
     for problem in gateway_problems(facts.gateways):
         code, name, fact = problem.code, problem.subject, problem.fact
         if code == REMOVED:
-            stop = Step("", instructions=(advise_shell("on its machine", "systemctl disable --now raftnode-gateway"),))
+            stop = facts.remedies.stop_removed_gateway()
             revoke = "it can still read and write all keys: revoke its certificate, if it has one"
             yield Finding(Severity.WARNING, code, name, fact, evidence=(revoke,)).with_step(stop)
             continue
         is_down = code == f"gateway.{DOWN}"
         node = facts.target(name)
-        step = facts.remedies.start_gateway(node) if is_down else Step("journalctl -u raftnode-gateway -n 50", node.on)
+        step = facts.remedies.start_gateway(node) if is_down else facts.remedies.examine_gateway(node)
         evidence = ["if it was retired on purpose: " + problem.command] if problem.command else []
         if is_down and facts.is_on_one_machine:
             evidence += facts.remedies.start_test_gateway()

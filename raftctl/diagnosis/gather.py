@@ -84,6 +84,7 @@ def gather(
         is_embedded=view.is_embedded,
         deployment=deployment,
         with_credentials=nodes_with_credentials(view, found),
+        view=view,
     )
     return Facts(
         now=cluster.now + ahead,

@@ -39,7 +39,7 @@ from raftctl.diagnosis.findings import (
 )
 from raftctl.diagnosis.members import member_findings
 from raftctl.diagnosis.node_directory import NodeDirectory, NodeProcess, read_settings
-from raftctl.diagnosis.remedies import Manual, Target, find_remedies
+from raftctl.diagnosis.remedies import Manual, Step, Target, find_remedies
 from raftctl.diagnosis.votes import two_clusters
 from raftctl.local.cluster_files import is_of_this_machine, is_surely_here
 from raftctl.local.credentials import load_credentials
@@ -349,9 +349,9 @@ def diagnose_running(directory: NodeDirectory, node: RunningNode) -> Iterator[Fi
     if node.unreachable:
         yield _moved(process, node, status)
     elif node.barred and not (node.is_in_touch and node.answers_here):
-        yield _barred(node, status)
+        yield _barred(process, node, status)
     elif not node.is_in_touch:
-        yield _without_leader(node, status)
+        yield _without_leader(process, node, status)
     elif status.cannot_dial:
         text = "; ".join(_cannot_dial(node, status))
         yield Finding(Severity.WARNING, "connection.failed", status.node_name, text, _ask_all_command(node))
@@ -440,7 +440,8 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             if code == REJECT_REMOVED:
                 command = remedies.stop_removed(target, process.process or 0).command
         elif code in (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET):
-            command, evidence = nodes.SET_CLOCK, ("if the clocks are right, renew the expired certificate",)
+            otherwise = "if the clocks are right, renew the expired certificate"
+            command, _, evidence = remedies.on_host(name, Step(nodes.SET_CLOCK, "", (otherwise,)))
         elif code == REJECT_DENIED:
             # Either side may be the revoked one, and only the reason names it.
             command, evidence = about_revocation(names if legacy.names_node(reason, names) else name)
@@ -484,10 +485,12 @@ def _moved(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Findi
     whose = f"{name} is listed" if is_alone else f"the other members expect {name}"
     text = f"{whose} at {node.known_address}, where it does not answer: {node.unreachable}"
     evidence = [f"it listens at {process.listen or node.address}", *_cannot_dial(node, status)]
-    if not new or same_address(new, node.known_address):
+    remedies = _remedies(process)
+    if not new or same_address(new, node.known_address) or remedies.has_fixed_addresses:
         check = f"raftnode config check --data-dir {quote(process.data_dir)}"
         evidence.append("check the firewall, and what its address resolves to")
-        return Finding(Severity.CRITICAL, "address.unreachable", name, text, check, name, tuple(evidence))
+        step = remedies.check_network(Step(check, name))
+        return Finding(Severity.CRITICAL, "address.unreachable", name, text, evidence=tuple(evidence)).with_step(step)
     command = raftctl("member update", name, "--address", new, *_reach(node))
     if is_of_this_machine(node.known_address):
         listen = _listen_at(node.known_address)
@@ -516,7 +519,7 @@ def _unconfirmed(node: RunningNode, status: NodeStatus) -> Finding:
     return Finding(Severity.NOTE, "address.unconfirmed", name, text, look, evidence=evidence)
 
 
-def _barred(node: RunningNode, status: NodeStatus) -> Finding:
+def _barred(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Finding:
     """Some members cannot connect to the node, but this machine or another member can: something blocks them."""
     name = status.node_name
     members = [m.name or str(m.id) for m in node.others if m.id in node.barred]
@@ -524,7 +527,8 @@ def _barred(node: RunningNode, status: NodeStatus) -> Finding:
     works = f"{name} answers there on this machine" if node.answers_here else "not every member reports that"
     evidence = (f"{works}: check the firewall here, and the network between them",)
     severity = Severity.WARNING if node.is_in_touch else Severity.CRITICAL
-    return Finding(severity, "address.barred", name, text, "nft list ruleset", name, evidence=evidence)
+    step = _remedies(process).check_network(Step("nft list ruleset", name))
+    return Finding(severity, "address.barred", name, text, evidence=evidence).with_step(step)
 
 
 def _listen_at(address: str) -> str:
@@ -544,7 +548,7 @@ def _cannot_dial(node: RunningNode, status: NodeStatus) -> list[str]:
     return lines
 
 
-def _without_leader(node: RunningNode, status: NodeStatus) -> Finding:
+def _without_leader(process: NodeProcess, node: RunningNode, status: NodeStatus) -> Finding:
     """The node hears from no leader: its own network has a problem, or the others have one."""
     name, evidence = status.node_name, _cannot_dial(node, status)
     problems = build_view([status]).problems
@@ -555,8 +559,8 @@ def _without_leader(node: RunningNode, status: NodeStatus) -> Finding:
     if node.is_cut_off:
         host = parse_address(node.others[0].address)[0]
         text = f"{name} cannot reach any other member: check the network of this machine first"
-        look = f"ip -brief address; ping -c 3 {quote(host)}"
-        return Finding(Severity.CRITICAL, "node.cut-off", name, text, look, name, tuple(evidence))
+        step = _remedies(process).check_network(Step(f"ip -brief address; ping -c 3 {quote(host)}", name))
+        return Finding(Severity.CRITICAL, "node.cut-off", name, text, evidence=tuple(evidence)).with_step(step)
     text = f"{name} is running, but has no contact with a leader"
     return Finding(Severity.CRITICAL, "leader.none", name, text, _ask_all_command(node), evidence=tuple(evidence))
 

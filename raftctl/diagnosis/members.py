@@ -113,6 +113,12 @@ def find_moved_members(facts: Facts) -> Iterator[Finding]:
     told = [word for directory in directories for word in ("--data-dir", directory)]
     commands = (raftctl("member update", m.name, "--address", facts.elsewhere[m.name], *told) for m in found)
     where = "here" if facts.is_on_one_machine else "on each node's machine, with that node's data directory"
+    procedure = (
+        f"only if the members now reach each other at these addresses, stop all nodes, run this {where}, "
+        "then start them:",
+        *commands,
+        f"full procedure: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
+    )
     yield Finding(
         Severity.CRITICAL,
         "members.moved",
@@ -120,10 +126,7 @@ def find_moved_members(facts: Facts) -> Iterator[Finding]:
         f"either members have moved, or they are partitioned and answer through forwarded ports: {places}",
         evidence=(
             "if these are tunnels or published ports, change no address: check the members' network and firewalls",
-            f"only if the members now reach each other at these addresses, stop all nodes, run this {where}, "
-            "then start them:",
-            *commands,
-            f"full procedure: MOVE A NODE TO ANOTHER ADDRESS in {MANUAL_PAGE}",
+            *facts.remedies.move(procedure),
         ),
     ).with_step(_check_connections(facts, missed))
 
@@ -184,13 +187,15 @@ def _copy_finding(facts: Facts, problem: Problem) -> Finding:
     if len(away) != 1:
         away = [place for place in places if place.data_dir != home[1]]
     if len(away) != 1 or not away[0].data_dir:
-        return Finding(Severity.CRITICAL, COPIED, name, text, "pgrep -af raftnode", facts.machine_of(name), (advice,))
+        step = facts.remedies.check_machine(name, Step("pgrep -af raftnode", facts.machine_of(name)))
+        return Finding(Severity.CRITICAL, COPIED, name, text, evidence=(advice,)).with_step(step)
     host, directory = away[0].host, away[0].data_dir
     stop = f'kill "$(cat {quote(directory)}/LOCK)"'
     if host != home[0] or facts.machine_of(name):
         stop = f"ssh -n {quote(host)} {quote(stop)}"
     evidence = (f"the copy is {directory} on {host}: stop its process, and remove it",)
-    return Finding(Severity.CRITICAL, COPIED, name, text, stop, evidence=evidence)
+    step = facts.remedies.check_machine(name, Step(stop))
+    return Finding(Severity.CRITICAL, COPIED, name, text, evidence=evidence).with_step(step)
 
 
 def _file_finding(facts: Facts, problem: Problem) -> Finding:
@@ -199,10 +204,14 @@ def _file_finding(facts: Facts, problem: Problem) -> Finding:
     name = problem.subject
     if problem.code == "reload.failed":
         check = f"raftnode config check --data-dir {quote(facts.data_dir(name))}"
-        return Finding(severity, problem.code, name, problem.text, check, facts.machine_of(name))
+        step = facts.remedies.check_files(name, Step(check, facts.machine_of(name)))
+        return Finding(severity, problem.code, name, problem.text).with_step(step)
     there = f"{quote(facts.tls_dir(name))} on the machine of {name}" if name else "all nodes and clients"
     copy = f"then copy the new files that the command lists to {there}; no restart is needed"
-    step = facts.remedies.renew([name], copy) if problem.command else Step(ROTATE, "", (copy,))
+    if problem.command:
+        step = facts.remedies.renew([name], copy)
+    else:
+        step = facts.remedies.rotate_authority(Step(ROTATE, "", (copy,)))
     return Finding(severity, problem.code, name, problem.fact).with_step(step)
 
 
@@ -299,6 +308,11 @@ def _down_elsewhere(facts: Facts, member: Member) -> Iterator[str]:
     """Give the steps for a member that is down, and whose process cannot be seen from here."""
     if not member.has_run or member.name in facts.processes:
         return
+    yield from facts.remedies.bring_back(facts.target(member.name), _if_it_has_stopped(facts, member))
+    yield from _if_it_is_gone(facts, member)
+
+
+def _if_it_has_stopped(facts: Facts, member: Member) -> Iterator[str]:
     node = facts.target(member.name)
     is_closed = member.address in facts.not_listening
     if is_closed and facts.remedies.start_all():
@@ -311,7 +325,6 @@ def _down_elsewhere(facts: Facts, member: Member) -> Iterator[str]:
         yield facts.remedies.start(node).advice(reason)
         if member.kind == "learner" and not (node.is_service or facts.view.is_embedded):
             yield f"if {member.name} has joined by the boot line, use that line instead, or it never asks for its vote"
-    yield from _if_it_is_gone(facts, member)
 
 
 def _silent_members(facts: Facts, member: Member) -> Iterator[str]:
@@ -320,8 +333,12 @@ def _silent_members(facts: Facts, member: Member) -> Iterator[str]:
 
 def _foreign_node(facts: Facts, member: Member) -> Iterator[str]:
     """Give the steps for a member at whose address a node of another cluster answers."""
-    name, own, other = member.name, facts.data_dir(member.name), facts.foreign_directories.get(member.address)
     yield advise("the node there has data of another cluster; see which one", "status", *foreign_options([member]))
+    yield from facts.remedies.evict_foreign(facts.target(member.name), _evict_by_hand(facts, member))
+
+
+def _evict_by_hand(facts: Facts, member: Member) -> Iterator[str]:
+    name, own, other = member.name, facts.data_dir(member.name), facts.foreign_directories.get(member.address)
     if _is_displaced(facts, member):
         yield facts.remedies.start(facts.target(name)).advice(
             f"it runs on {other}, not on the directory of {name}; to bring {name} back, stop that node, then"
@@ -381,7 +398,7 @@ def _if_it_is_gone(facts: Facts, member: Member) -> Iterator[str]:
     names = (f"n{number}" for number in count(max(m.id for m in view.members) + 1))
     new = next(free for free in names if facts.member(free) is None)
     yield f"{gone}, " + facts.remedies.replace(member.name, new)
-    yield f"full procedure: REPLACE A NODE in {MANUAL_PAGE}"
+    yield f"full procedure: {facts.remedies.section('REPLACE A NODE')}"
 
 
 def _known_state(facts: Facts, member: Member) -> str:
@@ -437,10 +454,10 @@ def _why_down(facts: Facts, member: Member) -> str:
 def _way_out(facts: Facts, member: Member, word: str) -> Step:
     """Return the next step for a member in the state `word`."""
     if member.waiting is not None:
-        if member.waiting.is_cause_known:
+        if member.waiting.is_cause_known or not member.has_run:
             return _WAIT_FOR_HEALTH
         # A volume that is not mounted looks like a lost disk.
-        return Step("lsblk -f", facts.machine_of(member.name)) if member.has_run else _WAIT_FOR_HEALTH
+        return facts.remedies.check_machine(member.name, Step("lsblk -f", facts.machine_of(member.name)))
     return _WAYS.get(word, _look_at_events)(facts, member)
 
 
@@ -499,7 +516,8 @@ def _ask_who_is_there(facts: Facts, member: Member) -> Step:
 
 
 def _find_what_fills_the_disk(facts: Facts, member: Member) -> Step:
-    return Step(find_large_files(facts.data_dir(member.name)), facts.machine_of(member.name))
+    look = Step(find_large_files(facts.data_dir(member.name)), facts.machine_of(member.name))
+    return facts.remedies.make_room(member.name, look)
 
 
 def _start(facts: Facts, member: Member) -> Step:
@@ -522,13 +540,13 @@ def _start(facts: Facts, member: Member) -> Step:
         if member.address in facts.not_listening:
             return _check_connections(facts, member)
         if member.address in facts.unreached:
-            return Step(raftctl("doctor --data-dir", directory), on)
+            return facts.remedies.examine(facts.target(member.name))
         return Step(raftctl("events explain --data-dir", directory), on)
     if process is not None:
         return facts.remedies.start(facts.target(member.name))
     if member.address in facts.not_listening and (start := facts.remedies.start_all()):
         return start
-    return Step(raftctl("doctor --data-dir", directory), on)
+    return facts.remedies.examine(facts.target(member.name))
 
 
 def _check_connections(facts: Facts, member: Member) -> Step:
@@ -541,7 +559,7 @@ def _check_connections(facts: Facts, member: Member) -> Step:
         return Step(raftctl("member update", member.name, "--address", address, *reach))
     if not unable or len(unable) == len(statuses) > 1:
         # Its machine has its addresses, its settings and the node's own status.
-        return Step(raftctl("doctor --data-dir", facts.data_dir(member.name)), facts.machine_of(member.name))
+        return facts.remedies.examine(facts.target(member.name))
     one = unable[0]
     has_certificate = one.tls is not None and one.tls.until
     used = ("--credentials", facts.tls_dir(one.node_name)) if has_certificate else ()
@@ -565,27 +583,28 @@ def _right_address(facts: Facts, member: Member) -> str:
 
 def _find_who_answers(facts: Facts, member: Member) -> Step:
     """One side refuses the other: examine the node's own certificate, if that node answers at the address."""
-    on, process = facts.machine_of(member.name), facts.processes.get(member.name)
+    process = facts.processes.get(member.name)
     if process is not None and process.process is None:
         return _find_listener(facts, member)
-    return Step(raftctl("doctor --data-dir", facts.data_dir(member.name)), on)
+    return facts.remedies.examine(facts.target(member.name))
 
 
 def _find_listener(facts: Facts, member: Member) -> Step:
-    return Step(f"ss -ltnp 'sport = :{member.address.rpartition(':')[2]}'", facts.machine_of(member.name))
+    look = Step(f"ss -ltnp 'sport = :{member.address.rpartition(':')[2]}'", facts.machine_of(member.name))
+    return facts.remedies.check_machine(member.name, look)
 
 
 def _check_network(facts: Facts, member: Member) -> Step:
     """Look at the machine's own addresses, and try another member's machine."""
     other = next(m for m in facts.view.members if m is not member)
-    return Step(f"ip -brief address; {_ping(other)}", facts.machine_of(member.name))
+    return facts.remedies.check_network(Step(f"ip -brief address; {_ping(other)}", facts.machine_of(member.name)))
 
 
 def _try_from_leader(facts: Facts, member: Member) -> Step:
     """A member runs but does not hear from the leader: check the network between the two machines."""
     leader = facts.view.leader
     assert leader is not None, "no member is isolated without a leader"
-    return Step(_ping(member), facts.machine_of(leader.node_name))
+    return facts.remedies.check_network(Step(_ping(member), facts.machine_of(leader.node_name)))
 
 
 def _ping(member: Member) -> str:

@@ -56,10 +56,8 @@ def find_small_disks(facts: Facts) -> Iterator[Finding]:
             "disk.nearly-full",
             name,
             f"the disk of {name} has {format_bytes(free)} of {format_bytes(size)} left",
-            find_large_files(details.data_dir),
-            facts.machine_of(name),
-            (f"log and snapshots take {format_bytes(data)} in {details.data_dir}",),
-        )
+            evidence=(f"log and snapshots take {format_bytes(data)} in {details.data_dir}",),
+        ).with_step(facts.remedies.make_room(name, Step(find_large_files(details.data_dir), facts.machine_of(name))))
 
 
 def find_short_pasts(facts: Facts) -> Iterator[Finding]:
@@ -86,7 +84,7 @@ def find_short_pasts(facts: Facts) -> Iterator[Finding]:
 
 def find_large_data(facts: Facts) -> Iterator[Finding]:
     """Data that has reached a quota, or nearly."""
-    for problem in quota_problems(facts.view):
+    for problem in map(facts.remedies.adapt, quota_problems(facts.view)):
         severity = Severity.CRITICAL if problem.code == EXCEEDED else Severity.WARNING
         manual = f"see THE QUOTA IS REACHED in {MANUAL_PAGE}"
         setting = [facts.change_settings(problem.subject)] if problem.subject in facts.nodes else []
@@ -143,13 +141,16 @@ def find_slow_disks(facts: Facts) -> Iterator[Finding]:
     if len(voters) > 1 and len(voters) >= facts.view.quorum:
         text = f"the disks of {', '.join(sorted(found))} are slow, and every write waits for them"
         evidence = [f"{name}: {syncs}" for name, syncs in found.items()]
-        yield Finding(
-            _urgency(facts, found), "disk.slow", "", text, FIND_WRITERS, facts.machine_of(voters[0]), tuple(evidence)
-        )
+        step = _on_host(facts, voters[0], FIND_WRITERS)
+        yield Finding(_urgency(facts, found), "disk.slow", "", text, evidence=tuple(evidence)).with_step(step)
         return
     for name, syncs in found.items():
         text = f"the disk of {name} is slow: {syncs}"
-        yield Finding(_urgency(facts, [name]), "disk.slow", name, text, FIND_WRITERS, facts.machine_of(name))
+        yield Finding(_urgency(facts, [name]), "disk.slow", name, text).with_step(_on_host(facts, name, FIND_WRITERS))
+
+
+def _on_host(facts: Facts, name: str, command: str, *instructions: str) -> Step:
+    return facts.remedies.on_host(name, Step(command, facts.machine_of(name), instructions))
 
 
 def _slow_syncs(details: NodeDetails) -> Durations | None:
@@ -211,15 +212,14 @@ def find_wrong_clocks(facts: Facts) -> Iterator[Finding]:
     """
     for name, reason in facts.refusing_clocks.items():
         text = f"the clock of {name} is wrong: it rejects valid certificates"
-        yield Finding(
-            _urgency(facts, [name]), "clock.wrong", name, text, SET_CLOCK, facts.machine_of(name), (reason, SET_BY_HAND)
-        )
+        step = _on_host(facts, name, SET_CLOCK, SET_BY_HAND)
+        yield Finding(_urgency(facts, [name]), "clock.wrong", name, text, evidence=(reason,)).with_step(step)
     right = usual_clock(facts.nodes.values())
     # `right` may come from a node that took long to answer.
     doubt_s = max((node.doubt_s for node in facts.nodes.values()), default=0.0)
     if len(facts.nodes) > 2 and abs(right) > CLOCK_SKEW_MAX_S + doubt_s:
         text = f"the clock of this machine is {_show_offset(-right)}, compared with the nodes"
-        yield Finding(Severity.WARNING, "clock.wrong", "", text, SET_CLOCK, evidence=(SET_BY_HAND,))
+        yield Finding(Severity.WARNING, "clock.wrong", "", text).with_step(_on_host(facts, "", SET_CLOCK, SET_BY_HAND))
     for name, node in facts.nodes.items():
         off = node.ahead_s - right
         if abs(off) <= CLOCK_SKEW_MAX_S + node.doubt_s + doubt_s:
@@ -229,10 +229,8 @@ def find_wrong_clocks(facts: Facts) -> Iterator[Finding]:
             "clock.wrong",
             name,
             f"the clock of {name} is {_show_offset(off)}",
-            SET_CLOCK,
-            facts.machine_of(name),
-            ("its events have wrong times, and it checks certificate validity against the wrong time", SET_BY_HAND),
-        )
+            evidence=("its events have wrong times, and it checks certificate validity against the wrong time",),
+        ).with_step(_on_host(facts, name, SET_CLOCK, SET_BY_HAND))
 
 
 def _show_offset(seconds: float) -> str:

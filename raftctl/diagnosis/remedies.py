@@ -1,12 +1,13 @@
 """The remedies that `status` and `doctor` advise: a method for each remedy, and a class for each way to run a node.
 
-    remedy            Manual                     Local         Embedded       Deployed
-    start, restart    systemctl, raftnode run    cluster up    its program    deploy [--restart]
-    replace           member replace             <             <              deploy --remove
-    rebuild           member remove, join        <             <              deploy --remove
-    recover           recover                    <             the manual     deploy --recover
-    renew             tls renew                  <             <              deploy, or tls renew --install
-    change_settings   edit the node's file       <             <              edit the directory's file, deploy
+    remedy           Manual                   Local       Embedded     Deployed               Kubernetes
+    examine          doctor --data-dir        <           <            <                      kubectl logs
+    start, restart   systemctl, raftnode run  cluster up  its program  deploy [--restart]     delete the pod
+    replace          member replace           <           <            deploy --remove        the guide
+    rebuild          member remove, join      <           <            deploy --remove        delete the claim
+    recover          recover                  <           the manual   deploy --recover       the guide
+    renew            tls renew                <           <            deploy, tls --install  tls renew, Secrets
+    change_settings  edit the node's file     <           <            edit, deploy           helm upgrade
 
 `<` stands for the form of `Manual`. The table has the main remedies. A check calls a method, and never asks for the
 class.
@@ -16,12 +17,14 @@ import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import ClassVar, Final, NamedTuple
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import ROUND_S, NodeReport, ask_details, known_directories, known_tls_directories
-from raftctl.cluster.problems import Problem
-from raftctl.cluster.view import View
+from raftctl.cluster.health import SAVE_FIRST
+from raftctl.cluster.problems import REPLACED, Problem
+from raftctl.cluster.view import REJECTED, View
+from raftctl.cluster.waiting import FORMING, JOINING
 from raftctl.local import node as installed
 from raftctl.local.cluster_files import holder_of
 from raftctl.local.deployment import local_cluster_of
@@ -31,8 +34,10 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, move_away
 from raftnode.config.deployed import deployed_from
 from raftnode.config.tls_path import tls_dir_of
+from raftnode.wire.tolerance import MemberState
 
 LOST_DIRECTORY: Final = "A LOST DIRECTORY in raftnode-embedded(7)"
+HELM_GUIDE: Final = "docs/how-to/helm.md"
 
 
 class Step(NamedTuple):
@@ -71,6 +76,68 @@ class Target(NamedTuple):
 @dataclass(frozen=True)
 class Manual:
     """Daemons that were set up by hand or by a script. A `pid` is given for a node that shares its machine."""
+
+    has_fixed_addresses: ClassVar[bool] = False
+
+    def examine(self, node: Target) -> Step:
+        """Find out why a node does not answer."""
+        return Step(raftctl("doctor --data-dir", node.data_dir), node.on)
+
+    def check_files(self, name: str, by_hand: Step) -> Step:
+        """Find out why a node refuses its settings or TLS files."""
+        return by_hand
+
+    def check_machine(self, name: str, by_hand: Step) -> Step:
+        """Look at a node's mounts, ports or processes."""
+        return by_hand
+
+    def check_network(self, by_hand: Step) -> Step:
+        return by_hand
+
+    def on_host(self, name: str, step: Step) -> Step:
+        """Run a command that needs the kernel or the clock of a node's host. Without a name, it is this host."""
+        return step
+
+    def on_member(self, step: Step) -> Step:
+        """Return the final form of a step that may be for another member's machine."""
+        return step
+
+    def section(self, heading: str) -> str:
+        """Return where a procedure of the manual is described for this setup."""
+        return f"{heading} in raft-operations(7)"
+
+    def bring_back(self, node: Target, by_hand: Iterable[str]) -> list[str]:
+        """Return the advice for a member that is down for an unknown reason."""
+        return list(by_hand)
+
+    def evict_foreign(self, node: Target, by_hand: Iterable[str]) -> list[str]:
+        """Return the advice for a member at whose address another cluster answers."""
+        return list(by_hand)
+
+    def move(self, by_hand: Iterable[str]) -> list[str]:
+        """Return the procedure that changes the members' addresses."""
+        return list(by_hand)
+
+    def make_room(self, name: str, by_hand: Step) -> Step:
+        return by_hand
+
+    def change_voters(self, by_hand: Step) -> Step:
+        return by_hand
+
+    def spread_voters(self, by_hand: Step) -> Step:
+        return by_hand
+
+    def save_backup(self) -> Step:
+        return Step(raftctl("snapshot save backup.snap"))
+
+    def examine_gateway(self, node: Target) -> Step:
+        return Step("journalctl -u raftnode-gateway -n 50", node.on)
+
+    def stop_removed_gateway(self) -> Step:
+        return Step("", instructions=(advise_shell("on its machine", "systemctl disable --now raftnode-gateway"),))
+
+    def rotate_authority(self, by_hand: Step) -> Step:
+        return by_hand
 
     def start(self, node: Target) -> Step:
         if node.is_service:
@@ -313,8 +380,208 @@ class Deployed(Manual):
         return problem._replace(advice="send new files", command=step.command)
 
 
+_SECRETS: Final = f"on the machine that has the CA, make the Secrets again: see {HELM_GUIDE}#install"
+_HELM_SECTIONS: Final = {
+    "REPLACE A NODE": "replace-a-volume",
+    "RECOVER FROM A DEAD DISK": "replace-a-volume",
+    "THE MAJORITY IS LOST": "restore-a-backup",
+}
+
+
+@dataclass(frozen=True)
+class Kubernetes(Manual):
+    """The pods of the Helm chart. Each has its member's name, a read-only root, and no network tools."""
+
+    has_fixed_addresses: ClassVar[bool] = True
+
+    namespace: str
+    release: str
+    name: str
+    """The name of the StatefulSet."""
+    lost: frozenset[str] = frozenset()
+    """The members whose claims may be deleted: their data is lost, and the others have a quorum."""
+
+    def _kubectl(self, *words: str) -> str:
+        return " ".join(map(quote, ("kubectl", *words, "-n", self.namespace)))
+
+    def _logs(self, pod: str, container: str = "node") -> Step:
+        return Step(self._kubectl("logs", pod, "-c", container))
+
+    def _upgrade(self, change: str) -> Step:
+        upgrade = f"helm upgrade {quote(self.release)} CHART -f values.yaml -n {quote(self.namespace)}"
+        return Step(f"{_edit('values.yaml')} && {upgrade}", "", (f"in values.yaml, {change}; CHART is your chart",))
+
+    def examine(self, node: Target) -> Step:
+        return self._logs(node.name)
+
+    def check_files(self, name: str, by_hand: Step) -> Step:
+        advice = "correct its Secret, or correct values.yaml and run helm upgrade"
+        return self._logs(name)._replace(instructions=(advice,))
+
+    def check_machine(self, name: str, by_hand: Step) -> Step:
+        return Step(self._kubectl("describe", "pod", name))
+
+    def check_network(self, by_hand: Step) -> Step:
+        return Step(self._kubectl("get", "pods,services,networkpolicies", "-o", "wide"))
+
+    def on_host(self, name: str, step: Step) -> Step:
+        there = advise_shell(f"find the Kubernetes node of {name or 'this pod'}, and run there", step.command)
+        return Step(self._kubectl("get", "pods", "-o", "wide"), "", (there, *step.instructions))
+
+    def on_member(self, step: Step) -> Step:
+        if not step.on or not step.command:
+            return step
+        # A command of raftctl needs no shell.
+        inside = step.command if isinstance(step.command, Advice) else f"sh -c {quote(step.command)}"
+        return Step(f"{self._kubectl('exec', step.on)} -- {inside}", "", step.instructions)
+
+    def section(self, heading: str) -> str:
+        return f"{HELM_GUIDE}#{_HELM_SECTIONS[heading]}"
+
+    def bring_back(self, node: Target, by_hand: Iterable[str]) -> list[str]:
+        return [
+            advise_shell("if its log does not show the cause", self._kubectl("describe", "pod", node.name)),
+            "if the pod runs, check the NetworkPolicies and firewalls; for a wrong setting, use helm upgrade",
+            self.start(node).advice("after a correction, restart it with its data"),
+        ]
+
+    def evict_foreign(self, node: Target, by_hand: Iterable[str]) -> list[str]:
+        return [f"keep the claim data-{node.name}; compare both clusters' ids with clusterId in values.yaml"]
+
+    def move(self, by_hand: Iterable[str]) -> list[str]:
+        return [f"a pod keeps its address: check DNS, the Service {self.name}, and clusterDomain in values.yaml"]
+
+    def make_room(self, name: str, by_hand: Step) -> Step:
+        return by_hand._replace(instructions=(f"to enlarge data-{name}, see {HELM_GUIDE}#enlarge-the-volumes",))
+
+    def change_voters(self, by_hand: Step) -> Step:
+        return self._upgrade(f"set replicas to 3, 5 or 7 (see {HELM_GUIDE}#scale)")
+
+    def spread_voters(self, by_hand: Step) -> Step:
+        return self._upgrade("spread the pods over more hosts with affinity or topologySpreadConstraints")
+
+    def save_backup(self) -> Step:
+        return Step(self._kubectl("exec", f"{self.name}-0") + " -- raftctl snapshot save - >backup.snap")
+
+    def examine_gateway(self, node: Target) -> Step:
+        return self._logs(node.name, "gateway")
+
+    def stop_removed_gateway(self) -> Step:
+        return self._upgrade("lower replicas if its pod is the last one")
+
+    def rotate_authority(self, by_hand: Step) -> Step:
+        return Step(by_hand.command, "", (f"after each step, {_SECRETS}",))
+
+    def start(self, node: Target) -> Step:
+        return Step(self._kubectl("delete", "pod", node.name))
+
+    def start_gateway(self, node: Target) -> Step:
+        # The kubelet restarts it.
+        return self.examine_gateway(node)
+
+    def start_test_gateway(self) -> list[str]:
+        return []
+
+    def join(self, by_hand: Iterable[str]) -> list[str]:
+        return [advise_shell("its pod joins when it starts; check that it exists", self._kubectl("get", "pods"))]
+
+    def fill_empty_directory(self, by_hand: Iterable[str]) -> list[str]:
+        return ["a pod has its data in /data; with an empty volume, it joins again if the others have a quorum"]
+
+    def restart(self, node: Target, pid: int = 0) -> Step:
+        return self.start(node)
+
+    def stop_removed(self, node: Target, pid: int = 0, rejoining: Iterable[str] = ()) -> Step:
+        again = f"to let it join again instead, see {HELM_GUIDE}#scale"
+        return self._upgrade(f"lower replicas if {node.name} is the last pod ({again})")
+
+    def rejoin_removed(self, node: Target, rejoining: Iterable[str]) -> Step:
+        return self.stop_removed(node)
+
+    def compare_members(self, cluster_file: str) -> Step:
+        return Step(self._kubectl("get", "pods"))
+
+    def replace(self, name: str, new: str = "") -> Advice:
+        return Advice(f"and its data is lost too, {name} needs a new volume")
+
+    def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
+        if node.name not in self.lost:
+            keep = "keep its claim, unless its data is lost and the others have a quorum"
+            return self.examine(node)._replace(instructions=(keep,))
+        delete = self._kubectl("delete", "pvc", f"data-{node.name}", "--wait=false")
+        return Step(f"{delete} && {self.start(node).command}", "", ("the new pod replaces its former member",))
+
+    def recover(self, directories: Iterable[str], on: str = "") -> Step:
+        save = self._kubectl("exec", "POD") + " -- raftctl snapshot save - --data-dir /data --entries all >POD.snap"
+        guide = self.section("THE MAJORITY IS LOST")
+        return Step(save, "", (f"keep all claims, and save each POD that has data; then see {guide}",))
+
+    def renew(self, names: Sequence[str], *by_hand: str) -> Step:
+        return super().renew(names, f"after the next command {_SECRETS}")
+
+    def send_files(self, names: Sequence[str], by_hand: Step) -> Step:
+        return self.send_gateway_files(by_hand)
+
+    def send_gateway_files(self, by_hand: Step) -> Step:
+        return Step(raftctl("tls status"), "", (_SECRETS, "the pods load them within about two minutes"))
+
+    def change_settings(self, node: Target, file: str = "", *, needs_restart: bool = False) -> Step:
+        return self._upgrade("change nodeToml")
+
+    def finish_upgrade(self) -> Step:
+        return Step(self._kubectl("rollout", "status", f"statefulset/{self.name}"))
+
+    def adapt(self, problem: Problem) -> Problem:
+        code, node = problem.code, Target(problem.subject, "")
+        if code.endswith(".rejected") and problem.command:
+            advice = "replace its volume" if node.name in self.lost else "see why"
+            return problem._replace(advice=advice, command=Advice(ShellCommand(self.rebuild(node, "").command)))
+        if code == "majority.lost":
+            return problem._replace(fact=f"{SAVE_FIRST}: see {self.section('THE MAJORITY IS LOST')}")
+        if code == FORMING:
+            return problem._replace(advice="check the pods", command=Advice(ShellCommand(self._kubectl("get", "pods"))))
+        if code == JOINING and problem.command == raftctl("member remove", node.name):
+            return problem._replace(advice="raise replicas with helm upgrade; or, if the node is no longer wanted")
+        if code.startswith("certificate."):
+            return problem._replace(advice="issue a new one on the machine that has the CA, then update its Secret")
+        if code in ("access.differs", "gateway.access-differs"):
+            return problem._replace(advice=_SECRETS, command="")
+        if code.startswith("quota."):
+            advice = "delete keys or revoke leases, or use helm upgrade to raise resources.limits.memory"
+            advice += " or limits.quota_bytes in nodeToml; see what fills the store"
+            return problem._replace(advice=advice, command=raftctl("kv usage"))
+        return problem
+
+
+def _in_pod(view: View | None) -> Kubernetes | None:
+    """Return the chart's remedies, or None if this is not its pod or -e has named another cluster."""
+    words = os.environ.get("RAFTCTL_HELM", "").split("/")
+    if len(words) != 3:
+        return None
+    namespace, release, name = words
+    if view is None:
+        return Kubernetes(namespace, release, name)
+    is_elsewhere = any(".svc." in m.address and f".{namespace}.svc." not in m.address for m in view.members)
+    if is_elsewhere or not any(m.name.rpartition("-")[0] == name for m in view.members):
+        return None
+    return Kubernetes(namespace, release, name, _lost_members(view))
+
+
+def _lost_members(view: View) -> frozenset[str]:
+    """Return the members that have lost data, if the others have a quorum and are surely the right cluster."""
+    is_disputed = bool(view.sides) or any(problem.code == REPLACED for problem in view.problems)
+    if is_disputed or view.leader is None or view.voters_up < view.quorum:
+        return frozenset()
+    # A waiting node already has an empty volume.
+    return frozenset(m.name for m in view.members if m.state in (REJECTED, MemberState.LOST_LOG) and not m.waiting)
+
+
 def find_remedies(
-    *data_dirs: str, is_embedded: bool, deployment: str = "", with_credentials: Iterable[str] = ()
+    *data_dirs: str,
+    is_embedded: bool,
+    deployment: str = "",
+    with_credentials: Iterable[str] = (),
+    view: View | None = None,
 ) -> Manual:
     """Return the remedies for a cluster that has these directories on this machine, or this deployed file.
 
@@ -322,6 +589,8 @@ def find_remedies(
     """
     if is_embedded:
         return Embedded()
+    if pods := _in_pod(view):
+        return pods
     if file := deployment or deployed_from(*data_dirs):
         holders = [holder_of(path) for path in data_dirs if tls_dir_of(path) != Path(path, data_files.TLS)]
         here = [name for _, name in filter(None, holders)]
@@ -345,7 +614,7 @@ def ask_remedies(ctx: CommandContext, view: View, problems: Iterable[Problem]) -
         with ctx.cluster() as cluster:
             reports, _, _ = ask_details(cluster, routes, cluster.deadline.capped(ROUND_S))
         names = nodes_with_credentials(view, reports)
-    return find_remedies(is_embedded=view.is_embedded, deployment=ctx.deployment, with_credentials=names)
+    return find_remedies(is_embedded=view.is_embedded, deployment=ctx.deployment, with_credentials=names, view=view)
 
 
 def _edit(path: str) -> str:

@@ -127,13 +127,15 @@ def find_unused_files(facts: Facts) -> Iterator[Finding]:
             text = f"{name} would not start again: {details.cluster_file_problem}"
             advice = "correct that file before the node stops, then check again"
             again = raftctl("doctor --data-dir", facts.data_dir(name))
-            yield Finding(Severity.WARNING, "settings.refused", name, text, again, on, (advice,))
+            step = facts.remedies.check_files(name, Step(again, on, (advice,)))
+            yield Finding(Severity.WARNING, "settings.refused", name, text).with_step(step)
         if name in told:
             continue
         if details.settings_problem:
             text = f"{name} would not start again: {details.settings_problem}"
             check = f"raftnode config check --config {quote(details.settings_file)}"
-            yield Finding(Severity.WARNING, "settings.refused", name, text, check, on)
+            step = facts.remedies.check_files(name, Step(check, on))
+            yield Finding(Severity.WARNING, "settings.refused", name, text).with_step(step)
             continue
         # A [raft] value that no other node has should be removed from the file, not applied.
         odd = [key for key in _odd_settings(details.waiting_settings, usual) if key.startswith("raft.")]

@@ -8,7 +8,7 @@ from raftctl.cluster.split import SPLIT, describe_side, split_advice, split_head
 from raftctl.cluster.view import HEALTHY, OTHER_CLUSTER
 from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, renew_before_joining
 from raftctl.diagnosis.members import ask_other_cluster
-from raftctl.diagnosis.remedies import Target
+from raftctl.diagnosis.remedies import Step, Target
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.wire.client import NodeStatus
@@ -25,7 +25,8 @@ def find_missing_votes(facts: Facts) -> Iterator[Finding]:
     if view.voters < 3:
         severity = Severity.NOTE if facts.is_on_one_machine else Severity.WARNING
         count = "1 voter tolerates" if view.voters == 1 else "2 voters tolerate"
-        yield Finding(severity, "voters.few", "", f"{count} no failure; 3 tolerate one", MANUAL)
+        step = facts.remedies.change_voters(Step(MANUAL))
+        yield Finding(severity, "voters.few", "", f"{count} no failure; 3 tolerate one").with_step(step)
     elif view.voters % 2 == 0 and view.voters_up == view.voters:
         last = next(m for m in reversed(view.members) if m.kind == "voter" and m.role != "leader")
         if facts.removed or _is_wanted(facts, last.name) or any(m.kind == "learner" for m in view.members):
@@ -33,7 +34,8 @@ def find_missing_votes(facts: Facts) -> Iterator[Finding]:
         text = (
             f"{view.voters} voters tolerate as many failures as {view.voters - 1}, and every write waits for one more"
         )
-        yield Finding(Severity.NOTE, "voters.even", "", text, raftctl("member demote", last.name, "--dry-run"))
+        step = facts.remedies.change_voters(Step(raftctl("member demote", last.name, "--dry-run")))
+        yield Finding(Severity.NOTE, "voters.even", "", text).with_step(step)
 
 
 def find_shared_machines(facts: Facts) -> Iterator[Finding]:
@@ -50,7 +52,7 @@ def find_shared_machines(facts: Facts) -> Iterator[Finding]:
         host = f"with the host names {', '.join(hosts)}" if len(hosts) > 1 else next(iter(hosts), "this one")
         severity = Severity.NOTE if len(places) == 1 else Severity.WARNING
         text = f"{', '.join(names)} are on the same machine ({host}): if it fails, the cluster stops"
-        yield Finding(severity, "voters.one-machine", "", text, MANUAL)
+        yield Finding(severity, "voters.one-machine", "", text).with_step(facts.remedies.spread_voters(Step(MANUAL)))
 
 
 def _is_wanted(facts: Facts, name: str) -> bool:

@@ -14,6 +14,11 @@ installation is missing, so the templates must work without it. */}}
 {{- $name }}
 {{- end }}
 
+{{/* With this, raftctl advises commands of kubectl and helm. */}}
+{{- define "raft.release" -}}
+{{ .Release.Namespace }}/{{ .Release.Name }}/{{ include "raft.name" . }}
+{{- end }}
+
 {{/* A pod's host is POD.DOMAIN. */}}
 {{- define "raft.domain" -}}
 {{ include "raft.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}

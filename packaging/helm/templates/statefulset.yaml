@@ -62,6 +62,7 @@ spec:
           env:
             - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
             # For `kubectl exec`.
+            - {name: RAFTCTL_HELM, value: {{ include "raft.release" . | quote }}}
             - {name: RAFTCTL_ENDPOINTS, value: "{{ $host }}:7001,{{ include "raft.endpoints" . }}"}
             {{- if .Values.tls.enabled }}
             - {name: RAFTCTL_CREDENTIALS, value: /tls/$(POD)}

@@ -1,0 +1,76 @@
+"""The advice of `doctor` and `status` with the environment of a rendered pod."""
+
+import re
+
+import pytest
+
+from raftctl.cluster.health import build_view
+from raftctl.diagnosis.diagnose import diagnose
+from raftctl.diagnosis.findings import Facts
+from raftctl.diagnosis.remedies import HELM_GUIDE, Step, Target, find_remedies
+from raftnode.wire.client import MemberState, MemberStatus
+from tests.helm.rendering import pod_of, render
+from tests.support.fake_node import make_status
+from tests.support.paths import ROOT
+
+UP = MemberState.UP
+
+
+@pytest.fixture(scope="module")
+def stateful_set() -> dict:
+    return render("fullnameOverride=locks", "gateway.enabled=true")["StatefulSet/locks"]
+
+
+@pytest.fixture(autouse=True)
+def in_pod(stateful_set: dict, monkeypatch) -> None:
+    variables = {it["name"]: it.get("value") for it in pod_of(stateful_set)["containers"][0]["env"]}
+    monkeypatch.setenv("RAFTCTL_HELM", variables["RAFTCTL_HELM"])
+
+
+def advice(second: MemberState, third: MemberState, namespace: str = "prod") -> str:
+    """Return all that is advised if the leader reports these states of the other pods."""
+    members = [
+        MemberStatus(i + 1, f"locks-{i}", f"locks-{i}.locks.{namespace}.svc.cluster.local:7001", "voter", state=state)
+        for i, state in enumerate((None, second, third))
+    ]
+    statuses = [
+        make_status(
+            m.id, members, node_name=m.name, role="follower" if m.state else "leader", leader_id=1, last_log_index=9
+        )
+        for m in members
+        if m.state != MemberState.DOWN
+    ]
+    view = build_view(statuses)
+    remedies = find_remedies(is_embedded=False, view=view)
+    view = view._replace(problems=tuple(map(remedies.adapt, view.problems)))
+    closed = [m.address for m in members if m.state == MemberState.DOWN]
+    findings = diagnose(Facts(0, view, setup=remedies, not_listening=closed))
+    return "\n".join([*view.reasons, *(line for finding in findings for line in finding.lines())])
+
+
+@pytest.mark.parametrize("second", [UP, MemberState.DOWN, MemberState.REJECTED])
+@pytest.mark.parametrize("third", MemberState)
+def test_a_claim_is_deleted_only_for_lost_data_and_with_a_quorum(second: MemberState, third: MemberState) -> None:
+    text = advice(second, third)
+    is_lost = second == UP and third in (MemberState.REJECTED, MemberState.LOST_LOG)
+    assert ("delete pvc data-locks-2" in text) == is_lost
+    assert not re.search("systemctl|raftnode (run|join)|member (replace|remove)|on the machine of|ping ", text), text
+    for anchor in re.findall(r"helm\.md#([a-z-]+)", text):
+        assert f"## {anchor.replace('-', ' ')}\n" in (ROOT / HELM_GUIDE).read_text().lower()
+
+
+def test_the_advised_names_are_those_of_the_chart(stateful_set: dict) -> None:
+    node, gateway = (it["name"] for it in pod_of(stateful_set)["containers"])
+    claim = stateful_set["spec"]["volumeClaimTemplates"][0]["metadata"]["name"]
+    crashed = advice(UP, MemberState.DOWN)
+    assert f"next: kubectl logs locks-2 -c {node} -n prod" in crashed
+    assert "kubectl delete pod locks-2 -n prod" in crashed
+    assert f"kubectl delete pvc {claim}-locks-2 --wait=false -n prod" in advice(UP, MemberState.REJECTED)
+    remedies, pod = find_remedies(is_embedded=False), Target("locks-2", "/data")
+    assert remedies.start_gateway(pod).command == f"kubectl logs locks-2 -c {gateway} -n prod"
+    assert remedies.change_settings(pod).command.endswith("helm upgrade db CHART -f values.yaml -n prod")
+    assert remedies.on_member(Step("a | b", pod.name)) == Step("kubectl exec locks-2 -n prod -- sh -c 'a | b'")
+
+
+def test_lost_data_in_another_namespace_deletes_no_claim_here() -> None:
+    assert "kubectl" not in advice(UP, MemberState.REJECTED, "staging")
