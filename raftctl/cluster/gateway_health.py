@@ -4,10 +4,11 @@ None of these makes a cluster degraded, because scripts wait for a healthy clust
 """
 
 import http.client
+import socket
 import ssl
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -17,7 +18,7 @@ from raftctl.cluster.view import DOWN, HEALTHY, Member, View
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import raftctl
 from raftnode.config.values import rfc3339
-from raftnode.wire.address import is_loopback
+from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.gateway import CLIENT_END_METRIC, HEALTHY_METRIC, LEVEL_METRIC, TLS_METRIC
 from raftnode.wire.kv import RANGE_LEVEL
 
@@ -40,6 +41,12 @@ class Gateway(NamedTuple):
     """Its clients whose access ends soon: "certificate" or "token", the name, and the end (RFC 3339)."""
     access: str | None = None
     """The SHA-256 of its access.toml, or "" if it has none. None if it did not answer, or serves without TLS."""
+    is_reached: bool = False
+    """Whether any program has answered at its URL."""
+
+    @property
+    def is_silent(self) -> bool:
+        return self.state in (DOWN, UNREACHABLE) and not self.is_reached
 
     @property
     def answers(self) -> bool:
@@ -65,10 +72,6 @@ def ask_gateways(view: View, authorities: str | None, within_s: float = ASK_S) -
         for node, url in sorted(urls.items())
         if node in members or former.get(url) == node
     }
-    for member in view.members:
-        if member.id in found and _runs_out_of_reach(member):
-            reason = "neither it nor its member's own address can be reached from here"
-            found[member.id] = found[member.id]._replace(state=UNKNOWN, reason=reason)
     is_local = all(_is_loopback(f"//{m.address}") for m in view.members)
 
     def ask(node: int) -> None:
@@ -77,18 +80,45 @@ def ask_gateways(view: View, authorities: str | None, within_s: float = ASK_S) -
         else:
             found[node] = _ask(found[node], authorities, view.leader.level if view.leader else 1)
 
-    # Daemon threads, because neither a name lookup nor a trickling answer may delay the command's end.
-    threads = [threading.Thread(target=ask, args=(node,), daemon=True) for node in found]
+    def dial(node: int) -> None:
+        if _accepts_connections(members[node].address):
+            hidden.discard(node)
+
     until = time.monotonic() + within_s
-    for thread in threads:
-        thread.start()
-    for thread in threads:
+    hidden = {m.id for m in view.members if m.id in found and _runs_out_of_reach(m)}
+    # An endpoint may be only another name for a member, whose own address was then not awaited.
+    dials = {node: _start(dial, node) for node in sorted(hidden) if members[node].answered_at}
+    for thread in [_start(ask, node) for node in found]:
         thread.join(max(0.0, until - time.monotonic()))
-    return [gateway for gateway in found.values() if gateway.member or gateway.answers]
+    gateways = []
+    for node, gateway in found.items():
+        if gateway.is_silent and node in dials:
+            dials[node].join(max(0.0, until - time.monotonic()))
+        if gateway.is_silent and node in hidden:
+            reason = "neither it nor its member's own address can be reached from here"
+            gateways.append(gateway._replace(state=UNKNOWN, reason=reason))
+        elif gateway.member or gateway.answers:
+            gateways.append(gateway)
+    return gateways
+
+
+def _start(task: Callable[[int], None], node: int) -> threading.Thread:
+    # A daemon thread, because neither a name lookup nor a trickling answer may delay the command's end.
+    thread = threading.Thread(target=task, args=(node,), daemon=True)
+    thread.start()
+    return thread
+
+
+def _accepts_connections(address: str) -> bool:
+    try:
+        socket.create_connection(parse_address(address), ASK_S).close()
+    except (OSError, ValueError):
+        return False
+    return True
 
 
 def _runs_out_of_reach(member: Member) -> bool:
-    """Return whether a member runs, but its own address fails from here. Then its gateway's silence proves nothing."""
+    """Return whether a member runs, but has not answered at its own address. Its gateway may be as hard to reach."""
     if member.status is not None:
         return bool(member.answered_at)
     return member.is_unforwarded or (member.up and (member.is_unreached or member.is_closed))
@@ -102,7 +132,6 @@ def _is_loopback(url: str) -> bool:
 
 
 def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
-    """Return the gateway with its answer. An unknown gateway stays unknown if the connection fails."""
     if authorities is None and gateway.url.startswith("https://"):
         return gateway._replace(state=UNKNOWN, reason="it uses TLS, and this command has no credentials")
     try:
@@ -110,14 +139,13 @@ def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
         ends = (sample for sample in samples if sample.name == CLIENT_END_METRIC)
         ending = tuple((end.labels["kind"], end.labels["client"], rfc3339(end.value)) for end in ends)
         access = next((sample.labels["access"] for sample in samples if sample.name == TLS_METRIC), None)
+    except ConnectionRefusedError:
+        return gateway._replace(state=DOWN, reason="nothing listens there, or a firewall rejects the connection")
     except (ssl.SSLError, ValueError, LookupError, OverflowError, http.client.HTTPException) as error:
-        return gateway._replace(state=UNREACHABLE, reason=str(error)[:200])
+        return gateway._replace(reason=str(error)[:200], is_reached=True)
     except OSError as error:
-        if gateway.state == UNKNOWN:
-            return gateway
-        if isinstance(error, ConnectionRefusedError):
-            return gateway._replace(state=DOWN, reason="nothing listens there, or a firewall rejects the connection")
         return gateway._replace(reason=str(error)[:200])
+    gateway = gateway._replace(is_reached=True)
     healthy = next((sample.value for sample in samples if sample.name == HEALTHY_METRIC), None)
     if healthy is None:
         return gateway._replace(state=DOWN, reason="another program answers there")

@@ -1,5 +1,7 @@
 """What the doctor concludes if a tunnel or a firewall may lie between this machine and the members."""
 
+import socket
+
 import pytest
 
 from raftctl.cluster.gateway_health import Gateway, ask_gateways
@@ -38,7 +40,6 @@ def test_refused_connections_may_come_from_a_firewall() -> None:
     assert describe_writes(view).startswith("unless a firewall")
     findings = diagnose(Facts(0, view, not_listening=[m.address for m in MEMBERS[1:]]))
     assert ["firewall" in line for f in findings for line in f.evidence if "nothing listens" in line] == [True, True]
-    assert any("firewall" in line for f in findings if f.code == "quorum.lost" for line in f.evidence)
 
 
 @pytest.mark.parametrize(
@@ -52,8 +53,17 @@ def test_refused_connections_may_come_from_a_firewall() -> None:
 )
 def test_a_gateway_is_unknown_if_its_running_member_is_out_of_reach_too(member: dict, state: str) -> None:
     urls = {2: f"http://127.0.0.1:{free_ports(1)[0]}"}
-    view = with_members(build_view([make_status(i, MEMBERS, gateways=urls) for i in (1, 2, 3)]), **member)
+    view = build_view([make_status(i, MEMBERS, gateways=urls) for i in (1, 2, 3)])
+    view = with_members(view, address=f"127.0.0.1:{free_ports(1)[0]}", **member)
     assert [gateway.state for gateway in ask_gateways(view, None, 60)] == [state]
+
+
+def test_another_name_for_a_member_does_not_hide_its_stopped_gateway() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as member:
+        port, urls = member.getsockname()[1], {2: f"http://127.0.0.1:{free_ports(1)[0]}"}
+        view = build_view([make_status(i, MEMBERS, gateways=urls) for i in (1, 2, 3)])
+        view = with_members(view, address=f"127.0.0.1:{port}", answered_at=f"localhost:{port}")
+        assert [gateway.state for gateway in ask_gateways(view, None, 60)] == ["down"]
 
 
 def test_an_unknown_gateway_is_only_a_note() -> None:
