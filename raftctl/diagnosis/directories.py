@@ -12,7 +12,6 @@ from raftctl.cluster.waiting import WAITING
 from raftctl.diagnosis.damage import CHECK_DISK
 from raftctl.diagnosis.findings import (
     AT_AUTHORITY,
-    MANUAL_PAGE,
     Finding,
     Severity,
     about_revocation,
@@ -23,7 +22,7 @@ from raftctl.diagnosis.findings import (
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.diagnosis.local_node import RunningNode, address_taken, diagnose_running
 from raftctl.diagnosis.node_directory import REVOKED, NodeDirectory, NodeProcess
-from raftctl.diagnosis.remedies import Embedded, Manual, Step, Target, find_remedies
+from raftctl.diagnosis.remedies import MANUAL_PAGE, Embedded, Manual, Step, Target, find_remedies
 from raftctl.local.processes import locked_by
 from raftctl.output.text import format_bytes
 from raftctl.recovery.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of

@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 UNKNOWN_TIME: Final = "1970-01-01T00:00:00.000Z"
 """The time of an event of unknown age. It counts as long ago."""
 
-MANUAL_PAGE: Final = "raft-operations(7)"
 MANUAL: Final = "man raft-operations"
 """The next step for findings that one command cannot solve."""
 

@@ -30,7 +30,6 @@ from raftctl.diagnosis import nodes, settings
 from raftctl.diagnosis.damage import find_damaged_files
 from raftctl.diagnosis.findings import (
     AT_AUTHORITY,
-    MANUAL_PAGE,
     Facts,
     Finding,
     Severity,
@@ -39,7 +38,7 @@ from raftctl.diagnosis.findings import (
 )
 from raftctl.diagnosis.members import member_findings
 from raftctl.diagnosis.node_directory import NodeDirectory, NodeProcess, read_settings
-from raftctl.diagnosis.remedies import Manual, Step, Target, find_remedies
+from raftctl.diagnosis.remedies import MANUAL_PAGE, Manual, Step, Target, find_remedies
 from raftctl.diagnosis.votes import two_clusters
 from raftctl.local.cluster_files import is_of_this_machine, is_surely_here
 from raftctl.local.credentials import load_credentials

@@ -24,8 +24,8 @@ from raftctl.cluster.problems import (
 )
 from raftctl.cluster.view import CUT_OFF, DOWN, FOREIGN, FULL, Member
 from raftctl.cluster.waiting import JOINING, forming_problems, outsider_problems
-from raftctl.diagnosis.findings import MANUAL_PAGE, Facts, Finding, Severity, by_urgency, find_large_files
-from raftctl.diagnosis.remedies import Step
+from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, find_large_files
+from raftctl.diagnosis.remedies import MANUAL_PAGE, Step
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise, advise_shell, raftctl
 from raftnode.cli_common.text import quote
@@ -148,8 +148,6 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
         missing = [m for m in view.members if m.kind == "voter" and not m.up]
         if missing and cut_off is None:
             evidence.insert(0, "; ".join(_known_state(facts, m) or f"{m.name} is {m.condition}" for m in missing))
-        if sum(m.is_closed and m.name not in facts.processes for m in missing) >= view.quorum:
-            evidence.append("if a firewall rejects the connections to these voters, they may still take writes")
         if any(p.code == "majority.lost" for p in view.problems):
             evidence.append(f"{SAVE_FIRST}: see {facts.recovery_section('THE MAJORITY IS LOST')}")
             evidence += facts.remedies.recover_after_saving()
@@ -164,7 +162,7 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
 
 def find_awaited_voters(facts: Facts) -> Iterator[Finding]:
     """A new cluster that accepts no writes, because some of its voters have not joined."""
-    for problem in forming_problems(facts.view.leader):
+    for problem in map(facts.remedies.adapt, forming_problems(facts.view.leader)):
         finding = Finding(Severity.CRITICAL, problem.code, "", problem.text)
         yield finding.with_step(_WAIT_FOR_HEALTH)
 
@@ -173,7 +171,8 @@ def find_waiting_nodes(facts: Facts) -> Iterator[Finding]:
     """Endpoints whose nodes have no data, and have not joined the cluster."""
     for address, problem in zip(facts.view.waiting, outsider_problems(facts.view.waiting), strict=True):
         again = raftctl("status -e", address)
-        yield Finding(Severity.WARNING, problem.code, problem.subject, problem.fact, again, evidence=(problem.advice,))
+        evidence = (facts.remedies.adapt(problem).remedy,)
+        yield Finding(Severity.WARNING, problem.code, problem.subject, problem.fact, again, evidence=evidence)
 
 
 def _copy_finding(facts: Facts, problem: Problem) -> Finding:

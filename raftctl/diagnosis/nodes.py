@@ -5,8 +5,8 @@ from typing import Final
 
 from raftctl.cluster.quota import EXCEEDED, quota_problems
 from raftctl.cluster.view import FULL
-from raftctl.diagnosis.findings import MANUAL, MANUAL_PAGE, Facts, Finding, Severity, find_large_files, usual_clock
-from raftctl.diagnosis.remedies import Step
+from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, find_large_files, usual_clock
+from raftctl.diagnosis.remedies import MANUAL_PAGE, Step
 from raftctl.output.text import format_bytes, human_duration, shown_time
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.config.disk_space import is_low

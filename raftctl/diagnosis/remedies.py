@@ -36,6 +36,7 @@ from raftnode.config.deployed import deployed_from
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.wire.tolerance import MemberState
 
+MANUAL_PAGE: Final = "raft-operations(7)"
 LOST_DIRECTORY: Final = "A LOST DIRECTORY in raftnode-embedded(7)"
 HELM_GUIDE: Final = "docs/how-to/helm.md"
 
@@ -104,7 +105,7 @@ class Manual:
 
     def section(self, heading: str) -> str:
         """Return where a procedure of the manual is described for this setup."""
-        return f"{heading} in raft-operations(7)"
+        return f"{heading} in {MANUAL_PAGE}"
 
     def bring_back(self, node: Target, by_hand: Iterable[str]) -> list[str]:
         """Return the advice for a member that is down for an unknown reason."""
@@ -400,6 +401,8 @@ class Kubernetes(Manual):
     """The name of the StatefulSet."""
     lost: frozenset[str] = frozenset()
     """The members whose claims may be deleted: their data is lost, and the others have a quorum."""
+    waiting: frozenset[str] = frozenset()
+    """The nodes without data that know no fault to correct. Their own advice is for machines."""
 
     def _kubectl(self, *words: str) -> str:
         return " ".join(map(quote, ("kubectl", *words, "-n", self.namespace)))
@@ -533,6 +536,9 @@ class Kubernetes(Manual):
 
     def adapt(self, problem: Problem) -> Problem:
         code, node = problem.code, Target(problem.subject, "")
+        if node.name in self.waiting and code.endswith((".down", ".rejected", ".waiting")):
+            advice = "it joins when the others have a quorum, so keep their claims, and check their pods"
+            return problem._replace(advice=advice, command=Advice(ShellCommand(self._kubectl("get", "pods"))))
         if code.endswith(".rejected") and problem.command:
             advice = "replace its volume" if node.name in self.lost else "see why"
             return problem._replace(advice=advice, command=Advice(ShellCommand(self.rebuild(node, "").command)))
@@ -564,7 +570,9 @@ def _in_pod(view: View | None) -> Kubernetes | None:
     is_elsewhere = any(".svc." in m.address and f".{namespace}.svc." not in m.address for m in view.members)
     if is_elsewhere or not any(m.name.rpartition("-")[0] == name for m in view.members):
         return None
-    return Kubernetes(namespace, release, name, _lost_members(view))
+    without_data = [*view.waiting.values(), *(m.waiting for m in view.members if m.waiting)]
+    waiting = frozenset(node.node_name for node in without_data if not node.is_cause_known)
+    return Kubernetes(namespace, release, name, _lost_members(view), waiting)
 
 
 def _lost_members(view: View) -> frozenset[str]:

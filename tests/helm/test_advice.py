@@ -5,9 +5,10 @@ import re
 import pytest
 
 from raftctl.cluster.health import build_view
+from raftctl.cluster.problems import Problem
 from raftctl.diagnosis.diagnose import diagnose
 from raftctl.diagnosis.findings import Facts
-from raftctl.diagnosis.remedies import HELM_GUIDE, Step, Target, find_remedies
+from raftctl.diagnosis.remedies import HELM_GUIDE, Kubernetes, Step, Target, find_remedies
 from raftnode.wire.client import MemberState, MemberStatus
 from tests.helm.rendering import pod_of, render
 from tests.support.fake_node import make_status
@@ -74,3 +75,9 @@ def test_the_advised_names_are_those_of_the_chart(stateful_set: dict) -> None:
 
 def test_lost_data_in_another_namespace_deletes_no_claim_here() -> None:
     assert "kubectl" not in advice(UP, MemberState.REJECTED, "staging")
+
+
+def test_a_waiting_pod_does_not_pass_on_its_advice_for_machines() -> None:
+    problem = Problem("voter.down", "locks-2", "it is waiting without data", "mount its volume")
+    remedies = Kubernetes("prod", "db", "locks", waiting=frozenset({"locks-2"}))
+    assert remedies.adapt(problem).text.endswith("check their pods: kubectl get pods -n prod")

@@ -105,14 +105,23 @@ def test_the_values_of_the_first_chart_render_the_defaults(tmp_path: Path) -> No
     ]
 
 
+def advising(release: str, objects: dict[str, dict]) -> dict[str, dict]:
+    """Return the objects with another release in RAFTCTL_HELM, because `helm upgrade` needs its real name."""
+    for it in objects.values():
+        if it["kind"] == "StatefulSet":
+            (variable,) = [each for each in pod_of(it)["containers"][0]["env"] if each["name"] == "RAFTCTL_HELM"]
+            variable["value"] = f"prod/{release}/{it['metadata']['name']}"
+    return objects
+
+
 def test_an_override_replaces_the_name_of_the_release_everywhere() -> None:
-    assert render(*EVERYTHING, "fullnameOverride=db", release="x" * 53) == render(*EVERYTHING)
+    assert render(*EVERYTHING, "fullnameOverride=db", release="x" * 53) == advising("x" * 53, render(*EVERYTHING))
 
 
 def test_two_subcharts_share_no_name_and_no_selector_and_a_third_is_off(tmp_path: Path) -> None:
     off = {"enabled": False, "podMonitor": {"enabled": True}, "extraObjects": ["kind: Secret"], "restore": "a.snap"}
     chart = parent_chart(tmp_path, a={"fullnameOverride": "locks"}, b={"fullnameOverride": "flags"}, c=off)
-    assert render(chart=chart) == render(release="locks") | render(release="flags")
+    assert render(chart=chart) == advising("db", render(release="locks") | render(release="flags"))
 
 
 def test_the_longest_name_fits_into_a_label_and_a_longer_one_is_refused() -> None:

@@ -143,13 +143,12 @@ def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emi
     emit(report)
     if ctx.output.format in ("table", "wide"):
         statuses = [member.status for member in view.members if member.status is not None]
-        warnings = [*access_problems(view, gateways, present_access(ctx.authority)), *quota_problems(view)]
+        warnings = access_problems(view, gateways, present_access(ctx.authority))
+        warnings += [*outsider_problems(view.waiting), *quota_problems(view)]
         if view.reasons or warnings:
             _explain(ctx, view, warnings)
         if view.sides and view.health == HEALTHY:
             note("warning: " + split_problem(view.sides).text)
-        for problem in outsider_problems(view.waiting):
-            ctx.note("warning: " + problem.text)
         if warning := inherited_problem(statuses):
             note(f"warning: {warning}")
         for problem in client_problems(statuses, ctx.now, (end for each in gateways for end in each.ending)):
