@@ -20,11 +20,10 @@ The first row that applies decides. A member is up if it can acknowledge an entr
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from raftctl.cluster.problems import cannot_reach, followed_leader, replaced_data, replaced_problems
+from raftctl.cluster.problems import cannot_reach, followed_leader, is_dial_answered, replaced_data, replaced_problems
 from raftctl.cluster.view import DOWN, FOREIGN, FULL, HEALTHY, ISOLATED, REJECTED, STARTING, Member
 from raftnode.client.connections.membership import find_leader
 from raftnode.wire.client import MemberStatus, NodeStatus
-from raftnode.wire.codes import is_dial_answered
 from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import LAGGING_ENTRIES, MemberState
 

@@ -1,5 +1,7 @@
 """Finds problems in nodes' statuses: failed connections, an unreachable leader, copied, replaced or damaged data."""
 
+import errno
+import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
@@ -97,6 +99,13 @@ def cannot_reach(status: NodeStatus, member: int) -> bool:
     if listed is None or status.role != "leader" or listed.state == MemberState.REJECTED:
         return False
     return not has_reached(status, member)
+
+
+def is_dial_answered(status: NodeStatus, member: int) -> bool:
+    """Return whether a node's attempt to connect to `member` was refused: by a node, a machine or a firewall."""
+    # There is no code for the last two. The reason is then the operating system's text.
+    is_closed = status.cannot_dial.get(member, "").lower() == os.strerror(errno.ECONNREFUSED).lower()
+    return is_closed or bool(dial_refusal(status, member))
 
 
 def is_out_of_reach(member: int, statuses: Iterable[NodeStatus]) -> bool:

@@ -10,8 +10,6 @@
 Earlier nodes send the texts only. Each function then has `legacy.py` read the text.
 """
 
-import errno
-import os
 from enum import StrEnum
 from typing import Final
 
@@ -127,10 +125,3 @@ def dial_refusal(status: NodeStatus, member: int) -> str:
     """
     code = status.cannot_dial_codes.get(member, legacy.dial_code(status.cannot_dial.get(member, "")))
     return code if code in _REFUSED_DIALS else ""
-
-
-def is_dial_answered(status: NodeStatus, member: int) -> bool:
-    """Return whether a node's attempt to connect to `member` was refused: by a node, a machine or a firewall."""
-    # There is no code for the last two. The reason is then the operating system's text.
-    is_closed = status.cannot_dial.get(member, "").lower() == os.strerror(errno.ECONNREFUSED).lower()
-    return is_closed or bool(dial_refusal(status, member))

@@ -66,7 +66,7 @@ def status(
     - healthy: It is up to date.
     - lagging: It is more than 1000 entries behind.
     - electing: It is looking for a leader.
-    - unreachable: It answers the other members, but not this command.
+    - unreachable: It does not answer this command, but may be running.
 
     For a member that is `healthy` in JSON, the table may show drained, joining, no-leader, snapshot-failed or damaged.
     Do not restart a damaged member until it has healed its files. A joining member runs the boot line, and has not had
