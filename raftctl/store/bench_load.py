@@ -18,11 +18,13 @@ from raftctl.output.progress import ProgressReporter
 from raftctl.store.bench_figures import Figures, merge
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, Unreachable
+from raftnode.client.backoff import Backoff
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.deadline import Deadline
-from raftnode.client.errors import ClientError, NotAllowed, failed_error
+from raftnode.client.dispatch.redial import is_miss
+from raftnode.client.errors import ClientError, ConnectionFailed, NotAllowed, failed_error
 from raftnode.wire.client import Answer, Consistency, ErrorCode, Failed, OpenSession, Read, Request, Write
 from raftnode.wire.counted import counted
 from raftnode.wire.kv import Delete, Get, Put, encode
@@ -92,6 +94,8 @@ class Nodes:
         self._leader = self._addresses[0]
         self._routes: dict[str, str] = {each.listed: each for each in addresses if isinstance(each, MemberAddress)}
         """Where to ask each member, by the address that a redirect names."""
+        self.indirect = {str(route) for listed, route in self._routes.items() if route != listed}
+        """The addresses of forwarded ports and balancers."""
 
     def choose(self, turn: int) -> Connection:
         """Return a new connection, not started yet. `turn` is its number, plus the number of nodes that it has left."""
@@ -101,7 +105,10 @@ class Nodes:
 
     def leave(self, address: str, leader: str = "") -> None:
         """Remember that a node does not lead, and which leader it named."""
-        if leader:
+        if len(self._addresses) == 1 and address in self.indirect:
+            # Only this address is known to work. A balancer there also leads to the next leader.
+            self._leader = address
+        elif leader:
             self._leader = self._routes.get(leader, leader)
         elif address == self._leader:
             at = self._addresses.index(address) if address in self._addresses else -1
@@ -144,8 +151,18 @@ class Lane:
         self._turn += 1
         if self.connection is not None:
             self._nodes.leave(self.connection.address, leader)
+        self.close()
+
+    def close(self) -> None:
+        """Close the connection, if there is one."""
+        if self.connection is not None:
             self.connection.close()
             self.connection = None
+
+    @property
+    def may_be_balanced(self) -> bool:
+        """Whether the connection's address may be a balancer's."""
+        return self.connection is not None and self.connection.address in self._nodes.indirect
 
     @property
     def has_more(self) -> bool:
@@ -238,8 +255,7 @@ class Driver:
     def close(self) -> None:
         """Close every connection."""
         for lane in self._lanes:
-            if lane.connection is not None:
-                lane.connection.close()
+            lane.close()
         self._poll.close()
 
     def open(self) -> None:
@@ -247,12 +263,23 @@ class Driver:
         for lane in self._lanes:
             lane.connect()
             self._watch(lane)
-        deadline = Deadline(IDLE_S)
+        deadline, backoff = Deadline(IDLE_S), Backoff()
         while waiting := [lane for lane in self._lanes if not lane.is_open]:
             if deadline.passed and waiting[0].connection is not None:
                 raise waiting[0].connection.silence(deadline)
             for lane in self._ready() | {lane for lane in waiting if lane.is_due}:
-                lane.advance(False)
+                try:
+                    lane.advance(False)
+                except ConnectionFailed as failure:
+                    if not is_miss(failure) or not lane.may_be_balanced or deadline.passed:
+                        raise
+                    lane.close()
+                self._watch(lane)
+            missed = [lane for lane in waiting if lane.connection is None]
+            if missed:
+                deadline.pause(backoff.next_delay())
+            for lane in missed:
+                lane.connect()
                 self._watch(lane)
 
     def run(self, seconds: float, report: Callable[[float], None]) -> float:

@@ -27,6 +27,7 @@ class ClientStats:
         self.connections = 0
         self.leader_changes = 0
         self._log: Callable[..., None] = lambda *_: None
+        self._leader_id = 0
         self._leader = ""
         self._quiet_until = 0.0
         self._connected_at: dict[str, float] = {}
@@ -43,7 +44,7 @@ class ClientStats:
     @property
     def leader(self) -> str:
         """The address of the leader that answered last, or "" if no leader has answered."""
-        return self._leader
+        return str(self._leader)
 
     def __enter__(self) -> None:
         """Count a call that begins."""
@@ -65,13 +66,13 @@ class ClientStats:
             self._connected_at[address] = now
             self._log("connected to node %d at %s", node_id, address)
 
-    def answered(self, leader: str) -> None:
-        """Count and log a new leader."""
-        if leader != self._leader:
+    def answered(self, leader: str, node_id: int = 0) -> None:
+        """Count and log a new leader. Behind a balancer, only its `node_id` changes."""
+        if leader != self._leader or node_id != self._leader_id:
             if self._leader:
                 self.leader_changes += 1
                 self._log("the leader is now %s, after %s", leader, self._leader)
-            self._leader = leader
+            self._leader, self._leader_id = leader, node_id
 
     def repeats(self, reason: str) -> None:
         """Count and log a repeated request."""

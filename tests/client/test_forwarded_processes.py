@@ -1,16 +1,17 @@
-"""Every call of both clients works through forwarded ports, with and without TLS, also after a change of leader."""
+"""Every call of both clients works through forwarded ports or a balancer, also with TLS and a change of leader."""
 
 import asyncio
 import contextlib
 import inspect
 from collections.abc import AsyncIterator, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
 
 from raftnode.client import AsyncClient, Client, NoLeader, Put
 from raftnode.wire.client import GetStatus, TransferLeadership
-from tests.support.forwarded import ForwardedCluster, forwarded_cluster
+from tests.support.forwarded import POLICIES, ForwardedCluster, forwarded_cluster
 from tests.support.processes import READY_SECONDS
 
 KINDS = [Client, AsyncClient]
@@ -158,11 +159,46 @@ def test_a_call_works_before_and_after_a_change_of_leader(cluster: ForwardedClus
     asyncio.run(story())
 
 
+@pytest.mark.parametrize("policy", POLICIES)
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_watch_and_a_lock_outlast_their_leader(cluster: ForwardedCluster, kind: type) -> None:
+def test_the_calls_work_through_a_balancer_while_the_leader_changes(
+    cluster: ForwardedCluster, kind: type, policy: str
+) -> None:
+    async def story() -> None:
+        async with connect(kind, cluster, cluster.balancer(policy)) as client:
+            for name in public(Calls):
+                await result(client.delete_prefix("k/"))
+                await result(client.put("k/a", "1"))
+                cluster.wait_caught_up()
+                if name in ("get", "incr", "lock", "members", "watch"):
+                    change_leader(cluster)
+                if name == "status":
+                    assert [status.role for status in await result(client.status())] == ["leader"]
+                else:
+                    await getattr(Calls(client), name)()
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize("policy", POLICIES)
+def test_each_thread_finds_the_leader_through_a_balancer(cluster: ForwardedCluster, policy: str) -> None:
+    client = Client(cluster.balancer(policy), credentials=cluster.credentials, timeout=READY_SECONDS)
+    with client, ThreadPoolExecutor(8) as threads:
+        counts = list(threads.map(client.incr, 40 * [policy]))
+        change_leader(cluster)
+        counts += threads.map(client.incr, 40 * [policy])
+        assert sorted(counts) == list(range(1, 81))
+        assert client.counters["leader_changes"] >= 1
+
+
+@pytest.mark.parametrize("route", ["ports", *POLICIES])
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_watch_and_a_lock_outlast_their_leader(cluster: ForwardedCluster, kind: type, route: str) -> None:
     """The first endpoint is the leader, which hands over and stops."""
     leader = cluster.wait_leader()
     endpoints = cluster.ports(leader, *(name for name in cluster.names if name != leader))
+    if route in POLICIES:
+        endpoints = cluster.balancer(route)
 
     async def story() -> None:
         async with (

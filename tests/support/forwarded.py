@@ -1,7 +1,7 @@
 """Real nodes that the test reaches only through forwarded ports, as in containers or through ssh tunnels.
 
     test, raftctl  ->  forwarded port  ->  member address  <-  the other members
-    test, raftctl  ->  balancer        ->  each member address in turn
+    test, raftctl  ->  balancer        ->  a member address, by one of the POLICIES
 
 This process cannot connect to a member address, because `refusing()` replaces the `connect` of its sockets. All
 addresses are on loopback, so no name is looked up.
@@ -12,6 +12,7 @@ import contextlib
 import errno
 import itertools
 import os
+import random
 import socket
 import threading
 from collections.abc import Callable, Coroutine, Iterator, Sequence
@@ -28,6 +29,8 @@ from raftnode.testing.proxy import Proxy
 from raftnode.wire.client import GetStatus, NodeStatus
 from tests.support.certificates import authority
 from tests.support.processes import PATIENT, READY_SECONDS, ProcessCluster, Settings
+
+POLICIES = ("round robin", "random", "leader")
 
 _is_forwarder = ContextVar("is_forwarder", default=False)
 
@@ -74,6 +77,21 @@ class Forwarder(Proxy):
         self._target_port = next(self._ports)
 
 
+class Balancer(Forwarder):
+    """Forwards each connection to the target that `choose` returns, or closes it for "". Open connections stay."""
+
+    def __init__(self, choose: Callable[[], str]) -> None:
+        super().__init__([])
+        self._choose = choose
+
+    async def admit(self, dialer: int) -> None:
+        target = await asyncio.to_thread(self._choose)
+        if not target:
+            raise ConnectionRefusedError
+        self.lead_to([target])
+        await super().admit(dialer)
+
+
 class ForwardedCluster(ProcessCluster):
     """Nodes with forwarded ports. `addresses` and `endpoints` are the member addresses, which only the nodes reach."""
 
@@ -103,7 +121,23 @@ class ForwardedCluster(ProcessCluster):
 
     def forward(self, *names: str) -> Forwarder:
         """Open another port. With several names, it is a round-robin balancer."""
-        forwarder = Forwarder([self.addresses[name] for name in names])
+        return self._open(Forwarder([self.addresses[name] for name in names]))
+
+    def balancer(self, policy: str) -> str:
+        """Open a balancer for all nodes, and return its address. The policy "leader" acts like a check of /leader."""
+        if policy == "round robin":
+            return self.forward(*self.names).address
+        if policy == "leader":
+            return self._open(Balancer(self._leader_address)).address
+        # Drawing without replacement bounds a run of bad luck.
+        rng, targets = random.Random(0), 2 * list(self.addresses.values())
+        draws = itertools.cycle([target for _ in range(100) for target in rng.sample(targets, len(targets))])
+        return self._open(Balancer(draws.__next__)).address
+
+    def _leader_address(self) -> str:
+        return next((status.address for status in self.statuses().values() if status.role == "leader"), "")
+
+    def _open(self, forwarder: Forwarder) -> Forwarder:
         self._do(forwarder.start())
         self._forwarders.append(forwarder)
         return forwarder
@@ -156,6 +190,7 @@ class ForwardedCluster(ProcessCluster):
         self.kill()
         for forwarder in self._forwarders:
             self._do(forwarder.stop())
+        self._do(self._loop.shutdown_default_executor())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()

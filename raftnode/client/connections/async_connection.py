@@ -52,7 +52,7 @@ async def connect(address: str, guard: ClusterGuard, deadline: Deadline) -> Asyn
                         raise
     except OSError as error:
         reason, refused = os_reason(error)
-        raise ConnectionFailed(address, reason, refused=refused) from error
+        raise ConnectionFailed(address, reason, refused=refused, unreached=not refused) from error
 
 
 async def _greet(connected: socket.socket, address: str, guard: ClusterGuard, deadline: Deadline) -> AsyncConnection:
@@ -84,6 +84,7 @@ class AsyncConnection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self.welcomed: asyncio.Future[None] = self._loop.create_future()
         self.has_ended = False
+        self._is_retired = False
         self._protocol = ClientProtocol(guard, address)
         self._socket = connected
         self._transport: asyncio.Transport | None = None
@@ -102,6 +103,12 @@ class AsyncConnection(asyncio.Protocol):
     @property
     def is_welcomed(self) -> bool:
         return self._protocol.welcome is not None
+
+    @property
+    def node_id(self) -> int:
+        """The id in the node's Welcome."""
+        assert self._protocol.welcome is not None, "connect() waits for the Welcome"
+        return self._protocol.welcome.node_id
 
     @property
     def forgotten(self) -> int:
@@ -153,6 +160,14 @@ class AsyncConnection(asyncio.Protocol):
                 self._detector.polls.discard(poll)
             self._waiting.pop(number, None)
             self._protocol.forget(number)
+            if self._is_retired and not self._waiting:
+                self.close()
+
+    def retire(self) -> None:
+        """Close the connection as soon as no call waits for an answer on it."""
+        self._is_retired = True
+        if not self._waiting:
+            self.close()
 
     def _on_late(self, late: Mapping[asyncio.Future[Any], Deadline]) -> None:
         """Give late calls the outcome that has arrived for them, or more time if the node has shown signs of life."""

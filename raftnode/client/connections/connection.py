@@ -52,6 +52,12 @@ class Connection:
         """Whether the node has sent its Welcome."""
         return self._protocol.welcome is not None
 
+    @property
+    def node_id(self) -> int | None:
+        """The id in the node's Welcome, or None before it."""
+        welcome = self._protocol.welcome
+        return None if welcome is None else welcome.node_id
+
     def serves(self, address: str) -> bool:
         """Return whether the Welcome came from the node that `address` expects. A plain address accepts any node."""
         welcome = self._protocol.welcome
@@ -323,6 +329,19 @@ class ConnectionPool:
         idle.append((connection, time.monotonic()))
         if self.is_closed:
             self.close()
+
+    def retire(self, address: str, node_id: int | None) -> None:
+        """Close the idle connections to an address. With `node_id`, keep those that lead to other nodes."""
+        idle = self._idle.get(address, [])
+        for entry in idle.copy():
+            connection, _ = entry
+            if node_id in (None, connection.node_id):
+                try:
+                    idle.remove(entry)
+                except ValueError:
+                    # Another thread took it.
+                    continue
+                connection.close()
 
     def close(self) -> None:
         """Close all connections. A connection that is returned later is closed as well."""

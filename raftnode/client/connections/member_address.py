@@ -5,6 +5,10 @@ from typing import Self
 from raftnode.client.errors import ConnectionFailed
 
 
+class OtherNode(ConnectionFailed):
+    """A connection for one member has reached another node of its cluster. No request was sent."""
+
+
 class MemberAddress(str):
     """An address to dial, whose connections admit only the member `node_id`. With TLS, they also check its `name`.
 
@@ -21,12 +25,15 @@ class MemberAddress(str):
         self.node_id, self.name, self.listed = node_id, name, listed
         return self
 
-    def other_node(self, found: str) -> ConnectionFailed:
+    def __reduce__(self) -> tuple[type[Self], tuple[str, int, str, str]]:
+        return type(self), (str(self), self.node_id, self.name, self.listed)
+
+    def other_node(self, found: str) -> OtherNode:
         """Return the failure of a connection that has reached the node `found`."""
         reason = f"{found} answers there, not {self.name} (id {self.node_id})"
         if self != self.listed:
             reason += f"; to reach {self.name}, {forwarding_advice(self.listed)}"
-        return ConnectionFailed(str(self), reason)
+        return OtherNode(str(self), reason)
 
 
 def is_expected(address: str, node_id: int) -> bool:

@@ -21,6 +21,7 @@ from raftnode.client.connections.async_connection import AsyncConnection, connec
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.member_address import MemberAddress, is_expected
 from raftnode.client.deadline import TIMEOUT_S, Deadline
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.dispatch.network import Scope
@@ -60,7 +61,7 @@ class AsyncioNetwork:
         scope = self.scope()
         if poll is not None or request.wait_s() != 0.0:
             return self._wait_at(scope, address, request, deadline, dial_s, poll)
-        main = scope.connections.get((address, MAIN))
+        main = scope.usable((address, MAIN))
         if main is not None and not main.delays(request):
             return main.call(request, deadline)
         return self._call(scope, (address, MAIN if main is None else URGENT), request, deadline, dial_s)
@@ -74,7 +75,7 @@ class AsyncioNetwork:
         dial_s: float,
         poll: LongPoll | None = None,
     ) -> Awaitable[T | Failed]:
-        if (connection := scope.connections.get(lane)) is not None:
+        if (connection := scope.usable(lane)) is not None:
             return connection.call(request, deadline, poll)
 
         async def connect_and_call() -> T | Failed:
@@ -121,6 +122,9 @@ class AsyncioNetwork:
             while not round_.is_over:
                 for address in round_.due():
                     tasks[asyncio.create_task(ask(address))] = address
+                if not tasks:
+                    await asyncio.sleep(round_.wait_s)
+                    continue
                 done, _ = await asyncio.wait(tasks, timeout=round_.wait_s, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
                     address = tasks.pop(task)
@@ -137,6 +141,13 @@ class AsyncioNetwork:
         if self._is_closed:
             raise ClientClosed
         return round_.end()
+
+    def retire(self, address: str, node_id: int | None = None) -> None:
+        """See `ClientNetwork`."""
+        scope = self.scope()
+        for lane, connection in list(scope.connections.items()):
+            if lane[0] == address and node_id in (None, connection.node_id):
+                scope.retire(lane)
 
     async def sleep(self, seconds: float) -> None:
         """Sleep for some seconds."""
@@ -191,6 +202,8 @@ class LoopScope(Scope):
         super().__init__(CALLS_MAX, LoopEvent)
         self.loop = loop
         self.connections: dict[Lane, AsyncConnection] = {}
+        self._open: set[AsyncConnection] = set()
+        """These connections, and the retired ones that still have calls."""
         self.waiting: Counter[Lane] = Counter()
         """How many callers wait in each lane, including those whose connection is not open yet."""
         self._dials: dict[Lane, asyncio.Task[AsyncConnection | ClientError]] = {}
@@ -204,6 +217,18 @@ class LoopScope(Scope):
             yield
         finally:
             self.close()
+
+    def usable(self, lane: Lane) -> AsyncConnection | None:
+        """Return a lane's connection, if it has one. It is retired instead if the address expects another node."""
+        connection = self.connections.get(lane)
+        if connection is None or is_expected(lane[0], connection.node_id):
+            return connection
+        self.retire(lane)
+        return None
+
+    def retire(self, lane: Lane) -> None:
+        """Free a lane for a new connection. The present one closes after its last call."""
+        self.connections.pop(lane).retire()
 
     def is_connected(self, address: str) -> bool:
         """Return whether a node has sent its Welcome in a lane for requests that do not wait."""
@@ -237,6 +262,12 @@ class LoopScope(Scope):
         connection = dial.result()
         if isinstance(connection, ClientError):
             raise connection.copy()
+        # Another caller may have begun the dial for another node, or have retired the connection already.
+        address = lane[0]
+        if isinstance(address, MemberAddress) and address.node_id != connection.node_id:
+            raise address.other_node(f"a node (id {connection.node_id})")
+        if connection.has_ended:
+            raise ConnectionFailed(address, "the connection is closed")
         return connection
 
     async def _dial(self, lane: Lane, guard: ClusterGuard, deadline: Deadline) -> AsyncConnection | ClientError:
@@ -245,20 +276,26 @@ class LoopScope(Scope):
             connection = await connect(lane[0], guard, deadline)
         except ClientError as error:
             return error
-        connection.on_close = lambda: self.connections.pop(lane, None)
+        connection.on_close = lambda: self._forget(lane, connection)
         self.connections[lane] = connection
+        self._open.add(connection)
         return connection
+
+    def _forget(self, lane: Lane, connection: AsyncConnection) -> None:
+        self._open.discard(connection)
+        if self.connections.get(lane) is connection:
+            del self.connections[lane]
 
     def close(self) -> None:
         """Close every connection. Calls under way fail."""
         for dial in self._dials.values():
             dial.cancel()
-        for connection in list(self.connections.values()):
+        for connection in list(self._open):
             connection.close()
 
     def close_after_fork(self) -> None:
         """Close this process's copies of its parent's connections."""
-        for connection in self.connections.values():
+        for connection in self._open:
             connection.close_after_fork()
 
 

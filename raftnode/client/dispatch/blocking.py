@@ -89,6 +89,10 @@ class BlockingNetwork:
             raise ClientClosed
         return answers
 
+    def retire(self, address: str, node_id: int | None = None) -> None:
+        """See `ClientNetwork`."""
+        self.scope().pool.retire(address, node_id)
+
     async def sleep(self, seconds: float) -> None:
         """Sleep for some seconds."""
         pause(seconds, self.pipe)

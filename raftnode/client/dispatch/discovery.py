@@ -13,10 +13,10 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, TypeVar
 
 from raftnode.client.connections.dialer import DIAL_S
-from raftnode.client.connections.guard import ClusterGuard
-from raftnode.client.connections.member_address import forwarding_advice
-from raftnode.client.connections.membership import find_leader
+from raftnode.client.connections.member_address import MemberAddress, forwarding_advice
+from raftnode.client.connections.membership import find_leader, gets_entries
 from raftnode.client.deadline import TRY_S_MIN, Deadline
+from raftnode.client.dispatch.balancer import OWN_ADDRESS_WAIT_S, BalancedRound
 from raftnode.client.dispatch.fanout import HEAD_START_S, Answers, Round
 from raftnode.client.dispatch.network import ClientNetwork
 from raftnode.client.errors import (
@@ -78,24 +78,12 @@ class _LeaderRound(Round[StatusResult]):
         return [status.leader_address] if status.leader_address and status.role != "leader" else []
 
 
-class _SurveyRound(_MembersRound):
-    """Follows the answers to the leader, and lets the guard learn the members."""
-
-    def __init__(
-        self,
-        guard: ClusterGuard,
-        addresses: Iterable[str],
-        deadline: Deadline,
-        *,
-        enough: Callable[[StatusAnswers], bool],
-        head_start: float,
-    ) -> None:
-        super().__init__(addresses, deadline, enough=enough, head_start=head_start)
-        self._guard = guard
+class _SurveyRound(BalancedRound):
+    """Follows the answers to the members and the leader, and lets the guard learn the members."""
 
     def named_in(self, answer: StatusResult) -> list[str]:
-        self._guard.learn(answer.status)
-        return super().named_in(answer)
+        self._network.guard.learn(answer.status)
+        return [member.address for member in answer.status.members if member.address]
 
     def referral(self, answer: StatusResult) -> str:
         return answer.status.leader_address
@@ -124,6 +112,10 @@ class KnownNodes:
         """The leader, if the last search showed that it runs, and that no endpoint leads to it."""
         self._skipped: dict[str, Deadline] = {}
         """The silent addresses, each with the time at which `ask_others()` tries it again."""
+        self._has_met_balancer = False
+        """Whether two nodes answered at one endpoint in the last survey."""
+        self._own_address_pause = Deadline(0)
+        """When `answers_directly()` may try again."""
         self._has_answered = False
         """Whether any node has ever answered."""
         self._statuses: dict[str, NodeStatus] = {}
@@ -160,6 +152,46 @@ class KnownNodes:
                     skipped[other] = Deadline(reached_s if other in self._reached else unreached_s)
         self._skipped = skipped
         return found
+
+    def leader_route(self, found: StatusAnswers) -> str:
+        """Return `confirmed_leader()`. If that may be a balancer, connections to the result admit only the leader."""
+        address = confirmed_leader(found)
+        if address not in self.endpoints:
+            return address
+        status = found.answers[address].status
+        if address == status.address:
+            return address
+        return MemberAddress(address, status.node_id, status.node_name, status.address)
+
+    async def answers_directly(self, member: MemberAddress, deadline: Deadline) -> bool:
+        """Return whether a member soon answers at its own address. After a failure, this does not try for a while."""
+        if not member.listed or not self._own_address_pause.passed:
+            return False
+        limit = deadline.capped(OWN_ADDRESS_WAIT_S + CONNECT_ROUND_TRIPS * self.round_trip_s)
+        own = MemberAddress(member.listed, member.node_id, member.name, member.listed)
+        round_: Round[StatusResult] = Round([own], limit)
+        found = await self._network.ask_all(round_, GetStatus(0))
+        if not found.answers:
+            self._own_address_pause = Deadline(max(SKIP_S))
+        return bool(found.answers)
+
+    async def redial_if_stale(self, address: str, status: NodeStatus, deadline: Deadline) -> NodeStatus:
+        """Leave a node that gets no entries if `address` also leads to others. Return the status of the node there."""
+        if gets_entries(status) or address == status.address or address not in self.endpoints:
+            return status
+
+        def enough(found: StatusAnswers) -> bool:
+            return any(gets_entries(answer.status) for answer in found.answers.values())
+
+        limit = deadline.capped(OWN_ADDRESS_WAIT_S + 2 * CONNECT_ROUND_TRIPS * self.round_trip_s)
+        round_ = BalancedRound(self._network, self.endpoints, [str(address)], limit, enough=enough)
+        answer = (await self._network.ask_all(round_, GetStatus(0))).answers.get(address)
+        if answer is None:
+            return status
+        if answer.status.node_id != status.node_id:
+            # The round may have begun on another connection than the one that gave `status`.
+            self._network.retire(address, status.node_id)
+        return answer.status
 
     def _note_reached(self, addresses: Iterable[str]) -> None:
         self._reached = self._reached.union(addresses).intersection(self._known)
@@ -258,8 +290,11 @@ class KnownNodes:
 
         left = deadline.remaining()
         limit = deadline.capped(left - min(UNPROBED_SURVEY_S, left / 4)) if probe else deadline
-        round_ = _SurveyRound(self._network.guard, self._known, limit, enough=is_enough, head_start=head_start)
+        round_ = _SurveyRound(
+            self._network, self.endpoints, self._known, limit, enough=is_enough, head_start=head_start
+        )
         found = await self._network.ask_all(round_, GetStatus(0, probe))
+        self._has_met_balancer = round_.has_met_balancer
         if probe and not _suffices(found) and not is_enough(found):
             await self._ask_again(found, deadline)
         return found
@@ -390,7 +425,7 @@ class KnownNodes:
             self._unforwarded_leader = self._find_unforwarded_leader(found)
         reported = reported_leader(found)
         # A leader that has answered only at a forwarded port will not answer at its own address now.
-        if is_clear(found) or (reported and reported not in self.forwarded):
+        if is_clear(found) or (reported and reported not in self.forwarded and not self._has_met_balancer):
             self._network.guard.stay()
             return found
         return None

@@ -23,10 +23,11 @@ from raftnode.client.backoff import Backoff
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.failure_detector import SlowTransfer
 from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.member_address import MemberAddress, OtherNode
 from raftnode.client.connections.membership import gets_entries
 from raftnode.client.connections.protocol import is_for_leader
 from raftnode.client.deadline import Deadline, IdleDeadline
-from raftnode.client.dispatch.discovery import KnownNodes, StatusAnswers, confirmed_leader, reported_leader
+from raftnode.client.dispatch.discovery import KnownNodes, StatusAnswers, reported_leader
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.dispatch.network import ClientNetwork
 from raftnode.client.dispatch.session import WriteSession
@@ -75,6 +76,9 @@ CHECK_NODE_S: Final = 1.0
 
 QUICK_REDIRECTS: Final = 2
 """How many redirects a call follows without backoff. Wrong addresses can send it in a circle."""
+
+MISSES_PER_SEARCH: Final = 4
+"""After this many connections that a balancer has led to other nodes, a call checks which node leads."""
 
 T = TypeVar("T")
 
@@ -129,7 +133,7 @@ class Dispatcher:
         """Stay with the cluster that answered. Remember its leader, unless a silent endpoint may be of another one."""
         if found.answers:
             self.network.guard.stay()
-        leader = confirmed_leader(found)
+        leader = self._nodes.leader_route(found)
         if leader and self._nodes.endpoints_verified(found):
             self._leader = leader
         return found
@@ -159,6 +163,10 @@ class Dispatcher:
         """Send a request to the known nodes except the one at `address`. See `KnownNodes.ask_others`."""
         return await self._nodes.ask_others(address, request, deadline, enough, wait_s)
 
+    async def redial_if_stale(self, address: str, status: NodeStatus, deadline: Deadline) -> NodeStatus:
+        """See `KnownNodes.redial_if_stale`. Call this only if no other address leads to a node."""
+        return await self._nodes.redial_if_stale(address, status, deadline)
+
     async def call(self, request: Request[T], deadline: Deadline) -> T:
         """Send a request to a node that can answer it, and return the answer.
 
@@ -181,7 +189,7 @@ class Dispatcher:
         last_error = ""
         is_first = True
         moved = False
-        redirects = 0
+        redirects = misses = 0
         silence_s = ATTEMPT_S
         try:
             while True:
@@ -199,6 +207,11 @@ class Dispatcher:
                     self._check_denial(error, again=moved)
                     moved = True
                     continue
+                except OtherNode as error:
+                    misses += 1
+                    await self._on_miss(address, misses, deadline)
+                    await self._pause(backoff, deadline, last_error, str(error))
+                    continue
                 except ConnectionFailed as error:
                     self._lose_leader(address)
                     if error.sent and not is_repeatable:
@@ -213,7 +226,7 @@ class Dispatcher:
                     await self._pause(backoff, deadline, cause, str(error))
                     continue
                 if not isinstance(answer, Failed):
-                    self._stats.answered(address)
+                    self._stats.answered(address, address.node_id if isinstance(address, MemberAddress) else 0)
                     return answer
                 last_error = answer.message
                 if answer.outcome == UNKNOWN and answer.code is not ErrorCode.SESSION_EXPIRED:
@@ -248,6 +261,13 @@ class Dispatcher:
                 raise OutcomeUnknown(now + maybe_applied) from error
             raise
 
+    async def _on_miss(self, address: str, misses: int, deadline: Deadline) -> None:
+        """Choose where to try next, after a connection for the leader has reached another node."""
+        if isinstance(address, MemberAddress) and await self._nodes.answers_directly(address, deadline):
+            self._leader = address.listed
+        elif misses % MISSES_PER_SEARCH == 0:
+            self._lose_leader(address)
+
     async def _find_leader(self, deadline: Deadline, last_error: str, *, quick: bool) -> str:
         """Return the leader's address. Raises as `call_leader` does.
 
@@ -256,7 +276,7 @@ class Dispatcher:
         found = await self._search(deadline, quick=quick)
         if found is None:
             raise await self._nodes.no_leader(deadline, last_error)
-        self._leader = confirmed_leader(found) or reported_leader(found)
+        self._leader = self._nodes.leader_route(found) or reported_leader(found)
         return self._leader
 
     async def _search(self, deadline: Deadline, *, quick: bool) -> StatusAnswers | None:
@@ -288,7 +308,7 @@ class Dispatcher:
                 found = await self._search(deadline, quick=is_first)
                 if found is None:
                     raise await self._nodes.no_leader(deadline, "")
-                if leader := confirmed_leader(found):
+                if leader := self._nodes.leader_route(found):
                     self._leader = leader
                     return found.answers[leader].status
                 address = reported_leader(found)
@@ -408,7 +428,10 @@ class Dispatcher:
             return [a for a, answer in found.answers.items() if a not in tried and gets_entries(answer.status)]
 
         limit = deadline.capped(deadline.remaining() / 4)
-        better = fit(await self.ask_others(address, GetStatus(0), limit, lambda found: bool(fit(found))))
+        others = await self.ask_others(address, GetStatus(0), limit, lambda found: bool(fit(found)))
+        if not others.answers and gets_entries(await self.redial_if_stale(address, status, limit)):
+            self._leaderless = address, ""
+        better = fit(others)
         return better[0] if better else address
 
     def _lose_node(self, address: str) -> None:

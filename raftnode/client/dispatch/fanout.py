@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Final, Generic, TypeVar, cast
 
 from raftnode.client.connections.connection import Connection, ConnectionPool
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.redial import Redial, is_miss
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
 from raftnode.wire.client import ErrorCode, Failed, NodeStatus, Request
 from raftnode.wire.hello import Waiting
@@ -116,6 +118,8 @@ class Round(Generic[T]):
 
     For the first `head_start` seconds, one address is asked at a time: the first, then its answer's `referral()`, and
     so on. If one fails or refers to none, all others are asked at once.
+
+    A `MemberAddress` that may be a balancer's is dialed again if it does not lead to its member.
     """
 
     def __init__(
@@ -143,6 +147,10 @@ class Round(Generic[T]):
         self._alone = Deadline(head_start) if head_start and len(self._waiting) > 1 else None
         self._next = next(iter(self._waiting), "")
         """The address to ask alone next."""
+        self._redials: dict[str, Redial] = {}
+        """The tries of each address that was asked."""
+        self._misses: dict[str, ConnectionFailed] = {}
+        """The last failure of each `MemberAddress` that is dialed again."""
 
     def named_in(self, answer: T) -> Iterable[str]:
         """Return further addresses to ask, which an answer names. Called once for each answer."""
@@ -156,8 +164,13 @@ class Round(Generic[T]):
         """Return whether the round may end STRAGGLER_WAIT_S after the last request, unless an answer has begun."""
         return False
 
+    def planned(self) -> list[Redial]:
+        """Return the redials for which the round waits."""
+        return [redial for redial in self._redials.values() if redial.pause is not None]
+
     def due(self) -> list[str]:
-        """Return the addresses to ask now; each is returned once."""
+        """Return the addresses to ask now; each is returned once for each try."""
+        again = [redial.address for redial in self.planned() if redial.pause is not None and redial.pause.passed]
         if self._alone is not None and not self._alone.passed and (self.active or self._next in self._waiting):
             due = [] if self.active else [self._next]
         else:
@@ -167,12 +180,18 @@ class Round(Generic[T]):
             self._grace = self.deadline.capped(STRAGGLER_WAIT_S)
         for address in due:
             del self._waiting[address]
+            self._redials[address] = Redial(address, self.deadline)
+        due += again
+        for address in due:
+            self._redials[address].begin()
             self.active[address] = None
         return due
 
     def on_answer(self, address: str, answer: T | Failed) -> None:
         """Take a node's answer."""
         del self.active[address]
+        self._misses.pop(address, None)
+        self.answers.failures.pop(address, None)
         if isinstance(answer, Failed):
             self.answers.failed[address] = answer
             return
@@ -186,14 +205,21 @@ class Round(Generic[T]):
     def on_failure(self, failure: ConnectionFailed) -> None:
         """Note why a node will not answer."""
         del self.active[failure.address]
-        self.answers.failures[failure.address] = failure
+        redial = self._redials[failure.address]
+        address = redial.address
+        is_indirect = isinstance(address, MemberAddress) and address != address.listed
+        if is_indirect and is_miss(failure) and redial.plan(failure.reason):
+            self._misses[failure.address] = failure
+            return
+        if address not in self.answers.answers:
+            self.answers.failures[failure.address] = failure
         if self._refused is None and isinstance(failure, ConnectionDenied):
             self._refused = self.deadline.capped(OTHER_ADMISSION_WAIT_S)
 
     @property
     def is_over(self) -> bool:
         """Whether there is nothing more to wait for."""
-        if not self.active and not self._waiting:
+        if not self.active and not self._waiting and not self.planned():
             return True
         if self.deadline.passed or (self._enough is not None and self._enough(self.answers)):
             return True
@@ -215,14 +241,16 @@ class Round(Generic[T]):
     def wait_s(self) -> float:
         """How many seconds to wait for an answer before `is_over` and `due()` are checked again."""
         until = self._grace if self._in_grace else self.deadline
-        return min(
-            until.remaining(), ENOUGH_POLL_S if self._alone is None else min(ENOUGH_POLL_S, self._alone.remaining())
-        )
+        moments = [until, self._alone, *(redial.pause for redial in self.planned())]
+        return min(ENOUGH_POLL_S, *(moment.remaining() for moment in moments if moment is not None))
 
     def end(self) -> Answers[T]:
         """Give up on the nodes that have not answered, and return the results."""
+        for address, miss in self._misses.items():
+            self.answers.failures.setdefault(address, miss)
         for address in self.active:
-            self.answers.failures[address] = ConnectionFailed(address, self.deadline.silence(), sent=True)
+            if not self.answers.is_settled(address):
+                self.answers.failures[address] = ConnectionFailed(address, self.deadline.silence(), sent=True)
         self.active.clear()
         if self.deadline.passed:
             for address in self._waiting:

@@ -53,6 +53,10 @@ class ClientNetwork(Protocol):
         """Ask the nodes of a round. The request may depend on the address. `any_cluster`: accept any cluster."""
         ...
 
+    def retire(self, address: str, node_id: int | None = None) -> None:
+        """Give up the kept connections to an address, or only those that lead to one node. Calls in flight go on."""
+        ...
+
     async def sleep(self, seconds: float) -> None:
         """Sleep for some seconds."""
         ...

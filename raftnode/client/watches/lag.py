@@ -98,7 +98,12 @@ class LagMonitor:
             return has_leader_and_majority([own, *(answer.status for answer in found.answers.values())])
 
         found = await self._dispatcher.ask_others(address, GetStatus(0), deadline, enough)
-        self._judge(address, own, {other: answer.status for other, answer in found.answers.items()}, now)
+        current = own
+        if not found.answers:
+            current = await self._dispatcher.redial_if_stale(address, own, deadline)
+        if current.node_id != own.node_id:
+            self._stop_polls()
+        self._judge(address, current, {other: answer.status for other, answer in found.answers.items()}, now)
 
     def _judge(self, address: str, own: NodeStatus, others: dict[str, NodeStatus], asked_at: float) -> None:
         """Act on the statuses of one check."""

@@ -52,7 +52,12 @@ def cluster(tmp_path: Path) -> Iterator[FakeCluster]:
 
 def node_at(credentials: Path | None, *, rejects: Rejected | str = "") -> FakeNode:
     """Return a node that answers with its status."""
-    return FakeNode(lambda _: wire.StatusResult(0, make_status(1, [])), credentials=credentials, rejects=rejects)
+
+    def answer(_request: object) -> Reply:
+        return wire.StatusResult(0, make_status(1, [], address=node.address))
+
+    node = FakeNode(answer, credentials=credentials, rejects=rejects)
+    return node
 
 
 def refusal(endpoints: str, credentials: Path | None, token: str = "") -> NotAllowed:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import pickle
 import socket
 import time
@@ -15,9 +16,12 @@ from raftctl.cluster.connection import Cluster
 from raftnode.cli_common.errors import NoLeaderError
 from raftnode.client import AsyncClient, Client, NoLeader
 from raftnode.client.connections.dialer import DIAL_S
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.async_network import AsyncioNetwork
 from raftnode.wire import client as wire
-from tests.support.fake_node import FakeCluster
+from tests.support.fake_node import FakeCluster, FakeNode, Later
 
 Call = Callable[..., Any]
 
@@ -39,8 +43,8 @@ def connect(request: pytest.FixtureRequest) -> Iterator[Callable[[str], Call]]:
         def connect(endpoints: str) -> Call:
             client = request.param(endpoints)
 
-            def call(method: str, *arguments: Any) -> Any:
-                result = getattr(client, method)(*arguments)
+            def call(method: str, *arguments: Any, **options: Any) -> Any:
+                result = getattr(client, method)(*arguments, **options)
                 return runner.run(result) if asyncio.iscoroutine(result) else result
 
             stack.callback(call, "close")
@@ -96,7 +100,8 @@ def test_the_address_of_a_dead_leader_is_tried_only_during_the_search(
     call = connect(nodes.endpoints)
     call("put", "key", "value")
     nodes.stop(1)
-    election = Deadline(DIAL_S / 2)
+    # The search has stopped dialing the ports again by then.
+    election = Deadline(0.9 * DIAL_S)
 
     def elect(node: int, request: Any) -> None:
         nodes.leader = 2 if election.passed else 1
@@ -129,3 +134,93 @@ def test_no_port_is_missing_for_a_leader_that_its_followers_do_not_hear(
     with pytest.raises(NoLeader) as failed:
         connect(nodes.nodes[2].address)("put", "key", "value")
     assert "forward" not in str(failed.value)
+
+
+class FakeBalancer(FakeNode):
+    """Hands its connections to these nodes in turn. For a stopped node, it closes the connection."""
+
+    def __init__(self, nodes: FakeCluster, *turns: int) -> None:
+        self._cluster, self._turns = nodes, itertools.cycle(turns)
+        super().__init__(nodes.nodes[1].handler)
+
+    def _serve(self, sock: socket.socket) -> None:
+        with sock:
+            if (turn := next(self._turns)) not in self._cluster.stopped:
+                node = self._cluster.nodes[turn]
+                with node._lock:
+                    node._sockets.add(sock)
+                node._serve(sock)
+
+
+def cut_off(nodes: FakeCluster, lost: int) -> None:
+    """Let a node report that it has no leader."""
+
+    def interfere(node: int, request: Any) -> Any:
+        if node == lost and isinstance(request, wire.GetStatus):
+            return wire.StatusResult(0, replace(nodes.status(node), leader_id=None, leader_address=""))
+        return None
+
+    nodes.interfere = interfere
+
+
+def test_a_balancer_is_dialed_until_the_leader_answers(nodes: FakeCluster, connect: Callable[[str], Call]) -> None:
+    with FakeBalancer(nodes, 1, 2, 3) as balancer:
+        call = connect(balancer.address)
+        for nodes.leader in (3, 3, 2, 1):
+            with waiting_for(0):
+                call("put", "key", "value")
+        assert balancer.connections == 3 + 0 + 2 + 2
+
+
+def test_a_command_gets_past_a_stopped_and_a_cut_off_node(nodes: FakeCluster) -> None:
+    nodes.stop(2)
+    cut_off(nodes, 3)
+    with FakeBalancer(nodes, 2, 3, 1) as balancer, Cluster([balancer.address], Deadline(2.0)) as cluster:
+        statuses, _ = cluster.statuses()
+    assert [status.role for status in statuses] == ["leader"]
+
+
+def test_a_local_read_leaves_a_cut_off_node(nodes: FakeCluster, connect: Callable[[str], Call]) -> None:
+    cut_off(nodes, 2)
+    with FakeBalancer(nodes, 2, 3) as balancer:
+        connect(balancer.address)("get", "key", consistency="local")
+    assert [n for n, node in nodes.nodes.items() if wire.Read in map(type, node.requests)] == [3]
+
+
+def test_a_round_dials_a_balancer_until_its_member_answers(nodes: FakeCluster) -> None:
+    with FakeBalancer(nodes, 1, 2, 3) as balancer, Cluster([balancer.address], Deadline(2.0)) as cluster:
+        route = MemberAddress(balancer.address, 3, "n3", nodes.members[2].address)
+        found = cluster.ask([pickle.loads(pickle.dumps(route))], wire.GetStatus(0), cluster.deadline)
+    assert (found.answers[route].status.node_id, found.failures) == (3, {})
+
+
+def test_a_balancer_is_dialed_once_if_the_members_addresses_work(
+    nodes: FakeCluster, connect: Callable[[str], Call]
+) -> None:
+    nodes.members = [replace(member, address=nodes.nodes[member.id].address) for member in nodes.members]
+    with FakeBalancer(nodes, 1, 2, 3) as balancer:
+        call = connect(balancer.address)
+        for nodes.leader in (1, 2, 3):
+            call("put", "key", "value")
+        assert balancer.connections == 1
+
+
+def test_a_call_in_flight_keeps_its_connection_to_the_former_leader(nodes: FakeCluster) -> None:
+    def after_the_other_call() -> wire.Answer | None:
+        return nodes.caller if nodes.nodes[2].requests else None
+
+    async def story(address: str) -> None:
+        with contextlib.closing(AsyncioNetwork(ClusterGuard())) as network:
+
+            async def call(node: int) -> Any:
+                route = MemberAddress(address, node, f"n{node}", "")
+                return await network.call(route, wire.GetCaller(0), Deadline(5.0), DIAL_S)
+
+            await call(1)
+            (former,) = network.scope().connections.values()
+            nodes.interfere = lambda _node, _request: Later(after_the_other_call)
+            assert [type(answer) for answer in await asyncio.gather(call(1), call(2))] == 2 * [wire.CallerResult]
+            assert former.has_ended
+
+    with FakeBalancer(nodes, 1, 2) as balancer:
+        asyncio.run(story(balancer.address))

@@ -21,7 +21,7 @@ from raftnode.wire.client import NodeStatus
 from raftnode.wire.leases import Grant
 from tests.raftctl.conftest import Cli
 from tests.raftctl.outside import Operator
-from tests.support.forwarded import ForwardedCluster, forwarded_cluster
+from tests.support.forwarded import POLICIES, ForwardedCluster, forwarded_cluster
 from tests.support.processes import PATIENT, READY_SECONDS
 
 NO_NODE = "it contacts no node"
@@ -304,6 +304,17 @@ def test_every_command_is_checked_or_excused() -> None:
 def test_a_command_works_under_the_first_leader(operator: Operator, check: Check) -> None:
     check(operator)
     assert operator.commands >= set(CHECKS[check])
+
+
+@pytest.mark.parametrize("policy", POLICIES)
+def test_a_balancer_is_enough_for_commands_that_need_one_member(operator: Operator, policy: str) -> None:
+    operator.use(operator.cluster.balancer(policy))
+    for check in (keys, copies_of_keys, leases, load, maintenance, votes):
+        check(operator)
+    index = operator.json("kv put saved yes")["revision"]
+    saved = operator.json("snapshot save backup.snap")
+    assert (saved["index"] >= index, saved["entries_missing"]) == (True, 0)
+    assert "saved" in operator.json(f"log range {index} {index}")["entries"][0]["summary"]
 
 
 def test_running_commands_continue_when_the_leader_dies(operator: Operator) -> None:
