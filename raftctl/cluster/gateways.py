@@ -7,8 +7,10 @@ from urllib.parse import urlsplit
 
 from raftctl.cluster.connection import Cluster
 from raftnode.cli_common.errors import CommandError
+from raftnode.client.connections.dialer import FORWARDED_PORTS, LOOPBACK
 from raftnode.client.keys.reading import expect
 from raftnode.wire import kv
+from raftnode.wire.address import parse_address
 from raftnode.wire.client import Consistency, GetCaller, NodeStatus, Read, TlsStatus
 from raftnode.wire.gateway import GATEWAYS_MAX, MEMBER, TLS_METRIC, registered_gateways
 from raftnode.wire.identity import Identity, Right, parse_identity
@@ -42,6 +44,17 @@ def _may_read(cluster: Cluster, address: str) -> bool:
         return True
     identity = parse_identity(uri)
     return Right.READ in identity.rights and not identity.prefixes
+
+
+def gateway_address(url: str) -> str:
+    """Return the HOST:PORT of a gateway's URL; "" if it is not valid."""
+    try:
+        parts = urlsplit(url)
+        address = parts.netloc if parts.port else f"{parts.netloc}:{80 if parts.scheme == 'http' else 443}"
+        parse_address(address)
+    except ValueError:
+        return ""
+    return address
 
 
 def ask_tls(url: str, identity: Identity, authorities: Path) -> TlsStatus | None:
@@ -81,6 +94,8 @@ def read_metrics(url: str, authorities: str | None, identity: Identity | None = 
         context.check_hostname = False
         context.load_verify_locations(authorities)
         connection = http.client.HTTPSConnection(urlsplit(url).netloc, timeout=ASK_S, context=context)
+    if port := FORWARDED_PORTS.get((connection.host, connection.port)):
+        connection.host, connection.port = LOOPBACK, port
     with closing(connection):
         connection.connect()
         shown = connection.sock.getpeercert() if isinstance(connection.sock, ssl.SSLSocket) else None

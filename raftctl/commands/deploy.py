@@ -18,6 +18,7 @@ from raftctl.deploy.records import is_own_context
 from raftctl.deploy.session import DeploySession, confirm_plan, plan_lines
 from raftctl.deploy.site import Site
 from raftctl.deploy.steps import Do, Plan
+from raftctl.deploy.tunnel_advice import tunnel_advice
 from raftctl.local.atomic_write import cannot_write
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.output.report import Report
@@ -87,6 +88,7 @@ def deploy(
         retrieval.list_backups(ctx, Path(file), machines)
         return
     with ExitStack() as stack:
+        stack.enter_context(machines.forwards).warn = ctx.note
         backup = None if restore is None else stack.enter_context(retrieval.backup_named(restore, Path(file), machines))
         wishes = Wishes(
             remove=remove,
@@ -118,7 +120,16 @@ def deploy(
             session.done, session.notes, session.is_changed = adopted.steps, adopted.notes, bool(adopted.steps)
         ctx.note(f"checking {', '.join(node.name for node in site.file.nodes)}")
         plan = session.plan()[1] if dry_run else _run(ctx, session)
-    if not dry_run:
+        _finish(ctx, site, session, plan)
+
+
+def _finish(ctx: CommandContext, site: Site, session: DeploySession, plan: Plan) -> None:
+    """Print the result. Raises CommandError if something is left."""
+    file, adopt = ctx.option("file"), ctx.option("adopt")
+    if not ctx.option("dry_run"):
+        for text in tunnel_advice(site):
+            session.notes.append(text)
+            ctx.note(text)
         _warn_of_context(ctx, site)
         plan = replace(plan, steps=session.done, notes=session.notes)
     ctx.output.emit(_report(ctx, plan, site.endpoints, is_changed=session.is_changed))

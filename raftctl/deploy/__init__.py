@@ -43,6 +43,8 @@ The work on a machine:
 
     ssh.py              runs a script there as root
     machines.py         runs the steps of machine/steps.sh, and holds the machines' locks
+    forwards.py         forwards the ports that this computer cannot reach
+    tunnel_advice.py    says how other commands can reach those ports
     machine/            the scripts that are sent there
     probation.py        watches a node with a new package, and puts the former one back if it fails
 
@@ -53,6 +55,7 @@ Backups:
     catalog.py          names and orders the backups that the machines keep
     retrieval.py        lists and fetches them
     backups.py          the data of a restored cluster: a backup, or the best surviving directory
+    last_check.py       refuses to go on with a restore if an old node has come back
 
 `tls --install`, which also serves machines that were set up by hand:
 

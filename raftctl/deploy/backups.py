@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from datetime import datetime
+from itertools import chain
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -17,7 +18,7 @@ from raftctl.deploy.revisions import Evidence
 from raftctl.deploy.site import Site, run_quietly
 from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import Deployment, Placement, decode_deployment
-from raftctl.offline.data_dir import chunks_of, of_later_version, storage_errors
+from raftctl.offline.data_dir import chunks_of, members_record, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import read_ttls
 from raftctl.output.text import human_duration
 from raftctl.recovery.dated_id import index_of, scale_of
@@ -47,6 +48,8 @@ class Backup(NamedTuple):
     level: int
     keys: int
     created_at: str
+    addresses: tuple[str, ...] = ()
+    """The addresses of the members at that time."""
 
     @property
     def record(self) -> Deployment | None:
@@ -78,7 +81,10 @@ def read_backup(path: Path) -> Backup:
             advice = "see RESTORE A BACKUP in raftnode-embedded(7)"
             raise RefusedError(f"cannot deploy {path}", why, advice, code="E_MACHINE")
         longest = max((ttl for _, ttl in read_ttls(chunks_of(stored)) if ttl <= SHORT_TTL_MS_MAX), default=0)
-    return Backup(path, sha256_of(str(path)), stored.cluster_id, stored.index, longest, level, keys, stored.created_at)
+    sha256 = sha256_of(str(path))
+    members = chain.from_iterable(members_record(stored.configuration).values())
+    addresses = tuple(member["address"] for member in members if member["address"])
+    return Backup(path, sha256, stored.cluster_id, stored.index, longest, level, keys, stored.created_at, addresses)
 
 
 def _holders(facts: Facts) -> list[Placement]:

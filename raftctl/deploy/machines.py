@@ -25,6 +25,7 @@ from typing import IO, Final, TypeVar
 import msgspec
 
 from raftctl.deploy.facts import MachineReport
+from raftctl.deploy.forwards import Forwards
 from raftctl.deploy.ssh import Files, MachineError, Ssh, SshCall, write_archive
 from raftctl.deploy.state import Placement
 from raftctl.deploy.tls_files import extract
@@ -73,6 +74,8 @@ class Machines:
     def __init__(self, user: str, timeout: float, *, is_fixed: bool = False) -> None:
         self.user, self.timeout, self.is_fixed = user, timeout, is_fixed
         self._ssh = Ssh(user, timeout + GRACE_S)
+        self.forwards = Forwards(user)
+        """A command that asks the nodes enters this context manager first."""
         self._run: dict[str, bytes] = {}
         """The file that names this run, while it takes locks."""
         self._locks: dict[str, SshCall] = {}

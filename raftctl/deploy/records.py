@@ -18,7 +18,7 @@ from raftctl.local.credentials import load_credentials
 from raftctl.local.toml_edit import change_toml
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.wire.address import parse_address
+from raftnode.wire.address import parse_address, same_address
 from raftnode.wire.files import decode_text, expand_home
 
 TARGETS: Final = "targets.json"
@@ -87,9 +87,19 @@ def _follows_restore(context: EndpointSource, facts: Facts) -> bool:
     return is_own_context(context, facts.file) or any(place.host in hosts for place in facts.members)
 
 
+def _endpoints(context: EndpointSource, facts: Facts) -> tuple[str, ...]:
+    """Return a context's new endpoints. Those that no member has ever had stay, such as a tunnel or a balancer."""
+    members = [place.address for place in facts.members]
+    known = facts.state.addresses.union(members)
+    kept = tuple(e for e in context.endpoints if not any(same_address(e, address) for address in known))
+    if kept and kept == tuple(context.endpoints) and context.cluster_id in ("", facts.cluster_id):
+        return kept
+    return (*kept, *members)
+
+
 def update_contexts(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) -> bool:
     """Save a context with the cluster's name, and give the contexts of a replaced cluster the new id."""
-    file, endpoints = facts.file, tuple(place.address for place in facts.members)
+    file = facts.file
     if facts.cannot_sign and ADMIN not in facts.certificates:
         return False
     with changing_contexts(config_path(), dry_run=dry_run) as contexts:
@@ -105,7 +115,7 @@ def update_contexts(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) 
             own = EndpointSource((), credentials=os.path.abspath(file.path.parent / "pki" / ADMIN))
             contexts.current = file.name
         if is_own_context(own, file) or own.cluster_id == facts.cluster_id:
-            contexts.saved[file.name] = own._replace(endpoints=endpoints, cluster_id=facts.cluster_id)
+            contexts.saved[file.name] = own._replace(endpoints=_endpoints(own, facts), cluster_id=facts.cluster_id)
     if on_switch and former in before and former != contexts.current:
         on_switch(former)
     return contexts.saved != before

@@ -14,6 +14,7 @@ from raftctl.deploy.clocks import machines_ahead_s
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.founding import committed, voters_digest
 from raftctl.deploy.inheritance import add_certificates, add_revocations
+from raftctl.deploy.last_check import check_stopped
 from raftctl.deploy.machines import LockedOut
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.records import OnSwitch, update_records, write_ids
@@ -27,7 +28,7 @@ from raftctl.deploy.steps import DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
 from raftctl.deploy.upkeep import has_rejoined, settled
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError
+from raftnode.cli_common.errors import CommandError, NoLeaderError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
@@ -241,29 +242,24 @@ class Runner:
     def _new_id(self) -> None:
         """Begin the new cluster. The state is saved first, because a new id in the file alone allows an empty one."""
         site, source, begun = self.site, self.wishes.recorded_source, self.site.state.founding
-        self._check_stopped()
+        check_stopped(site)
         cluster_id, ttl_s, sha256 = os.urandom(16).hex(), 0, ""
+        state = site.state
         if self.wishes.replaces_cluster:
             backup = backups.read_backup(self.backup)
             evidence, ttl_s = backups.examine(site, self.facts, backup)
             now = time.time() + machines_ahead_s(self.facts.listed_reports)
             cluster_id, warnings = choose_id(self.facts, self.wishes, evidence, now)
             sha256 = backup.sha256
+            # A new directory knows the former members only from the backup.
+            state = state.with_addresses(backup.addresses)
             for warning in warnings:
                 self.say(warning)
         ttl_s = max(ttl_s, begun.lock_ttl_s if begun else 0)
         founding = Founding(cluster_id, source, voters_digest(site.file), ttl_s, sha256, self.facts.lost_keys)
-        site.save(site.state.with_founding(founding))
+        site.save(state.with_founding(founding))
         write_ids(site.file, cluster_id, {})
         site.read_file()
-
-    def _check_stopped(self) -> None:
-        """Raise RefusedError if a machine has come back with the old cluster since the survey."""
-        if view := find_view(self.site, self.site.state.cluster_id):
-            names = ", ".join(member.name for member in view.members if member.status)
-            raise RefusedError(
-                "the old cluster still runs", f"{names} answered", "a repeated run stops it", code="E_STILL_RUNS"
-            )
 
     def _outwait_locks(self) -> None:
         founding = self.site.state.founding
@@ -271,7 +267,7 @@ class Runner:
         if founding.lock_ttl_s:
             self.say(f"waiting {founding.lock_ttl_s} s")
             time.sleep(founding.lock_ttl_s)
-        self._check_stopped()
+        check_stopped(self.site)
 
     def _fresh_facts(self) -> Facts:
         """Return the facts with the present members, and without reports. Raises NoLeaderError."""

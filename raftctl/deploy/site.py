@@ -4,7 +4,7 @@ import copy
 import io
 import json
 import os
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import redirect_stdout
 from functools import cached_property
 from pathlib import Path
@@ -92,7 +92,7 @@ class Site:
 
     def save(self, state: State, stamp: Stamp | None = None) -> None:
         """Save a state with the present stamp, or with a new one."""
-        state = replace(state, stamp=stamp or self.state.stamp)
+        state = replace(state, stamp=stamp or self.state.stamp).with_addresses(self.state.addresses)
         if state != self.state:
             update_gitignore(self.path)
             save_state(self.path, state)
@@ -129,13 +129,15 @@ class Site:
     def endpoints(self) -> list[str]:
         return list(dict.fromkeys(place.address for place in (*self.state.members, *map(place_of, self.file.nodes))))
 
-    def cluster(self, cluster_id: str, endpoints: Iterable[str]) -> Cluster:
+    def cluster(self, cluster_id: str, endpoints: Sequence[str]) -> Cluster:
         """Return a connection that the caller closes. The machines' reports show the nodes of other clusters."""
+        self.machines.forwards.reach(endpoints)
         trust = load_credentials(admin_credentials(self.pki), "")
-        return Cluster(list(endpoints), Deadline(self.timeout), cluster_id, trust, warn=lambda text: None)
+        return Cluster(endpoints, Deadline(self.timeout), cluster_id, trust, warn=lambda text: None)
 
     def ask(self, path: str, *words: str, cluster_id: str = "") -> dict[str, Any]:
         """Run a command of raftctl on the cluster, and return its result. Raises CommandError."""
+        self.machines.forwards.reach(self.endpoints)
         cluster = ("-e", ",".join(self.endpoints), f"--cluster-id={cluster_id or self.state.cluster_id}")
         options = [*cluster, "--credentials", admin_credentials(self.pki)]
         if self.machines.is_fixed:

@@ -7,19 +7,24 @@ import select
 import subprocess
 import tarfile
 import tempfile
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Final, TypeVar
 
 from raftctl.cluster.patience import Patience
 from raftctl.output.text import format_bytes
 from raftnode.cli_common.text import quote, quote_path
 from raftnode.client.deadline import Deadline
 
+T = TypeVar("T")
+R = TypeVar("R")
 Files = Mapping[str, Path | bytes]
 
 DOWNLOAD_POLL_S: Final = 0.2
+LOGINS_MAX: Final = 8
+"""By default, the sshd of a jump host drops logins if ten are under way."""
 
 
 class MachineError(Exception):
@@ -60,9 +65,11 @@ class Ssh:
             call.wait(0)
 
     @contextmanager
-    def started(self, host: str, script: str, output: IO[bytes] | int) -> Iterator["SshCall"]:
+    def started(
+        self, host: str, script: str, output: IO[bytes] | int, options: Sequence[str] = ()
+    ) -> Iterator["SshCall"]:
         """Start a script, and end its connection after the block."""
-        command = unattended_ssh(host, self._user, script)
+        command = unattended_ssh(host, self._user, script, options)
         with tempfile.TemporaryFile() as errors:
             try:
                 process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=output, stderr=errors)
@@ -82,6 +89,15 @@ class Ssh:
                     process.stdout.close()
                 process.wait()
                 self._processes.discard(process)
+
+    def map(self, work: Callable[[T], R], items: Sequence[T]) -> list[R]:
+        """Call `work` for the items side by side. An exception, such as that of Ctrl-C, ends all connections."""
+        with ThreadPoolExecutor(LOGINS_MAX) as pool:
+            try:
+                return list(pool.map(work, items))
+            except BaseException:
+                self.interrupt()
+                raise
 
     def interrupt(self) -> None:
         """End all connections, including those that other threads are about to open."""
@@ -118,6 +134,11 @@ class SshCall:
             output += more
         return output.partition(end)[0]
 
+    def messages(self) -> str:
+        """Return the standard error so far. This leaves the file's position alone, because ssh writes there."""
+        descriptor = self._errors.fileno()
+        return os.pread(descriptor, os.fstat(descriptor).st_size, 0).decode(errors="replace")
+
     def ends_within(self, seconds: float) -> bool:
         try:
             self.process.wait(seconds)
@@ -130,8 +151,7 @@ class SshCall:
         if not self.ends_within(timeout):
             raise MachineError("it did not finish in time")
         if code := self.process.returncode:
-            self._errors.seek(0)
-            lines = self._errors.read().decode(errors="replace").splitlines()[-12:]
+            lines = self.messages().splitlines()[-12:]
             said = "; ".join(line.strip().removeprefix("steps.sh: ") for line in lines if line.strip())
             raise MachineError(said or f"ssh exited with {code}, and the machine reported nothing", code)
 
@@ -163,13 +183,13 @@ def as_root(host: str, user: str, script: str) -> str:
     return f"ssh{login} {quote_path(host.strip('[]'))} {word}"
 
 
-def unattended_ssh(host: str, user: str, script: str) -> list[str]:
+def unattended_ssh(host: str, user: str, script: str, more_options: Sequence[str] = ()) -> list[str]:
     """Return the arguments that run one line of sh as root on a host, and fail instead of prompting."""
     options = ["-oBatchMode=yes", "-oConnectTimeout=10", "-oServerAliveInterval=15", *(["-l", user] if user else [])]
     become_root = 'exec $([ "$(id -u)" = 0 ] || echo sudo -n) sh -ec "$0"'
     if host.startswith(("-", "[-")):
         options.append("--")
-    return ["ssh", "-T", *options, host.strip("[]"), f"sh -c '{become_root}' {_quote_for_login(script)}"]
+    return ["ssh", "-T", *more_options, *options, host.strip("[]"), f"sh -c '{become_root}' {_quote_for_login(script)}"]
 
 
 def _quote_for_login(line: str) -> str:

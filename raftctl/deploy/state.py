@@ -124,7 +124,20 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     """The names of the CAs whose keys are lost."""
     backup_folder: str = ""
     """The folder at the remote that has the nodes' folders; "": they are at its top."""
+    former_addresses: tuple[str, ...] = ()
+    """The addresses of former members that no other field has kept. A context may still name them."""
     stamp: Stamp = Stamp()
+
+    @property
+    def addresses(self) -> set[str]:
+        """The addresses that members have, or have had."""
+        places = (*self.members, *self.removed, *self.unstopped, *(removal.place for removal in self.removals))
+        return {place.address for place in places}.union(self.former_addresses)
+
+    def with_addresses(self, addresses: Iterable[str]) -> "State":
+        """Return a state whose `addresses` include these."""
+        missing = set(addresses) - self.addresses
+        return msgspec.structs.replace(self, former_addresses=tuple(sorted(missing.union(self.former_addresses))))
 
     def with_package(self, version: str) -> "State":
         """Return the state after all members have run this version."""

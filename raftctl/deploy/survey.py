@@ -73,6 +73,7 @@ def with_reports(site: Site, facts: Facts, places: Iterable[Placement], *, probe
     reports, failures = site.machines.reports(
         list(new.values()), lambda place: (site.files_for(place), "probe" if place.name in probed else "")
     )
+    site.machines.forwards.note_logins(reports, failures)
     facts = replace(facts, reports={**facts.reports, **reports}, failures={**facts.failures, **failures})
     check_current(facts, site.pki.access)
     return replace(facts, asked={**facts.asked, **new})
@@ -96,7 +97,7 @@ def find_view(site: Site, cluster_id: str) -> View | None:
         return None
     try:
         with site.cluster(cluster_id, site.endpoints) as cluster:
-            while (view := view_when_led(cluster)).joint and view.leader is not None:
+            while (view := site.machines.forwards.whole_view(cluster, view_when_led)).joint and view.leader is not None:
                 if not cluster.deadline.pause(POLL_S):
                     why = "the steps depend on its outcome"
                     raise RefusedError("a membership change is in progress", why, advise("see why", "status"))

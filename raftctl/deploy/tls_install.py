@@ -2,7 +2,6 @@
 
 import subprocess
 from collections.abc import Callable, Collection, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -17,6 +16,7 @@ from raftctl.deploy.ssh import MachineError, Ssh
 from raftctl.deploy.state import CLUSTER_FILE
 from raftctl.deploy.tls_files import check_stamp
 from raftctl.deploy.tls_places import (
+    FORWARDS,
     NodeMachine,
     NodeMachines,
     deployed_file,
@@ -73,10 +73,13 @@ def installing(
     @wraps(command)
     def run(ctx: CommandContext, /, *arguments: P.args, **options: P.kwargs) -> None:
         with ExitStack() as session:
-            if ctx.option("install_") and not ctx.option("dry_run") and (path := deployed_file(ctx)):
+            if ctx.option("install_") and not ctx.option("dry_run"):
                 machines, signs = Machines(ctx.option("user") or "", COPY_S), ctx.command.path != "tls revoke"
-                publish = session.enter_context(tls_session(path, machines, ctx.note, signs=signs))
-                session.callback(_publish.reset, _publish.set(publish))
+                session.enter_context(machines.forwards).warn = ctx.note
+                session.callback(FORWARDS.reset, FORWARDS.set(machines.forwards))
+                if path := deployed_file(ctx):
+                    publish = session.enter_context(tls_session(path, machines, ctx.note, signs=signs))
+                    session.callback(_publish.reset, _publish.set(publish))
             command(ctx, *arguments, **options)
 
     return run
@@ -99,8 +102,8 @@ def install(ctx: CommandContext, pki: "Pki", cluster_file: str, names: Sequence[
     targets = [places.place(name) for name in names or places.servers]
     _check_members(ctx, pki, places, targets, files)
     stamp = publish() if (publish := _publish.get()) else ""
-    with ThreadPoolExecutor() as pool:
-        reasons = list(pool.map(lambda place: _copy(pki, place, files, places.user, stamp), targets))
+    ssh = Ssh(places.user, COPY_S)
+    reasons = ssh.map(lambda place: _copy(pki, place, files, ssh, stamp), targets)
     failed = {place.name: reason for place, reason in zip(targets, reasons, strict=True) if reason}
     if copied := [place.name for place in targets if place.name not in failed]:
         ctx.note(f"installed on {', '.join(copied)}; waiting for the reload")
@@ -156,7 +159,7 @@ def _next_step(places: NodeMachines, failed: Collection[str], options: Sequence[
     return join("; ", [*steps, "fix that, then install them: " + join("; ", again)] if again else steps)
 
 
-def _copy(pki: "Pki", place: NodeMachine, files: str, user: str, stamp: str) -> str:
+def _copy(pki: "Pki", place: NodeMachine, files: str, ssh: Ssh, stamp: str) -> str:
     """Copy the files to a node. Return why that failed; "" if it did not."""
     if place.node is not None and place.host == HOST:
         return f"{place.node.name} is not a known member"
@@ -169,7 +172,7 @@ def _copy(pki: "Pki", place: NodeMachine, files: str, user: str, stamp: str) -> 
         return _copy_here(f"{check_stamp((place.node or place).data_dir, stamp)}; {copy}")
     sent = pki.files_of(place.name) if files == "*" else {files: pki.directory / files}
     try:
-        Ssh(user, COPY_S).run(place.host, place.receiver(pki.cluster, stamp), sent)
+        ssh.run(place.host, place.receiver(pki.cluster, stamp), sent)
     except MachineError as error:
         return str(error)
     return ""

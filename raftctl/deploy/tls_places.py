@@ -4,9 +4,11 @@ import os
 import shlex
 from collections.abc import Mapping
 from contextlib import suppress
+from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
@@ -19,8 +21,9 @@ from raftctl.cluster.fetch import (
     known_directories,
     known_tls_directories,
 )
-from raftctl.cluster.gateways import ask_tls, gateway_urls
+from raftctl.cluster.gateways import ask_tls, gateway_address, gateway_urls
 from raftctl.deploy import ssh, tls_files
+from raftctl.deploy.forwards import Forwards
 from raftctl.deploy.state import CLUSTER_FILE, state_path
 from raftctl.local.cluster_files import NO_HOLDER, holder_of, is_of_this_machine, is_surely_here, load_cluster_file
 from raftctl.local.node import DATA_DIR, GATEWAY_DIR, OPT_DATA_DIRS
@@ -41,11 +44,14 @@ from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import GetStatus, TlsStatus
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.hello import DENIED_CERTIFICATE, DENIED_NAME
-from raftnode.wire.identity import CLIENT, Caller, Right
+from raftnode.wire.identity import CLIENT, Caller, Identity, Right
 from raftnode.wire.tls import CredentialsError
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
+
+FORWARDS: Final[ContextVar[Forwards | None]] = ContextVar("forwards", default=None)
+"""Set during a command with --install. Other commands do not use ssh."""
 
 
 @dataclass(frozen=True)
@@ -267,7 +273,7 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
     if own is not None and pki.access.is_revoked(own) and (other := status_credentials(pki)):
         ctx.use_credentials(other)
     try:
-        with ctx.cluster() as cluster:
+        with ctx.cluster(_forward_endpoints(ctx, file)) as cluster:
             try:
                 places.found = _ask(cluster, pki, file)
             except NotAllowedError:
@@ -279,6 +285,36 @@ def find_places(ctx: CommandContext, pki: "Pki", file: ClusterFile | None) -> No
     except CommandError as error:
         places.silent, places.are_plain = f"{error.what}: {error.why}", error.code == "E_TLS_PLAIN"
     return places
+
+
+def _forward_endpoints(ctx: CommandContext, file: ClusterFile | None) -> list[str]:
+    """With --install, forward the nodes' ports if needed. Return the endpoints to ask; none for the command's own."""
+    forwards = FORWARDS.get()
+    if forwards is None:
+        return []
+    if file is None or not ctx.endpoint_origin.context:
+        forwards.reach(ctx.source.endpoints)
+        return []
+    # The context may name a tunnel that is closed now.
+    listed = [node.address for node in file.nodes]
+    forwards.reach(listed)
+    forwarded = [address for address in listed if address in forwards.forwarded]
+    return list(dict.fromkeys((*forwarded, *ctx.source.endpoints))) if forwarded else []
+
+
+def _ask_gateway(place: NodeMachine, url: str, identity: Identity, authorities: Path) -> NodeMachine:
+    """Return a gateway's place with the files that it uses, or with the fact that it is stopped."""
+    address = gateway_address(url)
+    forwards = FORWARDS.get() if address and not place.is_here else None
+    if forwards:
+        forwards.reach([address], place.host.strip("[]"))
+    try:
+        tls, is_refused = ask_tls(url, identity, authorities), False
+    except ConnectionRefusedError:
+        tls, is_refused = None, True
+    if tls is not None:
+        return replace(place, tls=tls, access=tls.access, mode=tls.mode)
+    return replace(place, is_stopped=forwards.is_stopped(address, is_refused=is_refused) if forwards else is_refused)
 
 
 def _gateways(pki: "Pki", places: NodeMachines, urls: Mapping[int, str] | None) -> dict[str, NodeMachine]:
@@ -294,14 +330,10 @@ def _gateways(pki: "Pki", places: NodeMachines, urls: Mapping[int, str] | None) 
             own = str(pki.directory / name)
             place = replace(place, data_dir=own, tls_dir=own)
         if urls is not None and node.id:
-            url = urls.get(node.id)
-            try:
-                tls = ask_tls(url, certificate.identity, pki.authorities_file) if url else None
-            except ConnectionRefusedError:
-                tls, url = None, None
-            place = replace(
-                place, tls=tls, access=tls.access if tls else None, mode=tls.mode if tls else "", is_stopped=not url
-            )
+            if url := urls.get(node.id):
+                place = _ask_gateway(place, url, certificate.identity, pki.authorities_file)
+            else:
+                place = replace(place, is_stopped=True)
         found[name] = place
     return found
 
@@ -333,7 +365,8 @@ def _refusing(asked: Answers[Any]) -> set[str]:
 
 def _ask(cluster: Cluster, pki: "Pki", file: ClusterFile | None) -> dict[str, NodeMachine]:
     """Return the places of the members, as far as they are known. Raises CommandError."""
-    view = fetch_view(cluster, ROUND_S)
+    forwards, fetch = FORWARDS.get(), partial(fetch_view, within_s=ROUND_S)
+    view = forwards.whole_view(cluster, fetch) if forwards else fetch(cluster)
     if view.name != pki.cluster:
         raise CommandError(
             "the nodes that answer belong to another cluster",

@@ -27,6 +27,10 @@ DIAL_S: Final = 1.0
 WELCOME_S: Final = DIAL_S / 3
 """How long a node may take to send its Welcome if its name has more addresses to try."""
 
+LOOPBACK: Final = "127.0.0.1"
+FORWARDED_PORTS: Final[dict[tuple[str, int], int]] = {}
+"""By host and port: the port on LOOPBACK to dial instead, while raftctl forwards it over its own ssh login."""
+
 
 class Dialer:
     """Looks up a host and dials its addresses. Call `advance()` whenever `fileno()` is ready or `wait_s` is over.
@@ -34,8 +38,11 @@ class Dialer:
     If no node answers at the connected address, `advance()` continues with the other addresses. Close it after use.
     """
 
-    def __init__(self, host: str, port: int) -> None:
-        """Raises OSError if there is no descriptor left."""
+    def __init__(self, host: str, port: int, *, is_direct: bool = False) -> None:
+        """`is_direct` ignores FORWARDED_PORTS. Raises OSError if there is no descriptor left."""
+        self._is_forwarded = not is_direct and (host, port) in FORWARDED_PORTS
+        if self._is_forwarded:
+            host, port = LOOPBACK, FORWARDED_PORTS[host, port]
         self._port = port
         self._lookup: Lookup | None = Lookup(host)
         self._targets: list[Target] = []
@@ -113,7 +120,11 @@ class Dialer:
 
     def _failed(self, dialed: socket.socket, code: int) -> None:
         dialed.close()
-        self._error = OSError(code, os.strerror(code))
+        if self._is_forwarded:
+            # A refusal would suggest that the node is stopped.
+            self._error = OSError("its forward over ssh has ended")
+        else:
+            self._error = OSError(code, os.strerror(code))
 
     def _end_lookup(self) -> None:
         if self._lookup is not None:

@@ -1,0 +1,39 @@
+"""The last check of a restore: no node of the old cluster may run beside the new one."""
+
+from raftctl.deploy.facts import place_of
+from raftctl.deploy.site import Site
+from raftctl.deploy.survey import find_view
+from raftnode.cli_common.errors import RefusedError, Unreachable
+
+
+def check_stopped(site: Site) -> None:
+    """Raise CommandError if a machine has come back with the old cluster since the survey.
+
+    Every machine and every port is tried again, because either may be the only way to see a node.
+    """
+    old_id, forwards = site.state.cluster_id, site.machines.forwards
+    if not old_id:
+        return
+    places = {place.host: place for place in (*map(place_of, site.file.nodes), *site.state.members)}
+    reports, failures = site.machines.reports(list(places.values()))
+    forwards.reset()
+    forwards.note_logins(reports, failures)
+
+    if view := find_view(site, old_id):
+        raise _still_runs(", ".join(member.name for member in view.members if member.status) + " answered")
+    for host, report in reports.items():
+        if report.node.is_running and report.cluster_id == old_id:
+            raise _still_runs(f"the service of {places[host]} is active")
+    for place in site.state.members:
+        if place.host in failures and place.address in forwards.blocked:
+            why = f"{place} listens on its port, and cannot be asked: {failures[place.host]}"
+            advice = "repair the login, or stop the node there"
+            raise RefusedError("the old cluster may still run", why, advice, code="E_STILL_RUNS")
+    if not reports:
+        # The jump host may be down, and would then hide every old node.
+        why = "; ".join(f"{places[host]}: {reason}" for host, reason in failures.items())
+        raise Unreachable("cannot check that the old cluster is stopped", why, "repair the login")
+
+
+def _still_runs(why: str) -> RefusedError:
+    return RefusedError("the old cluster still runs", why, "a repeated run stops it", code="E_STILL_RUNS")
