@@ -149,7 +149,9 @@ class Route:
     @property
     def is_blocked(self) -> bool:
         """Whether a server listens there, and this computer has no way to it."""
-        return self.from_machine is Port.OPEN and not self.is_forwarded
+        if self.forward is None or self.from_machine is not Port.OPEN:
+            return False
+        return self.forward.has_ended or not self.is_forwarded
 
     @property
     def is_decided(self) -> bool:
@@ -180,15 +182,14 @@ class Forwards:
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
-        self._ssh.interrupt()
         failures = [route.failure for route in self._routes.values() if route.failure]
         if isinstance(error, CommandError) and not isinstance(error, Interrupted):
             error.details = (*error.details, *failures)
-            if self.blocked:
+            if failures and self.blocked:
                 advice = f"allow forwarding over ssh, or let this computer reach {', '.join(self.blocked)}; "
                 error.next_step = advice + error.next_step
-        for route in self._routes.values():
-            route.close()
+        self._ssh.interrupt()
+        self.reset()
 
     @property
     def forwarded(self) -> list[str]:
@@ -222,9 +223,11 @@ class Forwards:
                     undecided.append(route)
         self._ssh.map(self._try_own_machine, undecided)
         lost = [r for r in undecided if r.from_here is not Port.OPEN and r.from_machine in (None, Port.SILENT)]
-        self._ssh.map(self._try_other_machines, lost)
+        # A machine that this computer reaches directly was not asked, and has no better view.
+        hosts = {route.host for route in self._routes.values() if route.from_machine is not None}
+        self._ssh.map(lambda route: self._try_other_machines(route, hosts), lost)
         for route in undecided:
-            if route.is_blocked:
+            if route.is_blocked and route.failure:
                 self.warn(f"warning: {route.failure}")
         return any(route.is_forwarded for route in undecided)
 
@@ -270,9 +273,7 @@ class Forwards:
         if route.from_here is not Port.OPEN and route.host not in self._silent_hosts:
             self._try_machine(route, route.host)
 
-    def _try_other_machines(self, route: Route) -> None:
-        # A machine that this computer reaches directly was not asked, and has no better view.
-        hosts = {other.host for other in self._routes.values() if other.from_machine in (Port.OPEN, Port.REFUSED)}
+    def _try_other_machines(self, route: Route, hosts: set[str]) -> None:
         own_failure = route.failure
         for host in sorted(hosts - self._silent_hosts - {route.host}):
             route.close()
