@@ -146,7 +146,7 @@ class CommandContext:
             return "to ask this machine's node, repeat the command with sudo"
         is_silent = isinstance(error, Unreachable) and isinstance(cause, NoNodeAnswers)
         if is_silent and (file := self.deployment):
-            return advise("start any stopped nodes", "deploy", file)
+            return advise("start any stopped nodes, or see which tunnel reaches them", "deploy", file)
         if "source" not in self.__dict__ or not (isinstance(cause, WrongCluster) or error.code in _OTHER_CREDENTIALS):
             return ""
         origin = self.endpoint_origin

@@ -119,7 +119,7 @@ def deploy(
         if adopted:
             session.done, session.notes, session.is_changed = adopted.steps, adopted.notes, bool(adopted.steps)
         ctx.note(f"checking {', '.join(node.name for node in site.file.nodes)}")
-        plan = session.plan()[1] if dry_run else _run(ctx, session)
+        plan = session.plan()[1] if dry_run else _run(ctx, site, session)
         _finish(ctx, site, session, plan)
 
 
@@ -197,7 +197,7 @@ def _repeat(ctx: CommandContext, session: DeploySession) -> str:
     return "to continue: " + ctx.command_line(again=ctx.option("again") and not has_begun)
 
 
-def _run(ctx: CommandContext, session: DeploySession) -> Plan:
+def _run(ctx: CommandContext, site: Site, session: DeploySession) -> Plan:
     """Run the deployment. After the first change, no error keeps an exit code that means "nothing was changed"."""
 
     def progress() -> str:
@@ -208,8 +208,13 @@ def _run(ctx: CommandContext, session: DeploySession) -> Plan:
     try:
         with tell_if_interrupted(lambda: ("interrupted", progress(), _repeat(ctx, session))):
             return session.run()
+    except Interrupted:
+        raise
     except CommandError as error:
-        if isinstance(error, Interrupted) or not session.is_changed:
+        # The commands in the advice may need the tunnel.
+        for text in tunnel_advice(site):
+            ctx.note(text)
+        if not session.is_changed:
             raise
         advice = join("; ", filter(None, (error.next_step, _repeat(ctx, session))))
         partial = UnknownOutcomeError(error.what, error.why, advice, code=error.code)

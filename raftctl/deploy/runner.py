@@ -28,7 +28,7 @@ from raftctl.deploy.steps import DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
 from raftctl.deploy.upkeep import has_rejoined, settled
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import CommandError, NoLeaderError, UnknownOutcomeError
+from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
@@ -116,7 +116,7 @@ class Runner:
             case DeployStep(Do.RECORD):
                 self._record()
             case DeployStep(Do.AWAIT_LEADER):
-                site.ask("wait", "--leader")
+                self._wait("--leader")
             case DeployStep(Do.AWAIT_UP):
                 self._await_up(step)
             case DeployStep(Do.PROMOTE, [place]):
@@ -212,15 +212,26 @@ class Runner:
     def _tls(self, name: str) -> Files:
         return {f"tls/{file}": data for file, data in certificates.files_of(self.site.pki, name).items()}
 
+    def _wait(self, *condition: str) -> None:
+        """Run `wait`. Its error also names the nodes that cannot reach each other, which a forward would hide."""
+        try:
+            self.site.ask("wait", *condition)
+        except (ConditionFalse, NoLeaderError) as error:
+            if view := find_view(self.site, self.site.state.cluster_id):
+                cuts = [problem.text for problem in view.problems if problem.code == "connection.failed"]
+                error.details = (*error.details, *cuts)
+            raise
+
     def _await_up(self, step: DeployStep) -> None:
         for place in step.places:
             try:
                 if step.former:
                     probation.await_steady(self.site, place)
                 else:
-                    self.site.ask("wait", "--up", place.name)
+                    self._wait("--up", place.name)
             except CommandError as error:
-                raise StepFailed(step, {place.host: f"{error.what}: {error.why}"}, error.code) from error
+                reason = "; ".join((f"{error.what}: {error.why}", *error.details))
+                raise StepFailed(step, {place.host: reason}, error.code) from error
 
     def _save_for_undo(self, *, is_live: bool) -> None:
         """Save the cluster that a restore replaces. Damaged data must not prevent the restore of a stopped one."""

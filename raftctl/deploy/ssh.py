@@ -4,6 +4,7 @@ import io
 import os
 import re
 import select
+import signal
 import subprocess
 import tarfile
 import tempfile
@@ -81,6 +82,9 @@ class Ssh:
                 if self._is_interrupted:
                     process.kill()
                 yield call
+            except KeyboardInterrupt:
+                _end_jump(process)
+                raise
             finally:
                 process.kill()
                 with suppress(BrokenPipeError):
@@ -103,7 +107,19 @@ class Ssh:
         """End all connections, including those that other threads are about to open."""
         self._is_interrupted = True
         for process in list(self._processes):
+            _end_jump(process)
             process.kill()
+
+
+def _end_jump(process: "subprocess.Popen[bytes]") -> None:
+    """End the second ssh of a ProxyJump. While it connects to a silent machine, it does not end with the first one."""
+    if process.poll() is not None:
+        return
+    # Either process may have just ended.
+    with suppress(FileNotFoundError, ProcessLookupError):
+        for child in Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split():
+            if Path(f"/proc/{child}/comm").read_bytes() == b"ssh\n":
+                os.kill(int(child), signal.SIGKILL)
 
 
 class SshCall:

@@ -2,18 +2,24 @@
 
 import errno
 import os
+import shutil
 import socket
+import subprocess
 import time
 from collections.abc import Callable
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
+from raftctl.cluster.view import Problem
 from raftctl.deploy import forwards, runner
 from raftctl.deploy.forwards import Forwards
+from raftctl.deploy.ssh import Ssh
 from raftctl.deploy.steps import DeployStep, Do
 from raftctl.local.contexts import config_path, load_contexts
+from raftnode.cli_common.errors import NoLeaderError
 from raftnode.client.connections.dialer import FORWARDED_PORTS
 from tests.deployment.loopback import FIRST, Loopback
 
@@ -101,6 +107,30 @@ def test_an_interrupt_ends_the_forwards(site: Loopback, monkeypatch: pytest.Monk
     site.write_file(1)
     site.deploy(f"--package {FIRST}", 130)
     assert (running_forwarders(), FORWARDED_PORTS) == ([], {})
+
+
+def test_an_interrupt_ends_the_login_on_the_jump_host(site: Loopback) -> None:
+    """The played login has a child named ssh, which holds the output open."""
+    shutil.copy(shutil.which("bash"), site.root(1) / "ssh")
+    os.mkfifo(site.root(1) / "silence")
+    ssh = Ssh("", 60)
+    script = "./ssh -c 'echo connecting; read -t 60 <>silence; echo survived' & wait"
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(site.root(1))
+        patch.setattr("raftctl.deploy.ssh.unattended_ssh", lambda *_: ["sh", "-c", script])
+        with ssh.started("", "", subprocess.PIPE) as call:
+            call.exchange(b"", b"connecting\n", 60)
+            ssh.interrupt()
+            assert b"survived" not in call.process.stdout.read()
+
+
+def test_a_missing_leader_is_explained_by_a_firewall_between_the_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    cut = Problem("connection.failed", "n2", "n1 cannot connect to n2")
+    monkeypatch.setattr(runner, "find_view", lambda *_: Mock(problems=[Problem("leader.none", "", "no leader"), cut]))
+    leaderless = Mock(ask=Mock(side_effect=NoLeaderError("still not true", "there is no leader", "look closer")))
+    with pytest.raises(NoLeaderError) as raised:
+        runner.Runner(leaderless, Mock(), Mock(), Path(), {}, print).take(DeployStep(Do.AWAIT_LEADER))
+    assert raised.value.details == (cut.text,)
 
 
 def test_forbidden_forwarding_is_named_and_fails_no_direct_route(site: Loopback, firewall: Firewall) -> None:
