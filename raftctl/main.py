@@ -56,6 +56,17 @@ def main() -> None:
     os._exit(code)
 
 
+def patiently() -> None:
+    """Like `main()`, but with another default limit, which counts from the last progress unlike --timeout.
+
+    The process's arguments are SECONDS GROUP VERB [ARGUMENT...]. Only the backups' job and scripted-bootstrap.sh call
+    this. An installed job outlives an upgrade, so keep the name and the arguments.
+    """
+    seconds = float(sys.argv.pop(1))
+    registry.load(" ".join(sys.argv[1:3])).timeout = seconds
+    main()
+
+
 def run(arguments: Sequence[str]) -> int:
     """Run one command line and return its exit code. Data goes to stdout, errors to stderr."""
     return _run(arguments)[0]

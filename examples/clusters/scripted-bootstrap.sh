@@ -257,8 +257,8 @@ export RAFTCTL_ENDPOINTS=$endpoints RAFTCTL_CREDENTIALS=$data/tls
 unset RAFTCTL_CONTEXT RAFTCTL_TOKEN_FILE
 # Without --timeout, the limit counts from the node's last progress. A package before 0.9.0 has only a fixed limit.
 patiently() { # the whole command
-  if [ $is_fixed = no ] && "$python" -P -c 'import raftctl.deploy.patient' 2>/dev/null; then
-    "$python" -P -m raftctl.deploy.patient "$timeout" "${@:2}"
+  if [ $is_fixed = no ] && "$python" -P -c 'from raftctl.main import patiently' 2>/dev/null; then
+    "$python" -P -c 'from raftctl.main import patiently; patiently()' "$timeout" "${@:2}"
   else
     "$@" --timeout "${timeout}s"
   fi

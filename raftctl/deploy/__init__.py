@@ -51,7 +51,6 @@ The work on a machine:
 Backups:
 
     schedule.py         the settings of the scheduled job, machine/backup.py
-    patient.py          lets that job wait while its snapshot advances
     catalog.py          names and orders the backups that the machines keep
     retrieval.py        lists and fetches them
     backups.py          the data of a restored cluster: a backup, or the best surviving directory

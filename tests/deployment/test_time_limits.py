@@ -76,8 +76,8 @@ def test_a_command_gets_the_limit_of_the_deployment(monkeypatch: pytest.MonkeyPa
 
 
 def test_the_job_keeps_its_limit_with_any_raftctl(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert job.save_command()[-4:] == (job.PATIENT, "120", "snapshot", "save")
-    monkeypatch.setattr(job, "PATIENT", "raftctl.deploy.absent")
+    assert job.save_command()[-4:] == (f"{job.PATIENT}; patiently()", "120", "snapshot", "save")
+    monkeypatch.setattr(job, "PATIENT", "from raftctl.main import absent")
     assert job.save_command()[-2:] == ("--timeout", "120s")
 
 

@@ -30,7 +30,7 @@ RESERVE_BYTES_MAX = 10 << 30
 """A tenth of the disk stays free, or this much. With less, `doctor` calls the disk nearly full."""
 COMMAND_SECONDS_MAX = 3600
 CLUSTER_TIMEOUT = "120s"
-PATIENT = "raftctl.deploy.patient"
+PATIENT = "from raftctl.main import patiently"
 LATE_SECONDS_MAX = 3600
 """A backup is overdue this long after its time, or at the time of the following one."""
 ASSUMED_INTERVAL_SECONDS = 24 * 3600
@@ -110,10 +110,18 @@ def room_for_backup(data: Path, backups: Path) -> int:
 def save_command() -> tuple[str, ...]:
     """Return the command that waits for CLUSTER_TIMEOUT, and from 0.9.0 on also while the snapshot advances."""
     try:
-        run(sys.executable, "-P", "-c", f"import {PATIENT}")
+        run(sys.executable, "-P", "-c", PATIENT)
     except Failure:
         return (*RAFTCTL, "snapshot", "save", "--timeout", CLUSTER_TIMEOUT)
-    return (sys.executable, "-P", "-m", PATIENT, CLUSTER_TIMEOUT.removesuffix("s"), "snapshot", "save")
+    return (
+        sys.executable,
+        "-P",
+        "-c",
+        f"{PATIENT}; patiently()",
+        CLUSTER_TIMEOUT.removesuffix("s"),
+        "snapshot",
+        "save",
+    )
 
 
 def save(job: dict[str, Any], data: Path, backups: Path) -> None:

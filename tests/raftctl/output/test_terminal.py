@@ -25,7 +25,8 @@ from tests.support.paths import ROOT
 STEERING = "\x1b[2J\x9b31m\u202e\x7f\x07\r\nFORGED"
 """Escape and control sequences, also in C1; a change of direction; a line that looks like the program's own."""
 
-GRAMMAR = {"address", "leader_address", "cluster_id", "role", "kind", "state", "storage_state", "progress", "cursor"}
+GRAMMAR = {"address", "leader_address", "cluster_id", "role", "kind", "state", "storage_state", "progress"}
+GRAMMAR |= {"cursor", "omitted_until"}
 """Fields that the program compares or dials."""
 
 
