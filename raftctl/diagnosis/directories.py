@@ -191,6 +191,8 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
     elif error.code in LISTEN_ERRORS:
         step = remedies.change_settings(_target(directory))
     evidence += step.instructions
+    if error.code in (*TLS_ERRORS, *LISTEN_ERRORS) and not (directory.process and directory.process.is_embedded):
+        evidence.append("this may not apply if the node runs with --config, because that file was not read")
     severity, verb = Severity.WARNING, "is running, but would fail to restart"
     if directory.process is None or directory.process.process is None:
         severity, verb = Severity.CRITICAL, "cannot start"

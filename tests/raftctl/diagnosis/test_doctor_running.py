@@ -334,6 +334,7 @@ def test_a_running_node_that_could_not_start_again_is_not_well(cli: Cli, here: H
     authority().issue(here.directory / "tls", "raft://demo/node/n2")
     found = next(f for f in cli("doctor -o json --data-dir", str(here.directory)).json["findings"])
     assert (found["severity"], found["code"], found["next"]) == ("warning", "start.refused", "raftctl tls node n1")
+    assert "--config" in found["evidence"][-1], "a directory does not show whether its node reads other settings"
     assert "belongs to node n2" in found["text"]
 
 
