@@ -95,5 +95,13 @@ def test_a_transfer_is_answered_if_it_repeats_one_that_was_given_up():
     assert isinstance(client.ask(1, wire.TransferLeadership(client.next_id(), 2)), wire.Failed)
 
 
+def test_a_new_drain_does_not_wait_for_the_backoff_of_the_last_one():
+    cluster, client = led_by_n1(1, 1)
+    for _ in range(2):
+        leader = successor(cluster, client, "drain")
+        assert client.ask(leader, change(client, MemberOperation(MemberAction.UNDRAIN, 1))).changed
+        assert client.ask(leader, wire.TransferLeadership(client.next_id(), 1)).changed
+
+
 def test_a_welcome_without_a_priority_counts_as_1():
     assert decode_hello_answer(msgspec.msgpack.encode([2, 1, "cluster", 2, "instance"])).priority == 1

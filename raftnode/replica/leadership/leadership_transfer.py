@@ -264,6 +264,7 @@ class AutoTransfer(Component):
         self._soon = context.settings.heartbeat_interval
         self._timer = context.timers.timer(self._check)
         self._cut_off = False
+        self._was_drained = False
         self._pause = 0.0
         self._not_before = context.clock()
 
@@ -274,6 +275,10 @@ class AutoTransfer(Component):
 
     def members_changed(self) -> None:
         """If this node leads and was drained, check soon: when the drain is committed and answered."""
+        if self._drained and not self._was_drained:
+            # An operator waits for this handover, whatever became of earlier ones.
+            self._pause, self._not_before = 0.0, self._clock()
+        self._was_drained = self._drained
         if self._node.role is NodeRole.LEADER and self._drained:
             self._timer.set(self._clock() + self._soon)
 
