@@ -69,6 +69,8 @@ def test_an_empty_separator_is_refused(cluster: FakeCluster, cli: Cli) -> None:
 def test_leases_and_keys_name_each_other(cli: Cli) -> None:
     assert (ids(cli), ids(cli, "--owner app --empty")) == (ALL, ALL[2:])
     assert cli("lease list").out.splitlines()[2].split() == ["1a", "app", "9.0s", "9.0s", "3"]
+    listed = cli("lease list -o json").json["leases"][1]
+    assert listed == {"id": "1a", "owner": "app", "ttl_ms": 9000, "ttl_remaining_ms": 9000, "key_count": 3}
     assert cli("lease show 000000000000001a -o name").out.split() == LEASED
     assert [cli(f"kv get {key} -o json").json["lease"] for key in ("a/c", "plain")] == ["1a", None]
     rows = [line.split()[-2:] for line in cli("kv list -o wide").out.splitlines()]
