@@ -28,7 +28,7 @@ def in_pod(stateful_set: dict, monkeypatch) -> None:
     monkeypatch.setenv("RAFTCTL_HELM", variables["RAFTCTL_HELM"])
 
 
-def advice(second: MemberState, third: MemberState, namespace: str = "prod") -> str:
+def advice(second: MemberState, third: MemberState, namespace: str = "prod", *, has_namesake: bool = False) -> str:
     """Return all that is advised if the leader reports these states of the other pods."""
     members = [
         MemberStatus(i + 1, f"locks-{i}", f"locks-{i}.locks.{namespace}.svc.cluster.local:7001", "voter", state=state)
@@ -41,7 +41,8 @@ def advice(second: MemberState, third: MemberState, namespace: str = "prod") -> 
         for m in members
         if m.state != MemberState.DOWN
     ]
-    view = build_view(statuses)
+    namesake = make_status(1, members, cluster_id="beef", last_log_index=9)
+    view = build_view(statuses, others=[namesake] if has_namesake else [])
     remedies = find_remedies(is_embedded=False, view=view)
     view = view._replace(problems=tuple(map(remedies.adapt, view.problems)))
     closed = [m.address for m in members if m.state == MemberState.DOWN]
@@ -71,6 +72,10 @@ def test_the_advised_names_are_those_of_the_chart(stateful_set: dict) -> None:
     assert remedies.start_gateway(pod).command == f"kubectl logs locks-2 -c {gateway} -n prod"
     assert remedies.change_settings(pod).command.endswith("helm upgrade db CHART -f values.yaml -n prod")
     assert remedies.on_member(Step("a | b", pod.name)) == Step("kubectl exec locks-2 -n prod -- sh -c 'a | b'")
+
+
+def test_no_claim_is_deleted_while_a_second_cluster_has_the_name() -> None:
+    assert "delete pvc" not in advice(UP, MemberState.REJECTED, has_namesake=True)
 
 
 def test_lost_data_in_another_namespace_deletes_no_claim_here() -> None:
