@@ -80,12 +80,16 @@ class Cost(NamedTuple):
 ONE: Final = Load("put", value=costs.VALUE)
 # A thousand keys for each caller: most puts add a key, which costs more than to replace a value.
 MANY: Final = ONE._replace(connections=100, keys=100_000)
+# The load of gateway.py, and etcd's best case: the callers share a connection, and each has one key.
+PIPELINED: Final = ONE._replace(depth=100, keys=100)
 COMPARED: Final = (
     Compared("put, 1 connection, p50", ONE, "p50_ms"),
+    Compared("put, 1 connection, 100 in flight", PIPELINED, "ops_per_second"),
     Compared("put, 100 connections", MANY, "ops_per_second"),
     Compared("put, 100 connections, p99", MANY, "p99_ms"),
     Compared("put, 1000 in flight", MANY._replace(depth=10, keys=costs.MILLION), "ops_per_second"),
     Compared("linearizable get, 1 connection, p50", ONE._replace(op="get"), "p50_ms"),
+    Compared("linearizable get, 1 connection, 100 in flight", PIPELINED._replace(op="get"), "ops_per_second"),
     Compared("linearizable get, 100 connections", MANY._replace(op="get"), "ops_per_second"),
 )
 COSTS: Final = (
