@@ -1,15 +1,18 @@
-"""Helpers for the tests of the client: writes by another client, and waits."""
+"""Helpers for the tests of the client: writes by another client, waits, and a removed node."""
 
 import asyncio
 from collections.abc import Callable, Coroutine
 from typing import Any
 
+from msgspec.structs import replace
+
 from raftnode.client import (
     AsyncClient,
 )
 from raftnode.client.deadline import Deadline
+from raftnode.wire import client as wire
 from raftnode.wire import kv
-from tests.support.fake_node import FakeCluster
+from tests.support.fake_node import FakeCluster, Reply
 
 KEY = b"cron/report"
 
@@ -43,3 +46,17 @@ def put(nodes: FakeCluster, key: bytes, value: bytes | None) -> None:
     """Change a key as another client would."""
     command = kv.Delete(key) if value is None else kv.Put(key, value)
     nodes.machine.apply(nodes.append(b"", "change"), kv.encode(command))
+
+
+def remove_first(nodes: FakeCluster) -> None:
+    """Remove n1, which never learns of it: it still lists itself."""
+    frozen = replace(nodes.status(1), role="follower", leader_id=None, leader_address="")
+
+    def interfere(node: int, request: Any) -> Reply | None:
+        return wire.StatusResult(0, frozen) if node == 1 and isinstance(request, wire.GetStatus) else None
+
+    nodes.members, nodes.leader, nodes.interfere = nodes.members[1:], 2, interfere
+
+
+def reads_at_first(nodes: FakeCluster) -> int:
+    return sum(isinstance(request, wire.Read) for request in nodes.nodes[1].requests)

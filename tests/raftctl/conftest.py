@@ -157,3 +157,10 @@ def cluster_file(tmp_path: Path) -> Iterator[Path]:
     with reserved_ports(2) as ports:
         path.write_text(NEW_CLUSTER.format(id="new-cluster", ports=ports))
         yield path
+
+
+def use_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make standard output and standard error a terminal of 80 by 24, without color."""
+    monkeypatch.setattr("_pytest.capture.CaptureIO.isatty", lambda _: True, raising=False)
+    for name, value in {"COLUMNS": "80", "LINES": "24", "NO_COLOR": "1"}.items():
+        monkeypatch.setenv(name, value)

@@ -4,27 +4,13 @@ import asyncio
 from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from raftnode.client import AsyncClient, Client
 from raftnode.client.connections.membership import find_leader
 from raftnode.client.dispatch.dispatcher import CHECK_NODE_S
 from raftnode.wire import client as wire
-from tests.support.fake_node import FakeCluster, Reply, make_status
-
-
-def remove_first(nodes: FakeCluster) -> None:
-    """Remove n1, which never learns of it: it still lists itself."""
-    frozen = replace(nodes.status(1), role="follower", leader_id=None, leader_address="")
-
-    def interfere(node: int, request: Any) -> Reply | None:
-        return wire.StatusResult(0, frozen) if node == 1 and isinstance(request, wire.GetStatus) else None
-
-    nodes.members, nodes.leader, nodes.interfere = nodes.members[1:], 2, interfere
-
-
-def reads_at_first(nodes: FakeCluster) -> int:
-    return sum(isinstance(request, wire.Read) for request in nodes.nodes[1].requests)
+from tests.client.helpers import reads_at_first, remove_first
+from tests.support.fake_node import FakeCluster, make_status
 
 
 @pytest.mark.parametrize("is_only_endpoint", [False, True])

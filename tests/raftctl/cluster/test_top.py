@@ -24,19 +24,11 @@ from raftctl.members.catch_up import progress_text
 from raftctl.output.table import most_important
 from raftnode.client.deadline import Deadline
 from raftnode.wire.client import GetDetails, TlsStatus
-from raftnode.wire.details import Durations, NodeDetails
+from raftnode.wire.details import NodeDetails
 from tests.raftctl.conftest import Cli
+from tests.raftctl.facts import fsyncs
 from tests.raftctl.scripted import FOLLOWER, LEADER
 from tests.support.fake_node import FakeCluster
-
-
-def fsyncs(*milliseconds: int) -> Durations:
-    """Return the count of fsyncs that took so long."""
-    found = Durations.none()
-    for each in milliseconds:
-        found.add(each / 1000)
-    return found
-
 
 BEFORE = Answer(
     msgspec.structs.replace(LEADER, uptime_ms=10_000, commit_index=100, counters={"reads": 7}),

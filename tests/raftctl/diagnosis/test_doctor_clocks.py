@@ -11,7 +11,7 @@ from raftctl.events.clocks import with_right_times
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
 from tests.raftctl.conftest import Cli
-from tests.raftctl.diagnosis.test_doctor import describe
+from tests.raftctl.facts import describe
 from tests.raftctl.scenarios import restarted, stopped_by_a_signal, timeline, took_turns
 from tests.support.fake_node import FakeCluster
 from tests.support.replicas import Cluster

@@ -19,9 +19,8 @@ from raftctl.output.shell_commands import screen_lines
 from raftnode.client.deadline import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire.details import Durations
-from tests.raftctl.cluster.test_top import fsyncs
 from tests.raftctl.conftest import Cli
-from tests.raftctl.diagnosis.test_doctor import CASES, describe, event, healthy, make_view, with_n2
+from tests.raftctl.facts import CASES, describe, event, fsyncs, healthy, make_view, with_n2
 from tests.raftctl.scripted import record
 from tests.support.fake_node import FakeCluster, FakeNode
 

@@ -12,9 +12,8 @@ from raftctl.diagnosis.diagnose import diagnose
 from raftctl.diagnosis.findings import Finding, Severity, find_large_files, fold_findings
 from raftctl.diagnosis.shared import merge_shared
 from raftnode.cli_common.advice import Advice, advise
-from tests.raftctl.conftest import Cli
-from tests.raftctl.diagnosis.test_doctor import describe, healthy
-from tests.raftctl.output.test_small_terminal import find, use_terminal
+from tests.raftctl.conftest import Cli, use_terminal
+from tests.raftctl.facts import describe, find, healthy
 from tests.support.fake_node import FakeCluster
 
 DU = find_large_files("/var/lib/raftnode")

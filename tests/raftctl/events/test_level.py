@@ -6,8 +6,7 @@ from typing import Any
 import pytest
 
 from raftnode.wire import client as wire
-from tests.raftctl.conftest import Cli, interrupt_the_command
-from tests.raftctl.output.test_small_terminal import use_terminal
+from tests.raftctl.conftest import Cli, interrupt_the_command, use_terminal
 from tests.raftctl.scripted import event
 from tests.support.fake_node import SILENCE, FakeCluster, Reply
 

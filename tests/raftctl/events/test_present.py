@@ -13,9 +13,8 @@ from raftctl.events.outages import Outage
 from raftctl.events.present import describe_present
 from raftnode.config.values import rfc3339
 from raftnode.wire import client as wire
-from tests.raftctl.conftest import Cli
-from tests.raftctl.diagnosis.test_doctor import make_view
-from tests.raftctl.output.test_small_terminal import use_terminal
+from tests.raftctl.conftest import Cli, use_terminal
+from tests.raftctl.facts import make_view
 from tests.support.fake_node import SILENCE, FakeCluster, Reply
 from tests.support.processes import free_ports
 

@@ -14,7 +14,7 @@ from raftctl.output.shell_commands import wrap_error, wrap_message
 from raftnode import main as raftnode_main
 from raftnode.cli_common.advice import ShellCommand, advise, completed, join, raftctl, split_commands
 from raftnode.cli_common.errors import NotFound
-from tests.provisioning.test_lost_data import lost, peer_record
+from tests.provisioning.helpers import lost, peer_record
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
 

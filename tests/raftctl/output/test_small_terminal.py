@@ -3,7 +3,6 @@
 import io
 import shlex
 import time
-from collections.abc import Sequence
 
 import pytest
 
@@ -16,7 +15,8 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConditionFalse
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
-from tests.raftctl.conftest import Cli, Outcome
+from tests.raftctl.conftest import Cli, Outcome, use_terminal
+from tests.raftctl.facts import find
 from tests.support.fake_node import FakeCluster
 
 PROSE = "if voters are permanently lost, do not restart the others until you have saved their data"
@@ -24,13 +24,6 @@ PROSE = "if voters are permanently lost, do not restart the others until you hav
 DOWN = Finding(Severity.CRITICAL, "voter.down", "n3", "n3 is down", "kill -CONT 7", evidence=("it is stopped",))
 ELECTIONS = Finding(Severity.WARNING, "leader.flapping", "", "9 elections", evidence=("a leader was lost",) * 20)
 NO_BACKUP = Finding(Severity.NOTE, "backup.none", "", "there is no backup")
-
-
-def use_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Make standard output and standard error such a terminal, without color."""
-    monkeypatch.setattr("_pytest.capture.CaptureIO.isatty", lambda _: True, raising=False)
-    for name, value in {"COLUMNS": "80", "LINES": "24", "NO_COLOR": "1"}.items():
-        monkeypatch.setenv(name, value)
 
 
 @pytest.fixture
@@ -43,11 +36,6 @@ def visible(done: Outcome) -> str:
     lines = (done.out + done.err).splitlines()
     assert max(map(len, lines)) <= 80
     return "\n".join(lines[-23:])
-
-
-def find(monkeypatch: pytest.MonkeyPatch, findings: Sequence[Finding]) -> None:
-    """Let the doctor have these findings."""
-    monkeypatch.setattr("raftctl.commands.doctor.diagnose", lambda _: list(findings))
 
 
 def test_notes_are_folded_beside_a_critical_finding(cluster: FakeCluster, cli: Cli, monkeypatch) -> None:

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.client.dispatch.test_removed_node import reads_at_first, remove_first
+from tests.client.helpers import reads_at_first, remove_first
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
 from tests.support.paths import ROOT
