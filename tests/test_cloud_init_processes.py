@@ -10,9 +10,9 @@ from typing import Any
 
 import yaml
 
+from tests.support.documents import shell_environment, snippets_of, with_ports
 from tests.support.paths import ROOT
 from tests.support.processes import free_ports
-from tests.test_documents_processes import shell_environment, snippets_of, with_ports
 
 CLUSTERS = ROOT / "examples" / "clusters"
 TEMPLATE = (CLUSTERS / "cloud-init.yaml").read_text()

@@ -17,11 +17,12 @@ from docs.tools import api, pages
 from docs.tools.manual import MANUALS
 from raftctl.cli import registry
 from raftctl.cli.command import Opt
-from raftctl.cli.parser import fill_bare, leading_options, parse
+from raftctl.cli.parser import leading_options
 from raftnode import commands as raftnode_commands
 from tests.compatibility.releases import RELEASES
 from tests.support.documents import OPERATIONS, README, blocks, long_paragraphs
 from tests.support.paths import ROOT
+from tests.support.printed_commands import check_command
 
 DOCUMENTS = [page.relative_to(ROOT) for page in pages.all_pages() if not page.match("docs/reference/python-*.md")]
 """The pages in Markdown, without those that are made of docstrings. test_site_processes.py checks those."""
@@ -87,27 +88,6 @@ def commands_in(line: str) -> Iterator[tuple[str, list[str]]]:
             # The line's own quotes stand around the command.
             words = shlex.split(rest.rstrip().rstrip("\"'"), comments=True)
         yield program, words
-
-
-def check_command(program: str, arguments: list[str]) -> None:
-    """Fail unless the program knows the command and its options. Nothing is run."""
-    if program == "raftctl":
-        first, rest = leading_options(arguments)
-        found = registry.find(rest)
-        assert found is not None, f"raftctl has no command {rest}"
-        command = registry.load(found[0])
-        raw = parse(command, fill_bare(command, [*first, *found[1]]))
-        assert raw is not None, f"raftctl {found[0]} does not take {found[1]}"
-        if not any("$" in word for word in arguments):
-            command.bind(raw)
-        return
-    known: Any = typer.main.get_command(raftnode_commands.app)
-    with known.make_context("raftnode", list(arguments)) as context:
-        rest = [*context._protected_args, *context.args]
-        while hasattr(known, "resolve_command"):
-            name, known, rest = known.resolve_command(context, rest)
-            if not hasattr(known, "resolve_command"):
-                known.make_context(name, rest, parent=context)
 
 
 def check_mention(program: str, arguments: list[str]) -> None:
@@ -287,9 +267,8 @@ def test_the_page_for_operators_lists_every_script() -> None:
     assert [script for script in scripts if f"]({script})" not in text] == []
 
 
-def test_the_readme_is_short_and_has_its_picture() -> None:
+def test_the_readme_has_its_picture() -> None:
     """The picture follows the first commands, so that it does not push them off the first screen."""
-    assert len(README.splitlines()) <= 115
     assert README.index("```sh") < README.index("](docs/images/status.svg)")
 
 

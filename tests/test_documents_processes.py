@@ -7,16 +7,13 @@ import shlex
 import shutil
 import signal
 import subprocess
-import sys
-import textwrap
 import tomllib
-from collections.abc import Sequence
 from pathlib import Path
 
 import tomli_w
 
 from raftctl import main as raftctl_main
-from tests.support.documents import OPERATIONS, README, blocks
+from tests.support.documents import OPERATIONS, README, blocks, shell_environment, snippets_of, with_ports
 from tests.support.paths import ROOT
 from tests.support.processes import (
     PATIENT,
@@ -119,21 +116,6 @@ def readme_session() -> str:
     )
 
 
-def snippets_of(heading: str, language: str = "sh|console") -> list[str]:
-    """Return the code in a section of the guide for provisioning by hand, up to the next heading.
-
-    Of a transcript, this returns the lines that are typed.
-    """
-    section = OPERATIONS["by-hand"].partition(f"\n## {heading}\n")[2].partition("\n##")[0]
-    snippets = []
-    for found, code in re.findall(rf"^ *```({language})\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL):
-        if found == "console":
-            snippets.append("".join(re.findall(r"^ *\$ (.*\n)", code, re.MULTILINE)))
-        else:
-            snippets.append(textwrap.dedent(code))
-    return snippets
-
-
 def test_a_terminal_shows_the_transcript_of_the_readme(tmp_path: Path) -> None:
     (transcript,) = blocks(README, "console")
     with running_cluster(tmp_path, settings=PATIENT) as cluster:
@@ -184,22 +166,6 @@ def stable_lines(output: str) -> list[str]:
     lines = [re.sub(r"\d+", "0", line).split() for line in output.splitlines()]
     members = sorted(words[:4] for words in lines if words[:2] == ["n0", "0"])
     return [" ".join(words) for words in (*(words for words in lines if words[:2] != ["n0", "0"]), *members)]
-
-
-def shell_environment(tmp_path: Path) -> dict[str, str]:
-    """Return the environment of a shell that finds the programs, and none of the user's clusters."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("RAFTCTL_")} | {
-        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
-        "RAFTCTL_CONFIG": str(tmp_path / "contexts.toml"),
-    }
-
-
-def with_ports(text: str, base: int, ports: Sequence[int]) -> str:
-    """Return a text with free ports: from `base` on for the cluster on one machine, `ports` for the three machines."""
-    for number, port in enumerate(ports):
-        text = text.replace(f"127.0.0.1:{7001 + number}", f"127.0.0.1:{base + number}")
-        text = text.replace(f"10.0.0.1{number + 1}:7001", f"127.0.0.1:{port}")
-    return text.replace("cluster init demo", f"cluster init demo --base-port {base}")
 
 
 def shape(table: list[str]) -> tuple[list[str], list[list[str]]]:

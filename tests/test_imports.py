@@ -4,17 +4,16 @@ raftctl -> config, wire -> core <- machine, storage <- replica <- daemon <- main
 """
 
 import ast
-import functools
 import re
 import sysconfig
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 
 from raftctl.cli import registry
+from tests.support.imports import Import, arrows_of, read_imports
 from tests.support.paths import ROOT
 
 OUTSIDE_WORLD = frozenset(
@@ -183,32 +182,6 @@ NAMED = {"time": {"clock_gettime", "CLOCK_MONOTONIC", "monotonic"}, "random": {"
 CALLED = {"time": set[str](), "random": {"Random"}}
 
 
-@dataclass(frozen=True)
-class Import:
-    module: str
-    line: int
-    lazy: bool
-
-
-def _imports(node: ast.AST, lazy: bool = False) -> Iterator[Import]:
-    for child in ast.iter_child_nodes(node):
-        match child:
-            case ast.Import(names=names):
-                for name in names:
-                    yield Import(name.name, child.lineno, lazy)
-            case ast.ImportFrom(module=module, names=names, level=0):
-                for name in names:
-                    yield Import(f"{module}.{name.name}", child.lineno, lazy)
-            case ast.ImportFrom():
-                yield Import("(relative)", child.lineno, lazy)
-            case ast.expr():
-                pass  # an expression contains no statement
-            case ast.FunctionDef() | ast.AsyncFunctionDef():
-                yield from _imports(child, True)
-            case _:
-                yield from _imports(child, lazy)
-
-
 def _package(module: str) -> str:
     """Return what a rule speaks of: `raftnode.wire`, `raftctl`, or somebody else's top name."""
     parts = module.split(".")
@@ -249,50 +222,14 @@ def _check_clock_and_dice(module: str, tree: ast.Module) -> Iterator[str]:
                 yield f"{module}:{node.lineno} imports a name from {name}"
 
 
-class Source(NamedTuple):
-    """What a module's source says."""
-
-    imports: list[Import]
-    clock_and_dice: list[str]
-    """How it breaks the rule for them."""
-
-
-@functools.cache
-def _read_modules(root: Path) -> dict[str, Source]:
-    """Parse the packages under `root`, once for all tests."""
-    found: dict[str, Source] = {}
-    for package in ("raftnode", "raftctl"):
-        for path in sorted((root / package).rglob("*.py")):
-            parts = path.relative_to(root).with_suffix("").parts
-            module = ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
-            tree = ast.parse(path.read_bytes(), str(path))
-            in_core = module.startswith("raftnode.core.")
-            found[module] = Source([*_imports(tree)], [*_check_clock_and_dice(module, tree)] if in_core else [])
-    return found
-
-
 def violations(root: Path) -> list[str]:
     """Return what in the packages under `root` breaks a rule."""
     found: list[str] = []
-    for module, source in _read_modules(root).items():
-        found += [*_check_imports(module, source.imports), *source.clock_and_dice]
+    for module, imports in read_imports(root).items():
+        found += _check_imports(module, imports)
+    for path in sorted((root / "raftnode" / "core").rglob("*.py")):
+        found += _check_clock_and_dice(str(path.relative_to(root)), ast.parse(path.read_bytes()))
     return found
-
-
-def arrows_of(root: Path) -> dict[str, set[str]]:
-    """Return what each module imports of this project: at the top, inside functions, and for types only."""
-    modules = _read_modules(root)
-    arrows: dict[str, set[str]] = {}
-    for name, source in modules.items():
-        targets: set[str] = set()
-        for found in source.imports:
-            module = found.module
-            while module and module not in modules:
-                module = module.rpartition(".")[0]
-            targets.add(module)
-        # A package's __init__ names its modules for whoever imports the package; nobody inside imports it.
-        arrows[name] = targets - {name, "", "raftnode", "raftctl"}
-    return arrows
 
 
 def circles(arrows: dict[str, set[str]]) -> list[list[str]]:
@@ -353,6 +290,12 @@ def test_command_modules_do_not_import_each_other() -> None:
     arrows = arrows_of(ROOT)
     found = {(name, target) for name in arrows for target in arrows[name] if target in commands}
     assert found == set()
+
+
+def test_no_test_file_is_imported() -> None:
+    """Shared code belongs in a support module. Searching the text also finds a module's name in a string."""
+    pattern = re.compile(r"(?:tests|from \.)[\w.]*(?: import (?:\([^)]*|[\w, ]*))?\btest_\w+")
+    assert [path for path in (ROOT / "tests").rglob("*.py") if pattern.search(path.read_text())] == []
 
 
 def test_the_files_that_a_docstring_of_raftnode_names_exist() -> None:

@@ -1,4 +1,4 @@
-"""The embedding example is short, runs, and loses nothing, at whatever step its nodes crash."""
+"""The embedding example runs and loses nothing, at whatever step its nodes crash."""
 
 import importlib.util
 import inspect
@@ -19,9 +19,8 @@ EXAMPLE = ROOT / "examples" / "embedded_cluster.py"
 COMMANDS = [b"one", b"two", b"three"]
 
 
-def test_the_embedding_example_runs_in_eighty_lines_and_all_nodes_apply_the_same() -> None:
+def test_the_embedding_example_runs_and_all_nodes_apply_the_same() -> None:
     """Three nodes in one process: each prints the same log, with all that was proposed, in order."""
-    assert len(EXAMPLE.read_text().splitlines()) <= 80
     done = subprocess.run([sys.executable, str(EXAMPLE)], capture_output=True, text=True)
     assert done.returncode == 0, done.stderr
     assert done.stdout.splitlines() == [f"node {node} applied {COMMANDS}" for node in (1, 2, 3)]

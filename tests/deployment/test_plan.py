@@ -16,7 +16,7 @@ from raftctl.deploy.state import State
 from raftctl.deploy.steps import Do
 from raftctl.recovery.dated_id import SHORT, dated_id
 from raftnode.cli_common.errors import CommandError
-from tests.deployment.world import EMPTY, Killed, World, node
+from tests.deployment.world import EMPTY, Killed, World, drill, kill_after, node, refusal
 
 Options = dict[str, Any]
 
@@ -28,21 +28,6 @@ def world() -> World:
     formed.deploy(gateways=True)
     formed.log.clear()
     return formed
-
-
-def refusal(world: World, **options: Any) -> str:
-    before = len(world.log)
-    with pytest.raises(CommandError) as caught:
-        world.deploy(**options)
-    assert len(world.log) == before
-    return caught.value.code
-
-
-def kill_after(world: World, action: Do, **options: Any) -> None:
-    whole = copy.deepcopy(world)
-    whole.deploy(**options)
-    with pytest.raises(Killed):
-        world.deploy([done for done, _ in whole.log].index(action) + 1, **options)
 
 
 def wipe(world: World) -> None:
@@ -402,15 +387,6 @@ def test_a_retirement_continues_when_a_machine_is_back(world: World) -> None:
 def test_a_working_cluster_outside_the_file_must_be_named(world: World, options: Options) -> None:
     world.nodes = [node(1, on=4)]
     assert refusal(world, **options) == "E_STILL_RUNS"
-
-
-def drill(world: World) -> World:
-    """Restore on m4 while production is out of reach."""
-    world.nodes, world.off = [node(1, on=4)], {"m1", "m2", "m3"}
-    world.deploy(restore_sha256="backup")
-    world.off = set()
-    world.log.clear()
-    return world
 
 
 @pytest.mark.parametrize("hidden", [set(), {"m2", "m3"}])

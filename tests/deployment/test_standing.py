@@ -14,8 +14,7 @@ from raftctl.deploy.state import Deployment, Founding, Placement, Removal, Stamp
 from raftctl.deploy.steps import Do
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.access_file import AccessList, render_revoked
-from tests.deployment.test_plan import drill, kill_after, refusal
-from tests.deployment.world import EMPTY, World, node
+from tests.deployment.world import EMPTY, World, drill, kill_after, node, refusal
 
 PRODUCTION = ("m1", "m2", "m3")
 OURS = successor(Stamp(), "ours", "digest", "admin@ops", "noon")

@@ -1,5 +1,6 @@
 """A model of machines and their cluster, on which plans are carried out. It asserts that each step is safe."""
 
+import copy
 import dataclasses
 import hashlib
 from pathlib import Path
@@ -7,6 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import msgspec
+import pytest
 from msgspec.structs import replace
 
 from raftctl.cluster.view import Member, View
@@ -18,6 +20,7 @@ from raftctl.deploy.standing import find_standings
 from raftctl.deploy.state import Deployment, Founding, Placement, State
 from raftctl.deploy.steps import DeployStep, Do, Plan
 from raftctl.deploy.upkeep import settled
+from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
 from raftnode.config.data_files import DEPLOYED_FROM
 
@@ -213,3 +216,27 @@ class World:
                 assert machine.gateway.tls["crt"] not in self.revoked
                 self.change(at, "gateway", arguments=self.gateway_arguments)
                 self.change(at, "gateway", is_running=True, is_enabled=True, is_outdated=False)
+
+
+def refusal(world: World, **options: Any) -> str:
+    before = len(world.log)
+    with pytest.raises(CommandError) as caught:
+        world.deploy(**options)
+    assert len(world.log) == before
+    return caught.value.code
+
+
+def kill_after(world: World, action: Do, **options: Any) -> None:
+    whole = copy.deepcopy(world)
+    whole.deploy(**options)
+    with pytest.raises(Killed):
+        world.deploy([done for done, _ in whole.log].index(action) + 1, **options)
+
+
+def drill(world: World) -> World:
+    """Restore on m4 while production is out of reach."""
+    world.nodes, world.off = [node(1, on=4)], {"m1", "m2", "m3"}
+    world.deploy(restore_sha256="backup")
+    world.off = set()
+    world.log.clear()
+    return world

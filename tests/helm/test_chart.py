@@ -12,7 +12,7 @@ from raftnode import __version__
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.settings import NodeSettings
 from tests.helm.rendering import CHART, RESTORE, helm_template, pod_of, render, render_upgrade
-from tests.test_documents import check_command
+from tests.support.printed_commands import check_command
 
 
 def settings_of(objects: dict[str, dict], path: Path) -> NodeSettings:

@@ -6,8 +6,8 @@ import re
 import pytest
 
 from raftctl.cli import registry
+from tests.support.imports import arrows_of
 from tests.support.paths import ROOT
-from tests.test_imports import arrows_of
 
 PACKAGE = ROOT / "raftctl"
 ORDER = re.findall(r"^\| `raftctl/(\w+)/` \|", (ROOT / "docs" / "architecture.md").read_text(), re.MULTILINE)

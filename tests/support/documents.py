@@ -1,6 +1,10 @@
-"""Reads the README and the operator's manual."""
+"""Reads the README and the operator's manual, and prepares their snippets for a shell."""
 
+import os
 import re
+import sys
+import textwrap
+from collections.abc import Sequence
 from pathlib import Path
 
 from docs.tools.manual import TASKS
@@ -22,3 +26,34 @@ def long_paragraphs(page: Path) -> list[str]:
     """Return the first words of each paragraph, list item or table cell that is too long."""
     texts = (plain(node).split() for node in parse(page).walk() if node.type == "inline")
     return [" ".join(words[:8]) for words in texts if len(words) > PARAGRAPH_WORDS_MAX]
+
+
+def snippets_of(heading: str, language: str = "sh|console") -> list[str]:
+    """Return the code in a section of the guide for provisioning by hand, up to the next heading.
+
+    Of a transcript, this returns the lines that are typed.
+    """
+    section = OPERATIONS["by-hand"].partition(f"\n## {heading}\n")[2].partition("\n##")[0]
+    snippets = []
+    for found, code in re.findall(rf"^ *```({language})\n(.*?)^ *```$", section, re.MULTILINE | re.DOTALL):
+        if found == "console":
+            snippets.append("".join(re.findall(r"^ *\$ (.*\n)", code, re.MULTILINE)))
+        else:
+            snippets.append(textwrap.dedent(code))
+    return snippets
+
+
+def shell_environment(tmp_path: Path) -> dict[str, str]:
+    """Return the environment of a shell that finds the programs, and none of the user's clusters."""
+    return {name: value for name, value in os.environ.items() if not name.startswith("RAFTCTL_")} | {
+        "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}",
+        "RAFTCTL_CONFIG": str(tmp_path / "contexts.toml"),
+    }
+
+
+def with_ports(text: str, base: int, ports: Sequence[int]) -> str:
+    """Return a text with free ports: from `base` on for the cluster on one machine, `ports` for the three machines."""
+    for number, port in enumerate(ports):
+        text = text.replace(f"127.0.0.1:{7001 + number}", f"127.0.0.1:{base + number}")
+        text = text.replace(f"10.0.0.1{number + 1}:7001", f"127.0.0.1:{port}")
+    return text.replace("cluster init demo", f"cluster init demo --base-port {base}")

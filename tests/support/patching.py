@@ -19,7 +19,7 @@ from types import CodeType, FunctionType
 from tests.support.mutants import MARKS, Function
 from tests.support.paths import ROOT
 
-STARTERS = {"tests.gateway.processes": "start_module", "tests.daemon.boot.test_line_processes": "python_module"}
+STARTERS = {"tests.gateway.processes": "start_module", "tests.daemon.boot.helpers": "python_module"}
 """The modules of tests whose processes get the code, each with its function that takes a program and its arguments."""
 
 

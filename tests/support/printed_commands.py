@@ -142,3 +142,24 @@ def _begins_command(program: str, words: Sequence[str]) -> bool:
         return words[0] in _raftnode().commands
     names = {word for path in registry.COMMANDS for word in path.split()[:1]}
     return words[0].startswith("-") or nearest(words[0], names) is not None
+
+
+def check_command(program: str, arguments: list[str]) -> None:
+    """Fail unless the program knows the command and its options. Nothing is run."""
+    if program == "raftctl":
+        first, rest = leading_options(arguments)
+        found = registry.find(rest)
+        assert found is not None, f"raftctl has no command {rest}"
+        command = registry.load(found[0])
+        raw = parse(command, fill_bare(command, [*first, *found[1]]))
+        assert raw is not None, f"raftctl {found[0]} does not take {found[1]}"
+        if not any("$" in word for word in arguments):
+            command.bind(raw)
+        return
+    known = _raftnode()
+    with known.make_context("raftnode", list(arguments)) as context:
+        rest = [*context._protected_args, *context.args]
+        while hasattr(known, "resolve_command"):
+            name, known, rest = known.resolve_command(context, rest)
+            if not hasattr(known, "resolve_command"):
+                known.make_context(name, rest, parent=context)

@@ -1,27 +1,17 @@
 """Each rule by which a node without data forms a cluster, joins one, or waits."""
 
 from dataclasses import replace as changed
-from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
-from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.config.cluster_file import ClusterFile
 from raftnode.daemon.boot.decision import BAD_FILES, Add, Form, Refuse, Resume, Survey, Wait, decide
 from raftnode.daemon.boot.witness import CALL_SECONDS, LISTEN_SECONDS, Witness
 from raftnode.replica.membership.write_gate import awaited_voters
 from raftnode.wire.client import MemberAction, MemberStatus, NodeStatus
 from raftnode.wire.hello import Hello
-
-
-def at(number):
-    return f"m{number}:7001"
-
-
-def file_of(*numbers, name="prod", given_id="", observers=()):
-    nodes = (ClusterNode(n, f"n{n}", at(n), None, "observer" if n in observers else "voter") for n in numbers)
-    return ClusterFile(Path("cluster.toml"), name, "derived", given_id, tuple(nodes))
-
+from tests.daemon.boot.helpers import at, file_of
 
 FILE = file_of(1, 2, 3)
 

@@ -2,10 +2,8 @@
 
 import socket
 
-from tests.daemon.boot.test_line_processes import site, until
+from tests.daemon.boot.helpers import until
 from tests.support.processes import free_ports
-
-__all__ = ["site"]
 
 
 def test_a_corrected_address_is_logged_while_the_node_runs_after_a_restart_and_if_it_cannot_listen(site):

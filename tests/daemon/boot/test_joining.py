@@ -10,7 +10,7 @@ from raftnode.daemon.boot.joining import Join
 from raftnode.daemon.http.probes import Probes
 from raftnode.wire.client import MemberAction, MemberOperation, MembersChanged
 from raftnode.wire.codes import JoinState, Refusal
-from tests.daemon.boot.test_decision import file_of
+from tests.daemon.boot.helpers import file_of
 from tests.support.replicas import CLUSTER_NAME, Cluster, address_of, change
 
 LISTED = file_of(1, 2, 3, name=CLUSTER_NAME)

@@ -5,10 +5,8 @@ import shutil
 import subprocess
 
 from raftctl.main import run as raftctl
-from tests.daemon.boot.test_line_processes import http_status, site, until
+from tests.daemon.boot.helpers import http_status, until
 from tests.support.processes import READY_SECONDS, free_ports, python_module
-
-__all__ = ["site"]
 
 
 def ask(site, *words):

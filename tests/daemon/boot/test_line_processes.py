@@ -6,8 +6,6 @@ import re
 import shutil
 import socket
 import subprocess
-import urllib.error
-import urllib.request
 from itertools import pairwise
 
 import pytest
@@ -15,104 +13,17 @@ import tomli_w
 from msgspec.structs import replace
 
 from raftctl.main import run as raftctl
-from raftnode.client import Client, NotDone
+from raftnode.client import NotDone
 from raftnode.client.connections.guard import load_tls_config
-from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.daemon.boot.decision import Survey, decide
 from raftnode.daemon.boot.witness import Witness
 from raftnode.storage.data_dir import DataDir, format_data_dir, read_identity
-from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation
+from raftnode.wire.client import MemberAction
+from tests.daemon.boot.helpers import http_status, raftnode_line, until
 from tests.support.certificates import authority
-from tests.support.processes import READY_SECONDS, free_ports, python_module
-
-
-def until(condition):
-    """Return the first true result."""
-    deadline = Deadline(READY_SECONDS)
-    while not (result := condition()):
-        assert deadline.pause(), "the condition has not become true"
-    return result
-
-
-class Site:
-    """Three machines with one cluster file, which gives the nodes no ids."""
-
-    def __init__(self, path):
-        self.path, self.file, self.processes = path, path / "cluster.toml", {}
-        self.addresses = {f"n{n}": f"127.0.0.1:{port}" for n, port in enumerate(free_ports(3), 1)}
-        self.write_file()
-
-    def write_file(self, names=("n1", "n2", "n3"), learner="", **cluster):
-        nodes = [{"name": name, "address": self.addresses[name], "data_dir": name} for name in names]
-        if learner:
-            nodes[names.index(learner)]["kind"] = "learner"
-        part = self.path / "part"
-        part.write_text(tomli_w.dumps({"cluster": {"name": "prod", **cluster}, "node": nodes}))
-        part.replace(self.file)
-
-    def start(self, name, *options):
-        line = python_module("raftnode", "run", "--cluster-file", str(self.file), "--name", name)
-        with (self.path / f"{name}.log").open("w") as log:
-            self.processes[name] = subprocess.Popen([*line, *map(str, options)], stderr=log)
-
-    def end(self, name):
-        return self.processes[name].wait(READY_SECONDS)
-
-    def stop(self, name):
-        self.processes[name].terminate()
-        return self.end(name)
-
-    def log(self, name):
-        return (self.path / f"{name}.log").read_text()
-
-    def ask(self, name, trust=None):
-        return ask_all([self.addresses[name]], GetStatus(0), Deadline(5), trust=trust)
-
-    def objections(self, name, trust=None):
-        return [said.objection for said in self.ask(name, trust).waiting.values()]
-
-    def status(self, name):
-        return next((answer.status for answer in self.ask(name).answers.values()), None)
-
-    def client(self, timeout=READY_SECONDS):
-        return Client(list(self.addresses.values()), timeout=timeout)
-
-    def form(self):
-        for name in self.addresses:
-            self.start(name)
-        until(lambda: all(map(self.status, self.addresses)))
-        with self.client() as client:
-            client.put("greeting", "hello")
-
-    def change(self, action, name):
-        with self.client() as client:
-            (member,) = (member for member in client.members() if member.name == name)
-            client.call(ChangeMembers(0, [MemberOperation(action, member.id)]))
-
-    def kinds(self):
-        with self.client() as client:
-            return {member.name: member.kind for member in client.members()}
-
-
-@pytest.fixture
-def site(tmp_path):
-    made = Site(tmp_path)
-    yield made
-    for process in made.processes.values():
-        process.kill()
-        process.wait()
-
-
-def http_status(port, path):
-    try:
-        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://127.0.0.1:{port}{path}") as got:
-            return got.status
-    except urllib.error.HTTPError as error:
-        error.close()
-        return error.code
+from tests.support.processes import READY_SECONDS, free_ports
 
 
 def test_a_waiting_node_answers_with_tls_over_http_and_to_systemd_and_writes_nothing(site, tmp_path, monkeypatch):
@@ -183,7 +94,7 @@ def test_a_new_cluster_takes_no_write_until_each_voter_has_joined_or_left_the_fi
 def test_only_the_names_and_the_id_in_the_file_stop_a_node_with_data(site, tmp_path):
     node = {"id": 1, "name": "n1", "address": site.addresses["n1"], "data_dir": "n1"}
     site.file.write_text(tomli_w.dumps({"cluster": {"name": "prod"}, "node": [node]}))
-    subprocess.run(python_module("raftnode", "format", "--cluster-file", str(site.file), "--name", "n1"), check=True)
+    subprocess.run(raftnode_line("format", "--cluster-file", str(site.file), "--name", "n1"), check=True)
     cluster_id = read_identity(tmp_path / "n1").cluster_id
     for name, cluster in (("n2", {}), ("n1", {"id": "other"}), ("n1", {"name": "test", "typo": 1})):
         site.write_file(**cluster)
@@ -235,7 +146,7 @@ def test_a_start_without_the_credentials_of_the_last_one_keeps_tls(site, tmp_pat
         site.start(name, "--credentials", authority().issue(tmp_path / f"tls-{name}", f"raft://prod/node/{name}"))
     until(lambda: tls_dir_of(tmp_path / "n1") == tmp_path / "tls-n1")
     site.stop("n1")
-    site.processes["n1"] = subprocess.Popen(python_module("raftnode", "run", "--data-dir", str(tmp_path / "n1")))
+    site.processes["n1"] = subprocess.Popen(raftnode_line("run", "--data-dir", str(tmp_path / "n1")))
     until(lambda: site.ask("n1").denial or site.status("n1"))
     assert site.ask("n1").denial.code == "tls_required"
 
@@ -244,7 +155,7 @@ def test_doctor_and_reload_find_a_waiting_node_by_its_directory(site, tmp_path, 
     (tmp_path / "n1").mkdir()
     site.start("n1")
     until(lambda: "node.waiting" in site.log("n1"))
-    reload = python_module("raftnode", "config", "reload", "--data-dir", str(tmp_path / "n1"))
+    reload = raftnode_line("config", "reload", "--data-dir", str(tmp_path / "n1"))
     until(lambda: subprocess.run(reload).returncode == 0)
     assert raftctl(["doctor", "--data-dir", str(tmp_path / "n1"), "-o", "json"]) == 3
     (finding,) = json.loads(capsys.readouterr().out)["findings"]
