@@ -58,7 +58,7 @@ def reload_problems(statuses: Iterable[NodeStatus]) -> Iterator[Problem]:
         for failure in status.reload_failures:
             name = escape_text(status.node_name)
             text = f"{name} still uses its previous settings or TLS files: {escape_text(failure)}"
-            yield Problem("reload.failed", status.node_name, text)
+            yield Problem("reload.failed", status.node_name, text, cause=escape_text(failure))
 
 
 def inherited_problem(statuses: Iterable[NodeStatus]) -> str:

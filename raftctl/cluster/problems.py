@@ -30,7 +30,7 @@ class Problem(NamedTuple):
     command: str = ""
     """The command that `advice` recommends. `doctor` prints it separately."""
     cause: str = ""
-    """Why a silent member did not answer."""
+    """The reason that `fact` quotes, such as why a silent member did not answer."""
     members: tuple[str, ...] = ()
     """The members that need the remedy, if the problem has no single `subject`."""
 
@@ -304,6 +304,5 @@ SNAPSHOT_FAILED: Final = "snapshot.failed"
 def snapshot_problem(name: str, reason: str) -> Problem:
     """Return the problem of a node whose latest snapshot failed."""
     fact = escape_text(f"{name} could not save its latest snapshot, so it cannot compact its log: {reason}")
-    return Problem(
-        SNAPSHOT_FAILED, name, fact, "fix the cause, and try again", raftctl("snapshot trigger --node", name)
-    )
+    again = raftctl("snapshot trigger --node", name)
+    return Problem(SNAPSHOT_FAILED, name, fact, "fix the cause, and try again", again, escape_text(reason))

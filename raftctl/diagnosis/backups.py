@@ -23,16 +23,19 @@ def find_failed_backups(facts: Facts) -> Iterator[Finding]:
         step = Step("systemctl start raftnode-backup", facts.machine_of(name), ("correct the cause first",))
         if status.failure:
             code, text = "failed", f"the last scheduled backup of {name} failed: {status.failure}"
+            shared: tuple[str, str | None] = "the last scheduled backups of {} failed", status.failure
         elif status.overdue_at * 1000 < node.details.clock_ms:
             code, text = "overdue", f"the scheduled backup of {name} is overdue since {rfc3339(status.overdue_at)}"
+            shared = "the scheduled backups of {} " + ("are overdue" if status.overdue_at else "may be overdue"), None
             if not status.overdue_at:
                 text = f"the scheduled backup of {name} may be overdue, because its machine's clock was set back"
             step = Step("systemctl enable --now raftnode-backup.timer && systemctl restart raftnode-backup", step.on)
         elif status.copy_failure:
             code, text = "copy-failed", f"the last backup of {name} was not copied: {status.copy_failure}"
+            shared = "the last backups of {} were not copied", status.copy_failure
         else:
             continue
-        yield Finding(Severity.WARNING, f"backup.{code}", name, text, evidence=evidence).with_step(step)
+        yield Finding(Severity.WARNING, f"backup.{code}", name, text, evidence=evidence).with_step(step).shared(*shared)
 
 
 def find_unchecked_backups(facts: Facts) -> Iterator[Finding]:

@@ -70,7 +70,7 @@ def _healing(facts: Facts, name: str, reasons: Sequence[str]) -> Finding:
         f"if the damage remains although {name} has both, {_replace(facts)}",
     )
     wait = raftctl("wait --health healthy --timeout 5m")
-    return Finding(Severity.CRITICAL, DAMAGED, name, text, wait, evidence=evidence)
+    return Finding(Severity.CRITICAL, DAMAGED, name, text, wait, evidence=evidence).shared("{} have damaged files")
 
 
 def _not_healing(facts: Facts, name: str, logs: Sequence[Damage]) -> Finding:
@@ -103,7 +103,8 @@ def _healed(facts: Facts, name: str, own: Sequence[Damage]) -> Iterator[Finding]
         severity = Severity.WARNING
         evidence += ("this warning becomes a note one day after the repair",)
     step = facts.remedies.on_host(name, Step(CHECK_DISK, facts.machine_of(name)))
-    yield Finding(severity, "storage.healed", name, text, evidence=evidence).with_step(step)
+    finding = Finding(severity, "storage.healed", name, text, evidence=evidence).with_step(step)
+    yield finding.shared("{} had damaged files")
 
 
 def _listed(lines: Sequence[str]) -> list[str]:

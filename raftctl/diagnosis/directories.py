@@ -123,7 +123,8 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         advice = _remedies(directory).fill_empty_directory(by_hand)
         text = f"{content.data_dir} {state}: its disk may be new or not mounted, or the path is wrong"
         evidence: tuple[str, ...] = (*advice, "list the disks and their mount points")
-        yield Finding(Severity.CRITICAL, "directory.unusable", name, text, "lsblk -f", evidence=evidence)
+        finding = Finding(Severity.CRITICAL, "directory.unusable", name, text, "lsblk -f", evidence=evidence)
+        yield finding.shared("{} have no data")
         return
     if content.state == UNUSABLE:
         text = f"{content.data_dir} cannot be used: {'; '.join(content.reasons)}"
@@ -133,11 +134,13 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
         healing = advise_healing(content.data_dir, content.damaged_files, is_embedded=content.is_embedded)
         text = f"the data of {name} is damaged; {KEEP_RUNNING}"
         evidence = (*content.reasons, healing.step, healing.otherwise)
-        yield Finding(Severity.CRITICAL, "directory.damaged", name, text, healing.command, evidence=evidence)
+        finding = Finding(Severity.CRITICAL, "directory.damaged", name, text, healing.command, evidence=evidence)
+        yield finding.shared("the data of {} is damaged")
     elif content.state == DAMAGED:
         text = f"the data of {name} is damaged: {content.reasons[0]}"
         verify = raftctl("log verify --data-dir", content.data_dir)
-        yield Finding(Severity.CRITICAL, "directory.damaged", name, text, verify, evidence=content.reasons[1:])
+        finding = Finding(Severity.CRITICAL, "directory.damaged", name, text, verify, evidence=content.reasons[1:])
+        yield finding.shared("the data of {} is damaged", content.reasons[0])
     yield from _past(directory)
     if directory.settings_problem:
         text = f"{name} cannot start with these settings: {directory.settings_problem}"
@@ -148,7 +151,8 @@ def _data(directory: NodeDirectory) -> Iterator[Finding]:
             step = remedies.send_files([name], Step(check))
         else:
             step = remedies.change_settings(_target(directory))
-        yield Finding(Severity.CRITICAL, "settings.refused", name, text).with_step(step)
+        finding = Finding(Severity.CRITICAL, "settings.refused", name, text).with_step(step)
+        yield finding.shared("{} cannot start with these settings", directory.settings_problem)
 
 
 def _past(directory: NodeDirectory) -> Iterator[Finding]:
@@ -172,9 +176,10 @@ def _disk(directory: NodeDirectory) -> Iterator[Finding]:
     if size and is_low(free, size):
         full = free < FULL_BYTES
         severity, code = (Severity.CRITICAL, "disk.full") if full else (Severity.WARNING, "disk.nearly-full")
-        text = f"the disk of {_name(directory)} has {format_bytes(free)} of {format_bytes(size)} left"
-        step = _remedies(directory).make_room(_name(directory), Step(find_large_files(path), _name(directory)))
-        yield Finding(severity, code, _name(directory), text).with_step(step)
+        name, left = _name(directory), f"{format_bytes(free)} of {format_bytes(size)} left"
+        step = _remedies(directory).make_room(name, Step(find_large_files(path), name))
+        finding = Finding(severity, code, name, f"the disk of {name} has {left}").with_step(step)
+        yield finding.shared("the disks of {} are full" if full else "the disks of {} are nearly full", left)
 
 
 def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
@@ -194,11 +199,13 @@ def _obstacle(directory: NodeDirectory) -> Iterator[Finding]:
     if error.code in (*TLS_ERRORS, *LISTEN_ERRORS) and not (directory.process and directory.process.is_embedded):
         evidence.append("this may not apply if the node runs with --config, because that file was not read")
     severity, verb = Severity.WARNING, "is running, but would fail to restart"
+    headline = "{} are running, but would fail to restart"
     if directory.process is None or directory.process.process is None:
-        severity, verb = Severity.CRITICAL, "cannot start"
+        severity, verb, headline = Severity.CRITICAL, "cannot start", "{} cannot start"
         evidence.append(remedies.start(_target(directory)).advice("then start the node"))
-    text = f"{name} {verb}: {error.what}: {error.why}"
-    yield Finding(severity, "start.refused", name, text, step.command, evidence=tuple(evidence))
+    why = f"{error.what}: {error.why}"
+    finding = Finding(severity, "start.refused", name, f"{name} {verb}: {why}", step.command, evidence=tuple(evidence))
+    yield finding.shared(headline, why)
 
 
 def _certificate(directory: NodeDirectory, now: float) -> Iterator[Finding]:
@@ -208,13 +215,15 @@ def _certificate(directory: NodeDirectory, now: float) -> Iterator[Finding]:
         text = f"the certificate of {name} cannot be used: {directory.certificate_problem}"
         is_revoked = directory.certificate_problem == REVOKED
         command, evidence = about_revocation(name) if is_revoked else (renew.command, renew.instructions)
-        yield Finding(Severity.CRITICAL, "certificate.unusable", name, text, command, evidence=evidence)
+        finding = Finding(Severity.CRITICAL, "certificate.unusable", name, text, command, evidence=evidence)
+        yield finding.shared("the certificates of {} cannot be used", directory.certificate_problem)
     elif certificate is not None and now > certificate.renew_at:
         until = certificate.not_after
         ended = until < now
         severity, code = (Severity.CRITICAL, "certificate.ended") if ended else (Severity.WARNING, "certificate.ends")
         text = f"{name}'s certificate {'expired' if ended else 'expires'} on {rfc3339(until)[:10]}"
-        yield Finding(severity, code, name, text).with_step(renew)
+        finding = Finding(severity, code, name, text).with_step(renew)
+        yield finding.shared("the certificates of {} " + ("have expired" if ended else "expire soon"))
 
 
 def _removed(directory: NodeDirectory, process: NodeProcess) -> Finding:
@@ -232,7 +241,7 @@ def _removed(directory: NodeDirectory, process: NodeProcess) -> Finding:
         step = remedies.stop_removed(_target(directory), pid, evidence)
     else:
         step = remedies.rejoin_removed(_target(directory), evidence)
-    return Finding(Severity.WARNING, "node.removed", name, directory.removed).with_step(step)
+    return Finding(Severity.WARNING, "node.removed", name, directory.removed).with_step(step).shared("{} were removed")
 
 
 def _run(directory: NodeDirectory) -> Iterator[Finding]:
@@ -250,10 +259,13 @@ def _run(directory: NodeDirectory) -> Iterator[Finding]:
         yield Finding(Severity.CRITICAL, "process.stopped", name, text, f"kill -CONT {process.process}")
     elif process.process is None and directory.failure:
         text = f"{name} is not running because it failed: {directory.failure}"
-        yield Finding(Severity.CRITICAL, "process.failed", name, text).with_step(run)
+        finding = Finding(Severity.CRITICAL, "process.failed", name, text).with_step(run)
+        yield finding.shared("{} are not running because they failed", directory.failure)
     elif process.process is None and can_start:
-        yield Finding(Severity.WARNING, "process.none", name, f"{name} is not running").with_step(run)
+        finding = Finding(Severity.WARNING, "process.none", name, f"{name} is not running").with_step(run)
+        yield finding.shared("{} are not running", "")
     if directory.content.state == EMPTY:
         text = f"the log of {name} is empty: no leader has reached it yet, or its data was deleted"
         step = run if process.process is None else Step(raftctl("status"))
-        yield Finding(Severity.NOTE, "directory.empty", name, text).with_step(step)
+        finding = Finding(Severity.NOTE, "directory.empty", name, text).with_step(step)
+        yield finding.shared("the logs of {} are empty", "no leader has reached them yet, or their data was deleted")

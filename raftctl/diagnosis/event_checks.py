@@ -157,4 +157,5 @@ def find_failed_snapshots(facts: Facts) -> Iterator[Finding]:
     problems |= {problem.subject: problem for problem in facts.view.problems if problem.code == SNAPSHOT_FAILED}
     for name, problem in problems.items():
         when = (failed[name].ts,) if name in failed else ()
-        yield Finding(Severity.WARNING, "snapshot.failed", name, problem.fact, problem.command, evidence=when)
+        finding = Finding(Severity.WARNING, "snapshot.failed", name, problem.fact, problem.command, evidence=when)
+        yield finding.shared("{} could not save their latest snapshots, so they cannot compact logs", problem.cause)

@@ -227,10 +227,18 @@ class Finding(NamedTuple):
     evidence: tuple[str, ...] = ()
     table: tuple[str, ...] = ()
     """The lines of an aligned table."""
+    headline: str = ""
+    """The text for several members, with {} for their names; empty: the finding is always shown alone."""
+    detail: str | None = None
+    """All that `text` says beyond the headline; None: the whole text is listed below the headline."""
     per_member: tuple[str, ...] = ()
     """Only from `merge_shared()`: the parts of the text that differ between members. They are never folded."""
     next_lines: tuple[NextLine, ...] = ()
     """Only from `merge_shared()`: the steps that take the place of `next`."""
+
+    def shared(self, headline: str, detail: str | None = None) -> "Finding":
+        """Return the finding with a headline, under which a terminal shows it once for all members that have it."""
+        return self._replace(headline=headline, detail=detail)
 
     def with_step(self, step: Step) -> "Finding":
         """Return the finding with this next step."""

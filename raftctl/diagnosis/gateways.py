@@ -28,7 +28,8 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
             evidence += facts.remedies.start_test_gateway()
         # A firewall may keep only this machine from the gateways.
         severity = Severity.WARNING if may_serve or code == f"gateway.{UNREACHABLE}" else Severity.CRITICAL
-        yield Finding(severity, code, name, fact, evidence=tuple(evidence)).with_step(step)
+        finding = Finding(severity, code, name, fact, evidence=tuple(evidence)).with_step(step)
+        yield finding.shared("the gateways of {} are " + code.removeprefix("gateway."))
 
 
 def find_unchecked_gateways(facts: Facts) -> Iterator[Finding]:

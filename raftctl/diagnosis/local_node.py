@@ -330,7 +330,8 @@ def diagnose_running(directory: NodeDirectory, node: RunningNode) -> Iterator[Fi
     if status.storage_state != "ok":
         text = f"the disk of {status.node_name} is full: it cannot store new entries"
         large = find_large_files(process.data_dir)
-        yield Finding(Severity.CRITICAL, "disk.full", status.node_name, text, large, status.node_name)
+        finding = Finding(Severity.CRITICAL, "disk.full", status.node_name, text, large, status.node_name)
+        yield finding.shared("the disks of {} are full", "no new entries can be stored")
     for damaged in find_damaged_files(Facts(time.time(), build_view([status]))):
         yield damaged._replace(next=render(damaged.next, lambda words: (*words, "-e", node.address, *_with(node))))
     if node.copied_on:
@@ -561,7 +562,8 @@ def _without_leader(process: NodeProcess, node: RunningNode, status: NodeStatus)
         step = _remedies(process).check_network(Step(f"ip -brief address; ping -c 3 {quote(host)}", name))
         return Finding(Severity.CRITICAL, "node.cut-off", name, text, evidence=tuple(evidence)).with_step(step)
     text = f"{name} is running, but has no contact with a leader"
-    return Finding(Severity.CRITICAL, "leader.none", name, text, _ask_all_command(node), evidence=tuple(evidence))
+    finding = Finding(Severity.CRITICAL, "leader.none", name, text, _ask_all_command(node), evidence=tuple(evidence))
+    return finding.shared("{} are running, but have no contact with a leader", "")
 
 
 def _seen_by_leader(

@@ -23,7 +23,7 @@ from raftctl.cluster.problems import (
     replaced_data,
 )
 from raftctl.cluster.view import CUT_OFF, DOWN, FOREIGN, FULL, Member
-from raftctl.cluster.waiting import JOINING, forming_problems, outsider_problems
+from raftctl.cluster.waiting import JOINING, forming_problems, outsider_problems, reason_of
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.diagnosis.remedies import MANUAL_PAGE, Step
 from raftctl.output.text import human_duration
@@ -52,6 +52,14 @@ CAUSES: Final = (
     "starting",
 )
 """The last words of codes, from causes to effects. The first one among a member's problems becomes its finding."""
+
+HEADLINES: Final = {
+    "other-cluster": "{} belong to a different cluster",
+    "lost-log": "{} lost their logs",
+    "full": "{} are out of disk space",
+    "catching-up": "{} are catching up",
+} | {word: "{} are " + word for word in ("rejected", "stuck", "isolated", "starting", "lagging", "unreachable")}
+"""The headline for several members, by the last word of their code."""
 
 SEEN_MS_MAX: Final = 10**12
 """The greatest plausible time since a node was last heard from: 31 years."""
@@ -204,14 +212,16 @@ def _file_finding(facts: Facts, problem: Problem) -> Finding:
     if problem.code == "reload.failed":
         check = f"raftnode config check --data-dir {quote(facts.data_dir(name))}"
         step = facts.remedies.check_files(name, Step(check, facts.machine_of(name)))
-        return Finding(severity, problem.code, name, problem.text).with_step(step)
+        finding = Finding(severity, problem.code, name, problem.text).with_step(step)
+        return finding.shared("{} still use their previous settings or TLS files", problem.cause)
     there = f"{quote(facts.tls_dir(name))} on the machine of {name}" if name else "all nodes and clients"
     copy = f"then copy the new files that the command lists to {there}; no restart is needed"
     if problem.command:
         step = facts.remedies.renew([name], copy)
     else:
         step = facts.remedies.rotate_authority(Step(ROTATE, "", (copy,)))
-    return Finding(severity, problem.code, name, problem.fact).with_step(step)
+    headline = "the certificates of {} " + ("have expired" if severity is Severity.CRITICAL else "expire soon")
+    return Finding(severity, problem.code, name, problem.fact).with_step(step).shared(headline if name else "")
 
 
 def _is_about_election(facts: Facts, problem: Problem) -> bool:
@@ -231,9 +241,10 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     word = main.code.rpartition(".")[2]
     if member.waiting is not None:
         finding = Finding(_severity(facts, member, word), main.code, name, main.fact, evidence=(main.remedy,))
-        return finding.with_step(_way_out(facts, member, word))
+        headline = "{} are waiting without data" if member.waiting.node_name == name else ""
+        return finding.with_step(_way_out(facts, member, word)).shared(headline, reason_of(member.waiting))
     if main.code == JOINING:
-        return _joining_finding(member, problems)
+        return _joining_finding(member, problems).shared("{} are joining")
     known = _known_state(facts, member)
     text, *evidence = (known if known and p.code.endswith(f".{DOWN}") else p.text for p in problems)
     is_awaited = not member.has_run and name not in facts.processes
@@ -250,7 +261,20 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     if main.code == "leader.unreachable":
         evidence.append(f"no member reports that problem; if {name} has another address from here, add that to -e")
     finding = Finding(_severity(facts, member, word), main.code, name, text, evidence=tuple(evidence))
-    return finding.with_step(_way_out(facts, member, word))
+    return finding.with_step(_way_out(facts, member, word)).shared(*_headline(facts, member, word))
+
+
+def _headline(facts: Facts, member: Member, word: str) -> tuple[str, str | None]:
+    """Return the headline and the detail for a member in the state `word`."""
+    if word != DOWN:
+        return HEADLINES.get(word, ""), None
+    if not member.has_run:
+        return "{} have never answered the leader", None
+    if (process := facts.processes.get(member.name)) is None:
+        return "{} are " + member.condition, _why_down(facts, member)
+    if process.process is not None and not process.is_stopped:
+        return "{} are running, but do not answer", _why_down(facts, member)
+    return ("{} are down", None) if process.is_stopped or process.damage else ("{} are down: they are not running", "")
 
 
 def _joining_finding(member: Member, problems: Sequence[Problem]) -> Finding:

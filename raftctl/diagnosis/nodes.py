@@ -51,13 +51,12 @@ def find_small_disks(facts: Facts) -> Iterator[Finding]:
         data = (details.log_bytes or 0) + (details.snapshot_bytes or 0)
         if not is_low(free, size) and free >= data - details.past_bytes:
             continue
-        yield Finding(
-            Severity.WARNING,
-            "disk.nearly-full",
-            name,
-            f"the disk of {name} has {format_bytes(free)} of {format_bytes(size)} left",
-            evidence=(f"log and snapshots take {format_bytes(data)} in {details.data_dir}",),
-        ).with_step(facts.remedies.make_room(name, Step(find_large_files(details.data_dir), facts.machine_of(name))))
+        left = f"{format_bytes(free)} of {format_bytes(size)} left"
+        text = f"the disk of {name} has {left}"
+        evidence = (f"log and snapshots take {format_bytes(data)} in {details.data_dir}",)
+        step = facts.remedies.make_room(name, Step(find_large_files(details.data_dir), facts.machine_of(name)))
+        finding = Finding(Severity.WARNING, "disk.nearly-full", name, text, evidence=evidence).with_step(step)
+        yield finding.shared("the disks of {} are nearly full", left)
 
 
 def find_short_pasts(facts: Facts) -> Iterator[Finding]:
@@ -68,7 +67,8 @@ def find_short_pasts(facts: Facts) -> Iterator[Finding]:
         if status is None or status.past_limit not in tuple(PastLimit):
             continue
         limit = PastLimit(status.past_limit)
-        text = f"the past of {name} reaches back only to {shown_time(status.past_at)}: {limit.reason}"
+        reach = f"back only to {shown_time(status.past_at)}: {limit.reason}"
+        text = f"the past of {name} reaches {reach}"
         evidence = ["kv restore and --at cannot go further back on this member"]
         if limit is PastLimit.BUDGET:
             evidence.append("raise snapshot.retain_bytes, or lower snapshot.retain")
@@ -79,7 +79,8 @@ def find_short_pasts(facts: Facts) -> Iterator[Finding]:
         else:
             evidence.append("the past grows again from now on")
             step = Step(raftctl("log info"))
-        yield Finding(Severity.NOTE, "past.short", name, text, evidence=tuple(evidence)).with_step(step)
+        finding = Finding(Severity.NOTE, "past.short", name, text, evidence=tuple(evidence)).with_step(step)
+        yield finding.shared("the pasts of {} are short", reach)
 
 
 def find_large_data(facts: Facts) -> Iterator[Finding]:
@@ -113,14 +114,12 @@ def find_large_quotas(facts: Facts) -> Iterator[Finding]:
     """Quotas that were set too high to protect a node."""
     for name, _, quota in _quotas(facts):
         if 0 < quota.memory_limit_bytes < 2 * quota.own_quota_bytes:
-            yield Finding(
-                Severity.WARNING,
-                "quota.too-high",
-                name,
-                f"{name} has limits.quota_bytes = {format_bytes(quota.own_quota_bytes)}, but may use only "
-                f"{format_bytes(quota.memory_limit_bytes)} of memory",
-                evidence=("a node holds the data twice while it receives a snapshot",),
-            ).with_step(facts.change_settings(name, needs_restart=True))
+            memory, own = format_bytes(quota.memory_limit_bytes), format_bytes(quota.own_quota_bytes)
+            sizes = f"limits.quota_bytes = {own}, but may use only {memory} of memory"
+            evidence = ("a node holds the data twice while it receives a snapshot",)
+            finding = Finding(Severity.WARNING, "quota.too-high", name, f"{name} has {sizes}", evidence=evidence)
+            step = facts.change_settings(name, needs_restart=True)
+            yield finding.with_step(step).shared("the quotas of {} are too high", sizes)
 
 
 def _quotas(facts: Facts) -> Iterator[tuple[str, NodeDetails, QuotaStatus]]:
@@ -145,8 +144,8 @@ def find_slow_disks(facts: Facts) -> Iterator[Finding]:
         yield Finding(_urgency(facts, found), "disk.slow", "", text, evidence=tuple(evidence)).with_step(step)
         return
     for name, syncs in found.items():
-        text = f"the disk of {name} is slow: {syncs}"
-        yield Finding(_urgency(facts, [name]), "disk.slow", name, text).with_step(_on_host(facts, name, FIND_WRITERS))
+        finding = Finding(_urgency(facts, [name]), "disk.slow", name, f"the disk of {name} is slow: {syncs}")
+        yield finding.with_step(_on_host(facts, name, FIND_WRITERS)).shared("the disks of {} are slow", syncs)
 
 
 def _on_host(facts: Facts, name: str, command: str, *instructions: str) -> Step:
@@ -188,13 +187,12 @@ def find_slow_links(facts: Facts) -> Iterator[Finding]:
         timeout = _seconds(settings.get("raft.election_timeout_min", ""))
         for peer, us in node.details.round_trip_us.items():
             if timeout and us / 1e6 * ROUND_TRIPS > timeout and peer in names:
-                yield Finding(
-                    Severity.WARNING,
-                    "link.slow",
-                    name,
-                    f"the round trip from {name} to {names[peer]} takes {us / 1000:.0f} ms: too long for "
-                    f"raft.election_timeout_min = {timeout:g}s, which should be {ROUND_TRIPS} times as long",
-                ).with_step(facts.change_settings(name))
+                trip = (
+                    f"to {names[peer]} takes {us / 1000:.0f} ms: too long for "
+                    f"raft.election_timeout_min = {timeout:g}s, which should be {ROUND_TRIPS} times as long"
+                )
+                finding = Finding(Severity.WARNING, "link.slow", name, f"the round trip from {name} {trip}")
+                yield finding.with_step(facts.change_settings(name)).shared("round trips from {} are too slow", trip)
 
 
 def _seconds(setting: str) -> float:
@@ -213,7 +211,8 @@ def find_wrong_clocks(facts: Facts) -> Iterator[Finding]:
     for name, reason in facts.refusing_clocks.items():
         text = f"the clock of {name} is wrong: it rejects valid certificates"
         step = _on_host(facts, name, SET_CLOCK, SET_BY_HAND)
-        yield Finding(_urgency(facts, [name]), "clock.wrong", name, text, evidence=(reason,)).with_step(step)
+        finding = Finding(_urgency(facts, [name]), "clock.wrong", name, text, evidence=(reason,)).with_step(step)
+        yield finding.shared("the clocks of {} are wrong")
     right = usual_clock(facts.nodes.values())
     # `right` may come from a node that took long to answer.
     doubt_s = max((node.doubt_s for node in facts.nodes.values()), default=0.0)
@@ -224,13 +223,10 @@ def find_wrong_clocks(facts: Facts) -> Iterator[Finding]:
         off = node.ahead_s - right
         if abs(off) <= CLOCK_SKEW_MAX_S + node.doubt_s + doubt_s:
             continue
-        yield Finding(
-            Severity.WARNING,
-            "clock.wrong",
-            name,
-            f"the clock of {name} is {_show_offset(off)}",
-            evidence=("its events have wrong times, and it checks certificate validity against the wrong time",),
-        ).with_step(_on_host(facts, name, SET_CLOCK, SET_BY_HAND))
+        offset, step = _show_offset(off), _on_host(facts, name, SET_CLOCK, SET_BY_HAND)
+        evidence = ("its events have wrong times, and it checks certificate validity against the wrong time",)
+        finding = Finding(Severity.WARNING, "clock.wrong", name, f"the clock of {name} is {offset}", evidence=evidence)
+        yield finding.with_step(step).shared("the clocks of {} are wrong", offset)
 
 
 def _show_offset(seconds: float) -> str:
@@ -271,4 +267,5 @@ def find_machine_warnings(facts: Facts) -> Iterator[Finding]:
     for name, node in facts.nodes.items():
         if warnings := node.details.machine_warnings:
             text = f"{name} warns about its embedded machine: {'; '.join(warnings)}"
-            yield Finding(Severity.WARNING, "machine.inexact", name, text, "man raftnode-embedded", evidence=advice)
+            finding = Finding(Severity.WARNING, "machine.inexact", name, text, "man raftnode-embedded", evidence=advice)
+            yield finding.shared("{} warn about their embedded machines", "; ".join(warnings))

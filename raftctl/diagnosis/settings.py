@@ -46,13 +46,12 @@ def find_different_settings(facts: Facts) -> Iterator[Finding]:
         waiting = {key for key in node.details.waiting_settings if not key.startswith("raft.")}
         if odd := [key for key in _odd_settings(will_have, usual) if key not in waiting]:
             restart = any(node.details.settings.get(key) != usual[key] for key in odd if key not in LIVE)
-            yield Finding(
-                Severity.NOTE if all(key.startswith(TUNING) for key in odd) else Severity.WARNING,
-                "settings.differ",
-                name,
-                f"{name} has settings that differ from the other nodes: "
-                + ", ".join(f"{key} = {will_have[key]} instead of {usual[key]}" for key in odd),
-            ).with_step(facts.change_settings(name, needs_restart=restart))
+            severity = Severity.NOTE if all(key.startswith(TUNING) for key in odd) else Severity.WARNING
+            listed = ", ".join(f"{key} = {will_have[key]} instead of {usual[key]}" for key in odd)
+            text = f"{name} has settings that differ from the other nodes: {listed}"
+            step = facts.change_settings(name, needs_restart=restart)
+            finding = Finding(severity, "settings.differ", name, text).with_step(step)
+            yield finding.shared("{} have settings that differ from the other nodes", listed)
 
 
 def _settings_to_come(details: NodeDetails) -> dict[str, str]:
@@ -103,10 +102,11 @@ def find_long_times(facts: Facts) -> Iterator[Finding]:
         settings = _settings_to_come(node.details)
         times = {key: _seconds(text) for key, text in settings.items() if key in TIMES_MAX}
         if found := dict(long_times(times)):
-            text = f"{name} has unusually long time settings: " + ", ".join(f"{key} = {settings[key]}" for key in found)
+            listed = ", ".join(f"{key} = {settings[key]}" for key in found)
+            text = f"{name} has unusually long time settings: {listed}"
             reasons = tuple(dict.fromkeys(found.values()))
             finding = Finding(Severity.WARNING, "settings.long-time", name, text, evidence=reasons)
-            yield finding.with_step(facts.change_settings(name))
+            yield finding.with_step(facts.change_settings(name)).shared("{} have unusually long time settings", listed)
 
 
 def _seconds(text: str) -> float:
@@ -128,14 +128,16 @@ def find_unused_files(facts: Facts) -> Iterator[Finding]:
             advice = "correct that file before the node stops, then check again"
             again = raftctl("doctor --data-dir", facts.data_dir(name))
             step = facts.remedies.check_files(name, Step(again, on, (advice,)))
-            yield Finding(Severity.WARNING, "settings.refused", name, text).with_step(step)
+            finding = Finding(Severity.WARNING, "settings.refused", name, text).with_step(step)
+            yield finding.shared("{} would not start again", details.cluster_file_problem)
         if name in told:
             continue
         if details.settings_problem:
             text = f"{name} would not start again: {details.settings_problem}"
             check = f"raftnode config check --config {quote(details.settings_file)}"
             step = facts.remedies.check_files(name, Step(check, on))
-            yield Finding(Severity.WARNING, "settings.refused", name, text).with_step(step)
+            finding = Finding(Severity.WARNING, "settings.refused", name, text).with_step(step)
+            yield finding.shared("{} would not start again", details.settings_problem)
             continue
         # A [raft] value that no other node has should be removed from the file, not applied.
         odd = [key for key in _odd_settings(details.waiting_settings, usual) if key.startswith("raft.")]
@@ -146,7 +148,8 @@ def find_unused_files(facts: Facts) -> Iterator[Finding]:
             text = f"{name} is running with settings that differ from its file: {changed}"
             step = Step(f"kill -HUP {details.process}", on) if waiting.keys() <= LIVE else _restart(facts, name)
             files = (details.settings_file,)
-            yield Finding(Severity.WARNING, "settings.waiting", name, text, evidence=files).with_step(step)
+            finding = Finding(Severity.WARNING, "settings.waiting", name, text, evidence=files).with_step(step)
+            yield finding.shared("{} are running with settings that differ from their files", changed)
 
 
 def _restart(facts: Facts, name: str) -> Step:

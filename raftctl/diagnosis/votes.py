@@ -76,7 +76,8 @@ def find_forgotten_learners(facts: Facts) -> Iterator[Finding]:
     spare = (facts.view.voters + len(ready)) % 2 == 0
     for member in ready[: len(ready) - spare]:
         text = f"{member.name} has caught up, and is still a learner without a vote"
-        yield Finding(Severity.NOTE, "learner.ready", member.name, text, raftctl("member promote", member.name))
+        finding = Finding(Severity.NOTE, "learner.ready", member.name, text, raftctl("member promote", member.name))
+        yield finding.shared("{} have caught up, and are still learners without a vote", "")
 
 
 def find_drained_members(facts: Facts) -> Iterator[Finding]:
@@ -84,7 +85,10 @@ def find_drained_members(facts: Facts) -> Iterator[Finding]:
     for member in facts.view.members:
         if member.drained and member.up:
             text = f"{member.name} is drained: it becomes the leader only if no other voter can"
-            yield Finding(Severity.NOTE, "member.drained", member.name, text, raftctl("member undrain", member.name))
+            finding = Finding(
+                Severity.NOTE, "member.drained", member.name, text, raftctl("member undrain", member.name)
+            )
+            yield finding.shared("{} are drained", "they become the leader only if no other voter can")
 
 
 def find_twins(facts: Facts) -> Iterator[Finding]:
@@ -158,4 +162,4 @@ def find_removed_nodes(facts: Facts) -> Iterator[Finding]:
         if status.tls is not None and status.tls.until:
             evidence.append(renew_before_joining(name))
         stop = facts.remedies.stop_removed(Target(name, str(directory or ""), on), process, evidence)
-        yield Finding(Severity.WARNING, "node.removed", name, text).with_step(stop)
+        yield Finding(Severity.WARNING, "node.removed", name, text).with_step(stop).shared("{} were removed")

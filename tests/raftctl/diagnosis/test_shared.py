@@ -1,20 +1,21 @@
 """On a terminal, `doctor` shows a finding that several members share once, and each command once."""
 
-import subprocess
 from dataclasses import replace
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from raftctl.cluster.fetch import NodeReport
+from raftctl.cluster.health import build_view
+from raftctl.cluster.member_state import Attempts
 from raftctl.diagnosis.diagnose import diagnose
 from raftctl.diagnosis.findings import Finding, Severity, find_large_files, fold_findings
 from raftctl.diagnosis.shared import merge_shared
 from raftnode.cli_common.advice import Advice, advise
+from raftnode.wire.client import MemberState, MemberStatus
 from tests.raftctl.conftest import Cli, use_terminal
 from tests.raftctl.facts import describe, find, healthy
-from tests.support.fake_node import FakeCluster
+from tests.support.fake_node import FakeCluster, make_status
 
 DU = find_large_files("/var/lib/raftnode")
 
@@ -32,7 +33,7 @@ def shown(*findings: Finding) -> list[str]:
 
 def full(name: str, command: str = DU, on: str = "") -> Finding:
     text = f"{name} takes no entries: no space is left on its disk"
-    return Finding(Severity.CRITICAL, "voter.full", name, text, command, on)
+    return Finding(Severity.CRITICAL, "voter.full", name, text, command, on).shared("{} take no entries", "")
 
 
 NO_QUORUM = Finding(Severity.CRITICAL, "quorum.lost", "", "0 voters are up and 2 are needed", DU, "n1")
@@ -65,10 +66,9 @@ def test_figures_stay_with_their_members_even_if_details_are_folded() -> None:
 
 
 def test_different_commands_say_whose_they_are() -> None:
-    """A text without a known plural keeps its words."""
     waiting = {"waiting_settings": {"log.level": '"debug"'}}
     first, *steps = shown(*found_with(n1=waiting | {"process": 11}, n2=waiting | {"process": 12}, n3=waiting))
-    assert first.startswith("warning each of n1, n2 and n3 is running with settings that differ from its file: log.")
+    assert first.startswith("warning n1, n2 and n3 are running with settings that differ from their files: log.")
     assert steps[-3:-1] == ["next, on the machine of n1: kill -HUP 11", "next, on the machine of n2: kill -HUP 12"]
     later = NO_QUORUM._replace(next="b", on="")
     assert shown(full("n1", "a"), full("n2", "b", "n3"), full("n4", ""), later)[1:] == [
@@ -87,22 +87,13 @@ def test_each_members_steps_keep_their_order_and_their_commands() -> None:
     assert isinstance(merged.evidence[1], Advice)
 
 
-def test_one_command_looks_at_all_disks_of_a_machine(tmp_path: Path) -> None:
-    """It runs the commands of the members, whatever their directories are called."""
-    directories = [str(tmp_path / name) for name in ("a b", "it's; $DIR")]
-    (merged,) = merge_shared([full(f"n{at}", find_large_files(path)) for at, path in enumerate(directories)])
-    ((_, command),) = merged.next_lines
-    stubs = 'df() { echo "$2"; }; du() { echo "$2"; }; '
-    done = subprocess.run(["sh", "-c", stubs + command], capture_output=True, text=True, check=True)
-    assert done.stdout.splitlines() == directories
-
-
 @pytest.mark.parametrize(
     "other",
     [
         full("n2")._replace(severity=Severity.WARNING),
         full("n2")._replace(code="learner.full"),
-        full("n2")._replace(text="n2 has another problem"),
+        full("n2").shared("{} have another problem"),
+        full("n2").shared(""),
         full("n1"),
     ],
 )
@@ -112,16 +103,44 @@ def test_only_the_same_finding_of_another_member_is_shared(other: Finding) -> No
 
 def test_notes_alone_are_shared_too(cluster: FakeCluster, cli: Cli, monkeypatch) -> None:
     notes = [Finding(Severity.NOTE, "member.drained", n, f"{n} is drained", f"undrain {n}") for n in ("n1", "n2")]
-    find(monkeypatch, notes)
+    find(monkeypatch, [note.shared("{} are drained", "") for note in notes])
     assert cli("doctor").err == "note: n1 is drained: undrain n1\nnote: n2 is drained: undrain n2\n"
     use_terminal(monkeypatch)
     said = " ".join(cli("doctor").err.split())
-    assert said.startswith("note: each of n1 and n2 is drained next for n1: undrain n1 next for n2: undrain n2")
+    assert said.startswith("note: n1 and n2 are drained next for n1: undrain n1 next for n2: undrain n2")
 
 
-def test_the_directories_of_two_machines_share_no_loop() -> None:
-    one, other = find_large_files("/a"), find_large_files("/b")
-    assert shown(full("n1", one, "n1"), full("n2", other, "n2"))[1:] == [
-        f"next, on the machine of n1: {one}",
-        f"next, on the machine of n2: {other}",
+def voter(node: int, state: MemberState | None = None, reason: str = "") -> MemberStatus:
+    return MemberStatus(node, f"n{node}", f"10.0.0.{node}:1", "voter", state=state, reason=reason)
+
+
+def test_three_full_disks_are_one_finding_whoever_reports_them() -> None:
+    """The leader has not heard of the disk of n3, so only n3 reports it, in other words."""
+    reasons = {node: f"n{node} takes no entries: no space is left on its disk" for node in (1, 2)}
+    members = [*(voter(node, MemberState.FULL, reason) for node, reason in reasons.items()), voter(3, MemberState.DOWN)]
+    statuses = [
+        make_status(node, members, role=role, leader_id=1, storage_state="full", uptime_ms=60_000)
+        for node, role in enumerate(("leader", "follower", "follower"), 1)
     ]
+    found = merge_shared(diagnose(replace(healthy(), view=build_view(statuses))))
+    assert [finding.code for finding in found] == ["voter.full", "quorum.lost", "tls.plain"]
+    assert found[0].per_member == (*reasons.values(), "n3 is out of disk space")
+
+
+def test_a_headline_is_true_of_all_its_members() -> None:
+    members = [voter(node) for node in (1, 2, 3, 4)]
+    first, second, third = (member.address for member in members[1:])
+    failures = {first: "no route", second: "timeout", third: "refused"}
+    attempts = Attempts(refused=[third], unreached=[first, second], failures=failures)
+    view = build_view([make_status(1, members, role="follower", leader_id=None)], attempts)
+    found = merge_shared(diagnose(replace(healthy(), view=view, failures=failures)))
+    assert [(f.text, f.per_member) for f in found[:2]] == [
+        ("n2 and n3 are down or partitioned", ("n2: no route", "n3: timeout")),
+        ("n4 is down or listening on another address: refused", ()),
+    ]
+
+
+def test_a_member_without_a_detail_keeps_its_whole_text() -> None:
+    details = {"n1": None, "n2": "{a}", "n3": ""}
+    (merged,) = merge_shared([full(name).shared("{} are full", detail) for name, detail in details.items()])
+    assert (merged.text, merged.per_member) == ("n1, n2 and n3 are full", (full("n1").text, "n2: {a}"))
