@@ -14,7 +14,7 @@ _PATH_OPTIONS: Final = ("--data-dir", "--config", "--cluster-file", "--credentia
 
 
 def main() -> None:
-    """Run the command line. Every expected failure prints three lines and sets an exit code."""
+    """Run the command line. Every expected failure prints an error and sets an exit code."""
     use_utf8()
     is_run = sys.argv[1:2] == ["run"]
     if not is_run:

@@ -200,7 +200,7 @@ class ValueCells:
 
 
 def current_text(current: kv.KeyValue | None) -> str:
-    """Return what a key holds now, for an error's second line."""
+    """Return what a key holds now, for an error's second part."""
     if current is None:
         return "the key does not exist"
     value = escape_bytes(current.value)

@@ -1,6 +1,6 @@
 """The errors of commands. Only this module defines exit codes.
 
-An error has three lines: what happened, why (with the numbers), and what to do next.
+An error has three parts: what happened, why (with the numbers), and what to do next.
 """
 
 import errno
@@ -42,7 +42,7 @@ EXIT_STATUS: Final = frozenset({*range(EXIT_OK, EXIT_NOT_ALLOWED + 1), EXIT_INTE
 
 
 class CommandError(Exception):
-    """A failure that is reported to the user in three lines. `code` is stable text for scripts."""
+    """A failure that is reported to the user in three parts. `code` is stable text for scripts."""
 
     exit_code = EXIT_INTERNAL
     code = "E_INTERNAL"

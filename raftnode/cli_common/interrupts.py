@@ -90,7 +90,7 @@ def uninterrupted() -> Iterator[None]:
 
 @contextlib.contextmanager
 def tell_if_interrupted(tell: Callable[[], tuple[str, str, str]]) -> Iterator[None]:
-    """If the block is interrupted, raise Interrupted with the three lines that `tell` returns."""
+    """If the block is interrupted, raise Interrupted with the three parts that `tell` returns."""
     with interruptible():
         try:
             yield

@@ -446,8 +446,9 @@ class RaftNode:
         """Note that the connection to the leader broke, so its process may be gone, and campaign soon. It has no
         effect without `pre_vote`, or with `lease_reads`.
 
-        The campaign starts with a pre-vote, which voters that are in contact with the leader refuse. A lease relies on
-        voters that do not campaign early.
+        The campaign starts with a pre-vote, which voters that are in contact with the leader refuse. If the connections
+        of a majority break at once, a working leader may be replaced. A lease relies on voters that do not
+        campaign early.
         """
         state = self._state
         config = state.config

@@ -18,7 +18,7 @@ spec:
   # Nothing in here depends on the number of replicas, so scaling restarts no pod.
   template:
     metadata:
-      {{- /* With the checksum, a wrong setting or id stops one pod now, instead of each pod at its next start. */}}
+      {{- /* With the checksum, a wrong setting or id shows at once in one pod. It stops any other that restarts. */}}
       {{- $checksum := list (include "raft.nodeToml" .) .Values.clusterId | toJson | sha256sum }}
       {{- $annotations := dict "kubectl.kubernetes.io/default-container" "node" "checksum/config" $checksum }}
       {{- include "raft.podMetadata" (list $ "node" $annotations) | nindent 6 }}

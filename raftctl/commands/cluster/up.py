@@ -246,7 +246,7 @@ def _offer_other_addresses(
 
 
 def _left_running(children: Sequence[Child], cluster_file: str, reach: Arguments) -> tuple[str, str, str]:
-    """Return the three lines of the error for an interrupted start."""
+    """Return the three parts of the error for an interrupted start."""
     running = ", ".join(child.name for child in children)
     stop = raftctl("cluster down -f", cluster_file)
     return (
