@@ -42,6 +42,7 @@ class Manual(NamedTuple):
 TASKS: Final = (
     "install",
     "deploy",
+    "remote-access",
     "tls",
     "membership",
     "maintenance",
