@@ -37,6 +37,8 @@ cd "$checkout"
 {start}
 raftctl status
 echo
+kill -9 "$(cat demo/data/n1/LOCK)"
+raftctl wait --leader --health degraded --timeout 60s >&2
 mkdir "$machines/own" && cd "$machines/own" && cp "$checkout/examples/clusters/three-node/cluster.toml" .
 {certificates}
 # Directories stand for machines, and a background process for the service that root would start.
