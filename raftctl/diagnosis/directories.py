@@ -67,7 +67,7 @@ def diagnose_directories(
             found += _certificate(directory, now)
         found += _run(directory)
         found += diagnose_running(directory, node) if node is not None and not directory.removed else ()
-        if not any(finding.code == "disk.full" for finding in found):
+        if not any(finding.code == "disk.full" and finding.subject == _name(directory) for finding in found):
             found += _disk(directory)
     remedies = find_remedies(is_embedded=False)
     return by_urgency(finding.placed(remedies) for finding in found)

@@ -322,11 +322,12 @@ def test_a_node_whose_disk_is_full_says_so(cli: Cli, here: Here) -> None:
     assert (found["code"], found["next_on"], found["next"][:8]) == ("disk.full", "n1", "du -axh ")
 
 
-def test_a_full_disk_is_found_without_the_node(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    directory = make_data_dir(tmp_path / "n1")
+def test_each_full_disk_is_found_without_its_node(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    first, second = make_data_dir(tmp_path / "n1"), make_data_dir(tmp_path / "n2", node=2)
     full = os.statvfs_result((4096, 4096, 1000, 0, 0, 0, 0, 0, 0, 255))
     monkeypatch.setattr(os, "statvfs", lambda _: full)
-    assert "disk.full n1" in cli("doctor -o name --data-dir", str(directory)).out
+    found = cli("doctor -o name --data-dir", str(first), "--data-dir", str(second)).out.splitlines()
+    assert {"disk.full n1", "disk.full n2"} <= set(found)
 
 
 def test_a_running_node_that_could_not_start_again_is_not_well(cli: Cli, here: Here) -> None:
