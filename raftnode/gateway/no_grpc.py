@@ -1,10 +1,13 @@
 """Answers gRPC calls with an explanation if the libraries of the extra `etcd` are missing."""
 
+import os
 import shlex
 import sys
+import tomllib
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
+from urllib.parse import unquote
 
 from raftnode.gateway.connection import Connection
 
@@ -25,10 +28,15 @@ _END_STREAM_AND_HEADERS: Final = 5
 def install_advice() -> str:
     """Return how to add the extra to this environment, with the tool that manages the environment.
 
-    The command names the libraries, because a package index may have another project under the name raftctl.
+    No command fetches raftctl by its name, because a package index may have another project under that name.
     """
     environment = Path(sys.prefix)
     settings = environment / "pyvenv.cfg"
+    receipt = environment / "uv-receipt.toml"
+    if receipt.exists():
+        if command := _uv_tool_command(receipt):
+            return f"run this, and restart the gateway: {shlex.join(command)}"
+        return "repeat your `uv tool install` with etcd added to raftctl's extras, and restart the gateway"
     if (environment / "pipx_metadata.json").exists():
         command = ["pipx", "inject", environment.name]
     elif find_spec("pip"):
@@ -38,6 +46,39 @@ def install_advice() -> str:
     else:
         return f"install {' and '.join(LIBRARIES)} into {environment}, and restart the gateway"
     return f"run this, and restart the gateway: {shlex.join([*command, *LIBRARIES])}"
+
+
+def _uv_tool_command(receipt: Path) -> list[str]:
+    """Return the command that installed the tool, with the extra added, or no words if it cannot be rebuilt.
+
+    An upgrade removes every library that the receipt does not ask for, and `uv tool install` replaces the receipt.
+    """
+    try:
+        tool = tomllib.loads(receipt.read_text())["tool"]
+    except (OSError, ValueError, KeyError):
+        return []
+    match tool:
+        case {"requirements": [{"name": "raftctl"} as ours, *others]}:
+            extras = ",".join(sorted({*ours.get("extras", ()), "etcd"}))
+        case _:
+            return []
+    match ours:
+        case {"directory": path} | {"path": path} if os.path.exists(path):
+            arguments = [f"{path}[{extras}]"]
+        case {"editable": path}:
+            arguments = ["--editable", f"{path}[{extras}]"]
+        case {"git": url} if "subdirectory=" not in url:
+            repository, _, revision = url.partition("?rev=")
+            arguments = [f"raftctl[{extras}] @ git+{repository}@{unquote(revision)}".removesuffix("@")]
+        case _:
+            return []
+    for other in others:
+        if other.keys() - {"name", "specifier"}:
+            return []
+        arguments += ["--with", other["name"] + other.get("specifier", "")]
+    if "python" in tool:
+        arguments += ["--python", tool["python"]]
+    return ["uv", "tool", "install", *arguments]
 
 
 async def refuse_calls(connection: Connection, received: bytes) -> None:
