@@ -140,7 +140,11 @@ def delete(
     with changing_contexts(path, dry_run=dry_run) as contexts:
         changed, was_current = name in contexts.saved, False
         if changed or not if_exists:
-            find_context(contexts, name, path)
+            try:
+                find_context(contexts, name, path)
+            except NotFound as error:
+                error.next_step = advise("pass --if-exists to ignore a missing context; see", "context list")
+                raise
             del contexts.saved[name]
             if was_current := contexts.current == name:
                 contexts.current = ""

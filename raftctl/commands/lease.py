@@ -167,7 +167,10 @@ def _named(ctx: CommandContext, cluster: Cluster, ids: Sequence[int], *, if_exis
         first = ask_leases(ctx, cluster, GetLeases(0, lease, 1)).leases
         found = [each for each in first if each.lease == lease and each.ttl_ms]
         if not found and not if_exists:
-            raise NotFound(f"there is no lease {lease:x}", "it may have expired; nothing was changed", SEE_LEASES)
+            ignore = "pass --if-exists to ignore a missing lease; " if ctx.command is revoke else ""
+            raise NotFound(
+                f"there is no lease {lease:x}", "it may have expired; nothing was changed", ignore + SEE_LEASES
+            )
         yield from found
 
 

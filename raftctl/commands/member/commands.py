@@ -8,7 +8,7 @@ from raftctl.cli.options import YES, require_yes
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, as_leader_sees, ask_details, fetch_view
 from raftctl.cluster.health import build_view
-from raftctl.cluster.view import FULL, Member, View, find_member, find_one_member
+from raftctl.cluster.view import FULL, Member, View, find_one_member
 from raftctl.members.change import (
     ACCEPT,
     DRY_RUN,
@@ -32,7 +32,7 @@ from raftctl.members.stop import check_stop, evaluate_stop
 from raftctl.output.report import Column, Report, list_report, table_rows
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import NotCaughtUpError, RefusedError
+from raftnode.cli_common.errors import NotCaughtUpError, NotFound, RefusedError
 from raftnode.cli_common.text import printable
 from raftnode.wire.client import GetStatus, MemberAction, MembersChanged, NodeStatus
 
@@ -161,10 +161,14 @@ def remove(
     """
     with ctx.cluster() as cluster:
         view = as_leader_sees(cluster)
-        if if_exists and not find_member(view.members, member):
+        try:
+            found = find_one_member(view, member)
+        except NotFound as error:
+            if not if_exists:
+                error.next_step = "pass --if-exists to ignore a missing member; " + error.next_step
+                raise
             emit_change(ctx, "member.remove", member, changed=False, text=f"there is no member {member}")
             return
-        found = find_one_member(view, member)
         require_yes(
             yes or dry_run,
             "removing a member needs --yes without a terminal",

@@ -53,7 +53,8 @@ def test_contexts_are_saved_used_shown_and_deleted(cli: Cli) -> None:
     assert cli("context use test -o json").json["changed"] is True
     assert cli("context show -o json").json["endpoints"] == ["10.0.0.9:7001"]
     assert cli("context delete test -o json").json["changed"] is True
-    assert cli("context delete test").code == 3
+    again = cli("context delete test")
+    assert (again.code, "--if-exists" in again.err) == (3, True)
     assert cli("context delete test --if-exists -o json").json["changed"] is False
     assert cli("context show").code == 3
     assert cli("context use nowhere").code == 3

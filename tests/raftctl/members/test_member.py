@@ -335,7 +335,8 @@ def test_a_removal_that_would_be_refused_is_not_asked_about(
 
 def test_remove_of_a_stranger_is_exit_3_unless_that_is_fine(cluster: FakeCluster, cli: Cli) -> None:
     """--if-exists makes it changed false."""
-    assert cli("member remove n9 --yes").code == 3
+    got = cli("member remove n9 --yes")
+    assert (got.code, "--if-exists" in got.err) == (3, True)
     assert cli("member remove n9 --yes --if-exists -o json").json["changed"] is False
 
 
