@@ -1,22 +1,26 @@
 """Suggests a command line if the user has made a typo, or has typed a command of another tool.
 
-The words are rewritten by `OTHER_NAMES` until no entry matches. Then each unknown option is replaced. The result is
-suggested only if every word has found a place and the whole line parses. It is never run. If the words lead to one of
-the `TASKS`, the suggestion has several commands.
+The words are rewritten by `OTHER_NAMES` until no entry matches. Then each unknown option is replaced. The commands'
+declarations supply a missing verb, and the option for an extra argument. The result is suggested only if every word has
+found a place and the whole line parses. It is never run. If the words lead to one of the `TASKS`, the suggestion has
+several commands.
 """
 
+import os
 import re
 import time
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from raftctl.cli import registry
-from raftctl.cli.command import COMMON_PARAMS, Command, Opt, Param
-from raftctl.cli.parser import fill_bare, parse
+from raftctl.cli.command import COMMON_PARAMS, Arg, Command, Opt, Param
+from raftctl.cli.options import CLUSTER_FILE, ONLY_NODES, cluster_file_at
+from raftctl.cli.parser import fill_bare, parse, sort_words
 from raftctl.cli.time_range import parse_range
 from raftnode.cli_common.advice import advise, advise_shell, join
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import misspelled
+from raftnode.wire.address import correct_address
 
 OTHER_NAMES: Final = {
     "status": (
@@ -29,7 +33,7 @@ OTHER_NAMES: Final = {
         "operator autopilot state",
         "status --cluster",
     ),
-    "status *": ("describe|show members|nodes|node *", "status --node=*|--member=*"),
+    "status *": ("describe|show members|nodes|node *",),
     "status --output wide": ("describe members|nodes|node|cluster",),
     "top": ("top nodes|node", "cluster top"),
     "whoami": ("auth whoami",),
@@ -80,15 +84,8 @@ OTHER_NAMES: Final = {
     "snapshot inspect": ("snapshot status|info|show",),
     "events list": ("events ls|show", "get events"),
     "events list --type leader.changed": ("history",),
-    "events tail": ("logs $",),
-    "events tail --node *": ("logs *",),
-    "events tail --follow": (
-        "monitor",
-        "events follow|watch",
-        "events|logs $ -f|--follow|-w|--watch",
-        "get events -w|--watch",
-    ),
-    "events tail --follow --node *": ("logs * -f|--follow",),
+    "events tail": ("logs",),
+    "events tail --follow": ("monitor", "events follow|watch", "get events -w|--watch"),
     "bundle create": ("bundle save|make", "debug"),
     "kv": ("key|keys",),
     "kv get": ("kv read|cat|show", "get|read", "kv get --print-value-only"),
@@ -177,8 +174,18 @@ The name of an option has no pattern. A long one also matches with one dash, as 
 _NOT_TYPOS: Final = ("--user", "--key")
 """Options of other tools that are one letter away from an unrelated one of ours."""
 
-_NEEDS_ONE_OF: Final = {"kv put": {"value", "file"}, "snapshot save": {"file", "to"}}
+_NEEDS_ONE_OF: Final = {
+    "kv put": {"value", "file"},
+    "snapshot save": {"file", "to"},
+    "snapshot inspect": {"file", "data_dir"},
+}
 """The commands that parse without these parameters, but then refuse to run."""
+
+_OVERVIEWS: Final = ("doctor", "top", "cluster health", "member list", "log info")
+"""The commands that always show all members. `status MEMBER` shows one."""
+
+_MEMBER_NAMES: Final = ("--node=*", "--member=*")
+"""Options that users try in place of the argument MEMBER."""
 
 _LO_NAMES: Final = ("--from", "--start", "--lo")
 _HI_NAMES: Final = ("--to", "--end", "--hi")
@@ -207,10 +214,45 @@ def guess(words: Sequence[str]) -> Guess:
         return Guess(line[0], TASKS[name](given, literal))
     found = registry.find(line)
     if found is None:
-        return Guess(line[0] if line and line[0] in registry.GROUPS else "")
+        if line and line[0] in registry.GROUPS:
+            return Guess(line[0], _add_verb(line[0], line[1:], literal))
+        return Guess("")
     path, given = found
     arguments = _valid_arguments(path, given, literal)
-    return Guess(path, "" if arguments is None else advise("did you mean", path, *arguments))
+    if arguments is not None:
+        return Guess(path, advise("did you mean", path, *arguments))
+    return Guess(path, _show_member(path, given) if path in _OVERVIEWS and not literal else "")
+
+
+def _add_verb(group: str, given: list[str], literal: Sequence[str]) -> str:
+    """Return the advice for a group with only options: its first command that takes them and changes nothing."""
+    if not given or not given[0].startswith("-"):
+        return ""
+    for path in registry.COMMANDS:
+        if not path.startswith(f"{group} ") or (arguments := _valid_arguments(path, given, literal)) is None:
+            continue
+        command = registry.load(path)
+        declared = {param.name for param in command.own_params}
+        words = sort_words(command.params, arguments)
+        lacks_file = "cluster_file" in declared and "cluster_file" not in words.raw
+        if "dry_run" not in declared and not words.positional and not lacks_file:
+            return advise("did you mean", path, *arguments)
+    return ""
+
+
+def _show_member(path: str, given: list[str]) -> str:
+    """Return the advice for one of the `_OVERVIEWS` with a member: `status`, if it takes the other options."""
+    command = registry.load(path)
+    member = _take_option(_MEMBER_NAMES, given)
+    if member is None and (positional := sort_words(command.params, given).positional):
+        member = positional[0]
+        given.remove(member)
+    options = _valid_arguments(path, given, ())
+    if member is None or options is None or not _may_be_member(command, member):
+        return ""
+    if (arguments := _valid_arguments("status", [member, *options], ())) is not None:
+        return advise("did you mean", "status", *arguments)
+    return advise(f"{path} always covers all members", path, *options)
 
 
 def _create_snapshot(given: list[str], literal: Sequence[str]) -> str:
@@ -285,6 +327,9 @@ def _next_translation(words: list[str]) -> list[str] | None:
         return [group, *rest]
     if matches := list(_matches(words)):
         return max(matches, key=lambda match: match[0])[1]
+    verb_first = _command_first(rest)
+    if verb_first and verb_first != rest and verb_first[0] in verbs:
+        return [first, *verb_first]
     if first in first_words:
         verb = misspelled(rest[0], verbs) if rest and rest[0] not in verbs else None
         return None if verb is None else [first, verb, *rest[1:]]
@@ -347,7 +392,11 @@ def _translate_options(command: Command, given: Sequence[str], literal: Sequence
     words = list(given)
     arguments: list[str] = []
     options: list[str] = []
-    takes_range = any(param.declaration.metavar == "LO" for param in command.own_params)
+    places = [param for param in command.own_params if isinstance(param.declaration, Arg)]
+    first = places[0].declaration.metavar if places else ""
+    if first == "MEMBER" and (member := _take_option(_MEMBER_NAMES, words)):
+        arguments.append(member)
+    takes_range = first == "LO"
     lo, hi = (_take_index(_LO_NAMES, words), _take_index(_HI_NAMES, words)) if takes_range else ([], [])
     while words:
         word = words.pop(0)
@@ -364,7 +413,57 @@ def _translate_options(command: Command, given: Sequence[str], literal: Sequence
     if command.runs_program:
         # Without --, an option may belong to the program, and a second key would be run.
         return None if len(arguments) > 1 else [*arguments, *options, *(["--", *literal] if literal else [])]
+    while len(arguments) > len(places) and not any(param.many for param in places):
+        if (option := _as_option(command, arguments.pop(), options)) is None:
+            return None
+        options = [*option, *options]
     return [*options, "--", *arguments, *literal] if literal else [*arguments, *options]
+
+
+def _as_option(command: Command, word: str, options: Sequence[str]) -> list[str] | None:
+    """Return an extra argument as the value of the first unused option that it fits, or None if it fits none."""
+    used = sort_words(command.params, fill_bare(command, options)).raw
+    for param in command.own_params:
+        option = param.declaration
+        if not isinstance(option, Opt) or (param.name in used and not param.many):
+            continue
+        name = option.names[-1]
+        if option.metavar == "HOST:PORT" and ":" in word and (address := correct_address(word)):
+            return [name, address]
+        if option.metavar == "DIR" and param.required and os.path.isdir(word):
+            return [name, word]
+        # A node's name never stands for a directory, or the advice for `cluster down n1` could stop all nodes.
+        if option.flags == CLUSTER_FILE.flags and (nodes := _nodes_in(word)) and word not in nodes + _nodes_in("."):
+            return [name, word]
+        if option is ONLY_NODES and (nodes := _nodes_in(str(used.get("cluster_file", ".")))) and word not in nodes:
+            return None
+        # Other options that take a member, such as --remove, change what the command does.
+        if name in ("--node", "--up") and _may_be_member(command, word):
+            return [name, word]
+    return None
+
+
+def _nodes_in(path: str) -> list[str]:
+    """Return the names of the nodes in a cluster file, or no names if `path` does not lead to one."""
+    from raftctl.local.cluster_files import load_cluster_file
+
+    file = cluster_file_at(path)
+    if not os.path.isfile(file):
+        return []
+    try:
+        return [node.name for node in load_cluster_file(file, data_dirs=False, warn=lambda *_: None).nodes]
+    except UsageError:
+        return []
+
+
+def _may_be_member(command: Command, word: str) -> bool:
+    """Return whether a word can name a member and has no other meaning for the command, as 20 has for `log tail`."""
+    for name, param in _options(command.own_params).items():
+        if name == f"--{word}" or word in param.declaration.choices:
+            return False
+        if (param.kind is int and word.isdigit()) or (name == "--since" and _is_valid(command, [name, word])):
+            return False
+    return re.fullmatch(r"\w[\w.-]*", word) is not None or (":" in word and correct_address(word) == word)
 
 
 def _take_index(names: Sequence[str], words: list[str]) -> list[str]:

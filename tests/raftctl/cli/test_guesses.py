@@ -138,7 +138,7 @@ KUBECTL = {
     "create secret": "--help",
     "logs": "events tail",
     "logs n1 --tail=5": "events tail --node n1 --lines 5",
-    "logs -f n1": "events tail --follow --node n1",
+    "logs -f n1": "events tail --node n1 -f",
     "top nodes": "top",
     "cluster-info": "status",
     "auth whoami": "whoami",
@@ -185,6 +185,27 @@ OTHERS = {
     "unlock a": "--help",
     "xyzzy": "--help",
 }
+MISPLACED = {
+    "cluster down n1": "cluster down --node n1",
+    "stop n1 n2 --kill": "cluster down --node n1 --node n2 --kill",
+    "cluster down n1,n2": "cluster down --help",
+    "cluster down ''": "cluster down --help",
+    "cluster --kill": "cluster --help",
+    "deploy cluster.toml n1": "deploy --help",
+    "member remove n1 --node n2": "member remove --help",
+    "member add n4 http://10.0.0.4:7001": "member add n4 --address 10.0.0.4:7001",
+    "member replace n3 n4 10.0.0.4:7001": "member replace n3 n4 --address 10.0.0.4:7001",
+    "member add 10.0.0.4:7001 n4": "member add --help",
+    "events list n1 n2": "events list --help",
+    "events list n1 --node n2": "events list --help",
+    "events list 10m": "events list --help",
+    "events list error": "events list --help",
+    "log tail 20": "log tail --help",
+    "log verify n2": "log verify --help",
+    "snapshot trigger all": "snapshot trigger --help",
+    "events -f": "events tail -f",
+    "kv --hex a": "kv --help",
+}
 TYPOS = {
     "stauts": "status",
     "STATUS": "status",
@@ -200,7 +221,7 @@ TYPOS = {
     "status --timout=3s": "status --timeout 3s",
     "lock a --tll 5s -- true": "lock a --ttl 5s -- true",
 }
-GUESSES = ETCDCTL | CONSUL | PATRONICTL | KUBECTL | OTHERS | TYPOS
+GUESSES = ETCDCTL | CONSUL | PATRONICTL | KUBECTL | OTHERS | MISPLACED | TYPOS
 """Each guess with the one command that its error names. A --help means that there is no suggestion."""
 
 
@@ -221,6 +242,16 @@ def test_a_wrong_value_without_a_guess_keeps_its_own_advice(cluster: FakeCluster
     done = cli(line)
     assert (done.error, done.advice) == ("E_USAGE", [])
     assert done.err.splitlines()[-1].startswith("  use ")
+
+
+def test_a_node_is_not_taken_for_a_directory_of_its_name(
+    cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`cluster down -f n1` would stop all nodes."""
+    monkeypatch.chdir(tmp_path)
+    assert cli("cluster init n1").code == 0
+    assert cli("cluster down n1").advice == ["cluster down --node n1"]
+    assert cli("cluster down n9 -f n1").advice == ["cluster down --help"]
 
 
 def test_every_name_in_the_table_leads_to_an_end() -> None:

@@ -24,6 +24,23 @@ GUESSES = {
     "describe n2": ["status n2"],
     "describe member n2": ["status n2"],
     "status --node n2": ["status n2"],
+    "metrics --node n2": ["metrics n2"],
+    "doctor n2": ["status n2"],
+    "doctor --node n2": ["status n2"],
+    "top n2": ["status n2"],
+    "top n2 --count 1": ["top --count 1"],
+    "cluster health 2": ["status 2"],
+    "events list n2": ["events list --node n2"],
+    "events tail -n 3 n2": ["events tail --node n2 -n 3"],
+    "snapshot list n2 n3": ["snapshot list --node n2 --node n3"],
+    "wait n2": ["wait --up n2"],
+    "member add n4 127.0.0.1:1 --dry-run": ["member add n4 --address 127.0.0.1:1 --dry-run"],
+    "cluster plan demo": ["cluster plan --cluster-file demo"],
+    "events --since 10m": ["events list --since 10m"],
+    "events --since 10m explain": ["events explain --since 10m"],
+    "log --since 10m": ["log range --since 10m"],
+    "log -n 3": ["log tail -n 3"],
+    "cluster -o wide": ["cluster health -o wide"],
     "log range 1..5": ["log range 1 5"],
     "log range 1-5": ["log range 1 5"],
     "log range 5..1": ["log range 1 5"],
@@ -74,6 +91,14 @@ def test_each_suggestion_keeps_the_endpoints_and_works(endpoints: str, cli: Cli)
             for command in done.advice:
                 followed = cli(command)
                 assert followed.code == 0, (command, followed.err)
+
+
+def test_the_suggestion_for_one_node_leaves_the_others_alone(endpoints: str, cli: Cli) -> None:
+    for guess, running in {"cluster down n1 -f demo": ["n2", "n3"], "cluster up demo n1": ["n1", "n2", "n3"]}.items():
+        (command,) = cli(guess).advice
+        assert cli(command).code == 0
+        nodes = cli("cluster list -f demo -o json").json["nodes"]
+        assert [node["name"] for node in nodes if node["running"]] == running
 
 
 @pytest.mark.parametrize(
