@@ -20,7 +20,8 @@ def helm_template(
     if shutil.which("helm") is None:
         pytest.skip("helm is not in the PATH")
     settings = [f"--set={value}" for value in ("image.repository=raft", *values)]
-    command = ["helm", "template", release, chart, "--namespace=prod", "--kubeconfig=/dev/null", *settings, *options]
+    target = ["--namespace=prod", "--kubeconfig=/dev/null", "--kube-version=1.34"]
+    command = ["helm", "template", release, chart, *target, *settings, *options]
     return subprocess.run(command, capture_output=True, text=True)
 
 
