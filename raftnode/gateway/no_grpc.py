@@ -1,13 +1,10 @@
 """Answers gRPC calls with an explanation if the libraries of the extra `etcd` are missing."""
 
-import os
 import shlex
 import sys
-import tomllib
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
-from urllib.parse import unquote
 
 from raftnode.gateway.connection import Connection
 
@@ -32,11 +29,10 @@ def install_advice() -> str:
     """
     environment = Path(sys.prefix)
     settings = environment / "pyvenv.cfg"
-    receipt = environment / "uv-receipt.toml"
-    if receipt.exists():
-        if command := _uv_tool_command(receipt):
-            return f"run this, and restart the gateway: {shlex.join(command)}"
-        return "repeat your `uv tool install` with etcd added to raftctl's extras, and restart the gateway"
+    if (environment / "uv-receipt.toml").exists():
+        # An upgrade of the tool would remove what `uv pip install` adds.
+        example = f"uv tool install '.[{'speed,' if find_spec('uvloop') else ''}etcd]'"
+        return f"repeat your installation with the extra etcd, and restart the gateway; in a checkout: {example}"
     if (environment / "pipx_metadata.json").exists():
         command = ["pipx", "inject", environment.name]
     elif find_spec("pip"):
@@ -46,39 +42,6 @@ def install_advice() -> str:
     else:
         return f"install {' and '.join(LIBRARIES)} into {environment}, and restart the gateway"
     return f"run this, and restart the gateway: {shlex.join([*command, *LIBRARIES])}"
-
-
-def _uv_tool_command(receipt: Path) -> list[str]:
-    """Return the command that installed the tool, with the extra added, or no words if it cannot be rebuilt.
-
-    An upgrade removes every library that the receipt does not ask for, and `uv tool install` replaces the receipt.
-    """
-    try:
-        tool = tomllib.loads(receipt.read_text())["tool"]
-    except (OSError, ValueError, KeyError):
-        return []
-    match tool:
-        case {"requirements": [{"name": "raftctl"} as ours, *others]}:
-            extras = ",".join(sorted({*ours.get("extras", ()), "etcd"}))
-        case _:
-            return []
-    match ours:
-        case {"directory": path} | {"path": path} if os.path.exists(path):
-            arguments = [f"{path}[{extras}]"]
-        case {"editable": path}:
-            arguments = ["--editable", f"{path}[{extras}]"]
-        case {"git": url} if "subdirectory=" not in url:
-            repository, _, revision = url.partition("?rev=")
-            arguments = [f"raftctl[{extras}] @ git+{repository}@{unquote(revision)}".removesuffix("@")]
-        case _:
-            return []
-    for other in others:
-        if other.keys() - {"name", "specifier"}:
-            return []
-        arguments += ["--with", other["name"] + other.get("specifier", "")]
-    if "python" in tool:
-        arguments += ["--python", tool["python"]]
-    return ["uv", "tool", "install", *arguments]
 
 
 async def refuse_calls(connection: Connection, received: bytes) -> None:

@@ -226,7 +226,6 @@ NO_READERS = {
     "raftnode.daemon.reload:request_reload": "reads the answer of a node that runs as root or as the directory's owner",
     "raftnode.storage.wal_open:trailing_start": "hands heads to decode_head, as a start does",
     "raftnode.gateway.no_grpc:install_advice": "searches any bytes",
-    "raftnode.gateway.no_grpc:_uv_tool_command": "reads uv's record of this installation",
     "raftnode.storage.wal_open:read_segment_head": "hands a head to decode_head, as a start does",
     "raftnode.storage.segment:scrub_segment": "hands a segment to decode_head and SegmentScan, as a start does",
     "raftnode.storage.snapshot_file:scrub_chunks.read": "hands a snapshot to _checked_chunks, as read_chunks does",

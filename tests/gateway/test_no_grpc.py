@@ -46,25 +46,9 @@ def test_the_advice_uses_the_tool_of_the_environment(
         assert (" ".join(words[: -len(EXTRA)]), words[-len(EXTRA) :]) == (expected, EXTRA)
 
 
-@pytest.mark.parametrize(
-    ("receipt", "expected"),
-    [
-        ('[{name="raftctl", extras=["speed"], directory="/usr"}]', "'/usr[etcd,speed]'"),
-        ('[{name="raftctl", editable="/usr"}]\npython="3.12"', "--editable '/usr[etcd]' --python 3.12"),
-        ('[{name="raftctl", path="/usr"}, {name="six", specifier=">=1"}]', "'/usr[etcd]' --with 'six>=1'"),
-        ('[{name="raftctl", git="ssh://host/r?rev=a%2Fb"}]', "'raftctl[etcd] @ git+ssh://host/r@a/b'"),
-        ('[{name="raftctl", extras=["speed"], directory="/no/checkout"}]', None),
-        ('[{name="raftctl"}]', None),
-        ('[{name="other", directory="/usr"}]', None),
-        ('["raftctl"]', None),
-        ("[", None),
-    ],
-)
-def test_the_advice_under_uv_tool_repeats_the_installation(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, receipt: str, expected: str | None
-) -> None:
-    """An upgrade removes what `uv pip install` has added. No command fetches raftctl by its name."""
-    (tmp_path / "uv-receipt.toml").write_text(f"[tool]\nrequirements = {receipt}")
+@pytest.mark.parametrize(("installed", "extras"), [({"uvloop": True, "pip": True}, "speed,etcd"), ({}, "etcd")])
+def test_the_advice_under_uv_tool_survives_an_upgrade(tmp_path, monkeypatch, installed, extras) -> None:
+    (tmp_path / "uv-receipt.toml").touch()
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
-    command = no_grpc.install_advice().partition(": ")[2]
-    assert command == (f"uv tool install {expected}" if expected else "")
+    monkeypatch.setattr(no_grpc, "find_spec", installed.get)
+    assert shlex.split(no_grpc.install_advice().partition(": ")[2]) == ["uv", "tool", "install", f".[{extras}]"]
