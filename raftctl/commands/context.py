@@ -143,7 +143,7 @@ def delete(
             try:
                 find_context(contexts, name, path)
             except NotFound as error:
-                error.next_step = advise("pass --if-exists to ignore a missing context; see", "context list")
+                error.next_step = "pass --if-exists to ignore a missing context; " + error.next_step
                 raise
             del contexts.saved[name]
             if was_current := contexts.current == name:
