@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from raftctl.cli import registry
 from raftctl.cli.command import COMMON_PARAMS, Arg, Command, Opt, Param
-from raftctl.cli.options import CLUSTER_FILE, ONLY_NODES, cluster_file_at
+from raftctl.cli.options import cluster_file_at
 from raftctl.cli.parser import fill_bare, parse, sort_words
 from raftctl.cli.time_range import parse_range
 from raftnode.cli_common.advice import advise, advise_shell, join
@@ -430,30 +430,10 @@ def _as_option(command: Command, word: str, options: Sequence[str]) -> list[str]
         name = option.names[-1]
         if option.metavar == "HOST:PORT" and ":" in word and (address := correct_address(word)):
             return [name, address]
-        if option.metavar == "DIR" and param.required and os.path.isdir(word):
-            return [name, word]
-        # A node's name never stands for a directory, or the advice for `cluster down n1` could stop all nodes.
-        if option.flags == CLUSTER_FILE.flags and (nodes := _nodes_in(word)) and word not in nodes + _nodes_in("."):
-            return [name, word]
-        if option is ONLY_NODES and (nodes := _nodes_in(str(used.get("cluster_file", ".")))) and word not in nodes:
-            return None
         # Other options that take a member, such as --remove, change what the command does.
         if name in ("--node", "--up") and _may_be_member(command, word):
             return [name, word]
     return None
-
-
-def _nodes_in(path: str) -> list[str]:
-    """Return the names of the nodes in a cluster file, or no names if `path` does not lead to one."""
-    from raftctl.local.cluster_files import load_cluster_file
-
-    file = cluster_file_at(path)
-    if not os.path.isfile(file):
-        return []
-    try:
-        return [node.name for node in load_cluster_file(file, data_dirs=False, warn=lambda *_: None).nodes]
-    except UsageError:
-        return []
 
 
 def _may_be_member(command: Command, word: str) -> bool:
@@ -462,6 +442,8 @@ def _may_be_member(command: Command, word: str) -> bool:
         if name == f"--{word}" or word in param.declaration.choices:
             return False
         if (param.kind is int and word.isdigit()) or (name == "--since" and _is_valid(command, [name, word])):
+            return False
+        if name == "--cluster-file" and os.path.isfile(cluster_file_at(word)):
             return False
     return re.fullmatch(r"\w[\w.-]*", word) is not None or (":" in word and correct_address(word) == word)
 

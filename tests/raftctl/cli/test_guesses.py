@@ -244,16 +244,6 @@ def test_a_wrong_value_without_a_guess_keeps_its_own_advice(cluster: FakeCluster
     assert done.err.splitlines()[-1].startswith("  use ")
 
 
-def test_a_node_is_not_taken_for_a_directory_of_its_name(
-    cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """`cluster down -f n1` would stop all nodes."""
-    monkeypatch.chdir(tmp_path)
-    assert cli("cluster init n1").code == 0
-    assert cli("cluster down n1").advice == ["cluster down --node n1"]
-    assert cli("cluster down n9 -f n1").advice == ["cluster down --help"]
-
-
 def test_every_name_in_the_table_leads_to_an_end() -> None:
     """An entry names a command, a task, a group or an option of ours, and no two entries translate into each other."""
     options = {word for path in registry.COMMANDS for word in _option_names(path)}

@@ -35,7 +35,6 @@ GUESSES = {
     "snapshot list n2 n3": ["snapshot list --node n2 --node n3"],
     "wait n2": ["wait --up n2"],
     "member add n4 127.0.0.1:1 --dry-run": ["member add n4 --address 127.0.0.1:1 --dry-run"],
-    "cluster plan demo": ["cluster plan --cluster-file demo"],
     "events --since 10m": ["events list --since 10m"],
     "events --since 10m explain": ["events explain --since 10m"],
     "log --since 10m": ["log range --since 10m"],
@@ -94,7 +93,11 @@ def test_each_suggestion_keeps_the_endpoints_and_works(endpoints: str, cli: Cli)
 
 
 def test_the_suggestion_for_one_node_leaves_the_others_alone(endpoints: str, cli: Cli) -> None:
-    for guess, running in {"cluster down n1 -f demo": ["n2", "n3"], "cluster up demo n1": ["n1", "n2", "n3"]}.items():
+    assert cli("cluster down demo").advice == ["cluster down --help"]
+    for guess, running in {
+        "cluster down n1 -f demo": ["n2", "n3"],
+        "cluster up n1 -f demo": ["n1", "n2", "n3"],
+    }.items():
         (command,) = cli(guess).advice
         assert cli(command).code == 0
         nodes = cli("cluster list -f demo -o json").json["nodes"]
