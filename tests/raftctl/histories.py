@@ -27,7 +27,7 @@ class History:
         self._busy: set[object] = set()
         self._writer, self._operator = cluster.client(), cluster.client("10.0.0.99:5000")
         self._writer.on_answer = self._operator.on_answer = self._take
-        cluster.leader_by_timeout()
+        cluster.leader()
         self._write()
         cluster.run_for(2.0)
         for _ in range(faults):

@@ -24,10 +24,10 @@ def outages_in(events: list[EventRecord]) -> list[Outage]:
     return sorted((o for incident in find_incidents(events) for o in incident.outages), key=lambda o: o.begun)
 
 
-def quiet_cluster() -> tuple[Cluster, int]:
-    """Return a cluster that has had its leader, which is returned too, for a while."""
-    cluster = Cluster()
-    leader = cluster.leader_by_timeout()
+def quiet_cluster(campaign_order: tuple[int, ...] = (2, 1, 3)) -> tuple[Cluster, int]:
+    """Return a cluster that has had a leader for a while, and that leader. By default n2 leads, and n1 succeeds it."""
+    cluster = Cluster(campaign_order=campaign_order)
+    leader = cluster.leader()
     cluster.settle()
     cluster.run_for(QUIET_S)
     return cluster, leader

@@ -58,8 +58,11 @@ def test_a_node_reports_a_missing_connection_at_once() -> None:
 
 
 def test_a_restart_or_a_broken_connection_does_not_count() -> None:
-    """They are over in less than an election timeout."""
-    cluster = Cluster()
+    """They are over in less than an election timeout.
+
+    With these timeouts, a heartbeat arrives before a follower campaigns. An earlier campaign may replace the leader.
+    """
+    cluster = Cluster(campaign_order=(1, 2, 3))
     leader = cluster.leader()
     cluster.run_for(0.6 * TIMEOUT)
     cut_off(cluster, leader)

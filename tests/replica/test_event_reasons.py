@@ -7,7 +7,7 @@ from raftnode.wire import client as wire
 from raftnode.wire import legacy
 from raftnode.wire.client import EventRecord
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Welcome
-from tests.support.replicas import CLUSTER_ID, Cluster, change, put, remove
+from tests.support.replicas import CLUSTER_ID, SETTINGS, Cluster, change, put, remove
 
 
 def events(cluster: Cluster, node: int, types: str) -> list[EventRecord]:
@@ -31,7 +31,7 @@ def codes(cluster: Cluster, node: int, *, was: str) -> list[str]:
 
 def test_an_election_says_why_it_began_and_why_it_was_won() -> None:
     """At the start no leader is known; later one has died, and its connection with it."""
-    cluster = Cluster()
+    cluster = Cluster(campaign_order=(1, 2, 3))
     first = cluster.leader()
     assert reasons(cluster, first) == [
         "no leader: none is known",
@@ -46,7 +46,7 @@ def test_an_election_says_why_it_began_and_why_it_was_won() -> None:
 
 def test_a_new_role_has_a_code_beside_its_reason() -> None:
     """Programs decide by it, and by the voters of an election."""
-    cluster = Cluster()
+    cluster = Cluster(campaign_order=(1, 2, 3))
     first = cluster.leader()
     cluster.kill(first)
     second = cluster.leader(but=[first])
@@ -97,7 +97,7 @@ def test_a_leader_without_a_majority_says_so_and_the_quorum_is_lost_until_it_is_
 
 def test_an_old_loss_of_the_quorum_is_not_reported_with_a_later_change_of_the_leader() -> None:
     """The old leader steps down, follows the new one at once, and so is a follower all the time."""
-    cluster = Cluster()
+    cluster = Cluster(campaign_order=(1, 2, 3))
     first = cluster.leader()
     cluster.network.cut(first, *cluster.followers(first))
     cluster.run_until(lambda: reasons(cluster, first, was="leader"))
@@ -157,7 +157,8 @@ def test_a_leader_that_did_not_run_puts_it_down_to_that() -> None:
     cluster.nodes[leader].paused = False
     cluster.nodes[leader].turn()
     (paused,) = events(cluster, leader, "node.paused")
-    assert paused.data["seconds"] == pytest.approx(5.0, abs=0.2)
+    # The pause counts from when the next turn was due, and is rounded to tenths.
+    assert paused.data["seconds"] == pytest.approx(5.0, abs=SETTINGS.heartbeat_interval + 0.05)
     cluster.run_until(lambda: reasons(cluster, leader, was="leader"))
     assert reasons(cluster, leader, was="leader")[0].startswith("paused: this process did not run for ")
     assert codes(cluster, leader, was="leader") == ["paused"]
@@ -248,7 +249,8 @@ def test_a_new_leader_says_for_how_long_nobody_could_write() -> None:
     second = cluster.leader(but=[first])
     client.ask(second, put(client, b"k"))
     (ready,) = events(cluster, second, "leader.ready")
-    assert ready.data["after_seconds"] == pytest.approx(cluster.clock.now - cut_at, abs=0.15)
+    # The last message came up to one heartbeat before the cut.
+    assert ready.data["after_seconds"] == pytest.approx(cluster.clock.now - cut_at, abs=SETTINGS.heartbeat_interval)
 
 
 @pytest.mark.parametrize("by", ["operator", "shutdown"])
@@ -301,6 +303,7 @@ def test_a_refused_node_is_an_event_and_a_flood_of_them_is_one() -> None:
     assert (wiped.data["peer"], wiped.data["code"], stranger.data["code"]) == ("n2", "instance", "cluster")
     assert (wiped.data["address"], stranger.data["address"]) == ("10.0.0.2", "10.0.0.50")
     assert len(str(wiped.data["reason"])) <= 300
-    cluster.nodes[1].set_clock(jump=60.0)
+    # The limit is one a minute. A jump of exactly 60 s may be rounded to less.
+    cluster.nodes[1].set_clock(jump=60.001)
     replica.check_hello(Hello(PROTOCOL_VERSION, CLUSTER_ID, 2, "wiped", 1))
     assert len(events(cluster, 1, "node.refused")) == 3

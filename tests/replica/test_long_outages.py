@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from raftnode.replica.reporting.repeats import SUMMARY_SECONDS
 from raftnode.wire.client import EventRecord
 from tests.support.full_disk import fill
 from tests.support.replicas import SETTINGS, Cluster, put
@@ -90,8 +91,6 @@ FAULTS = [
     undialable_voter,
     undialable_survivor,
     no_majority,
-    lossy_network,
-    breaking_connections,
     full_disks,
     full_survivor,
     slow_disks,
@@ -102,7 +101,7 @@ FAULTS = [
 def broken(fault: Fault, *, pre_vote: bool = True) -> Cluster:
     """Return a cluster with this fault, and with a client that keeps writing."""
     cluster = Cluster(settings=replace(SETTINGS, pre_vote=pre_vote))
-    leader, client = cluster.leader_by_timeout(), cluster.client()
+    leader, client = cluster.leader(), cluster.client()
     cluster.settle()
     fault(cluster, leader, *cluster.followers(leader))
     repeat(cluster, 5.0, lambda: client.send(cluster.leading() or leader, put(client, b"key", b"x" * 200)))
@@ -121,20 +120,36 @@ def test_a_lasting_fault_soon_stops_filling_the_record(fault: Fault, monkeypatch
     """A small allowance is used up sooner. Doctor needs one refusal a minute to see that a node still tries."""
     monkeypatch.setattr("raftnode.replica.reporting.repeats.ALLOWANCE", 1)
     cluster = broken(fault)
-    cluster.run_for(180.0 if fault is lossy_network else 30.0)
+    cluster.run_for(30.0)
     found = Counter(event.type for event in events_during(cluster, 60.0))
-    assert found.pop("node.refused", 0) <= 2
-    assert found.total() <= (15 if fault is lossy_network else 0), found
+    assert found.pop("node.refused", 0) <= len(cluster.nodes) - 1
+    assert not found
+
+
+@pytest.mark.parametrize("fault", [lossy_network, breaking_connections])
+def test_a_fault_with_random_symptoms_stops_filling_the_record(fault: Fault, monkeypatch: pytest.MonkeyPatch) -> None:
+    """These faults cause events every few seconds. A new symptom is recorded, and chance decides when it appears.
+
+    But the symptoms are few, so a whole minute must pass without a record before the second summary is due.
+    """
+    monkeypatch.setattr("raftnode.replica.reporting.repeats.ALLOWANCE", 1)
+    cluster = broken(fault)
+    deadline = cluster.clock.now + 2 * SUMMARY_SECONDS
+    assert events_during(cluster, 30.0)
+    while found := events_during(cluster, 60.0):
+        assert cluster.clock.now < deadline, Counter(event.type for event in found)
 
 
 def test_a_voter_that_no_node_can_dial_records_its_first_campaign_and_its_return() -> None:
     cluster = broken(undialable_voter)
     first = [event for event in events_during(cluster, 60.0) if event.type == "role.changed"]
     assert [event.data["now"] for event in first[:2]] == ["pre_candidate", "follower"]
-    assert len(first) <= 6
+    # The first of each code (leader-silent, lost, no-leader), and the held campaign that precedes quorum.lost.
+    assert len(first) <= 3 + 2
     cluster.heal()
     later = [event for event in events_during(cluster, 5.0) if event.node == first[0].node]
     roles = [event.data for event in later if event.type == "role.changed"]
     assert roles[-1]["now"] == "follower"
-    assert roles[0]["repeated"] > 30
+    # It campaigns at least once per timeout. Three timeouts pass until quorum.lost, and one campaign is this event.
+    assert roles[0]["repeated"] >= 60.0 / SETTINGS.election_timeout_max - 3 - 1
     assert "leader.changed" in [event.type for event in later]

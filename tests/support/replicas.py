@@ -211,6 +211,17 @@ class RecordingMachine(SessionMachine):
         self.node.cluster.observer.restored(self.node)
 
 
+class _FixedDraw(random.Random):
+    """Draws the same fraction of every range."""
+
+    def __init__(self, fraction: float) -> None:
+        super().__init__()
+        self._fraction = fraction
+
+    def random(self) -> float:
+        return self._fraction
+
+
 class Node:
     """One machine: its disk, and the process on it while it runs."""
 
@@ -313,7 +324,7 @@ class Node:
             process=self.process,
             clock=self.clock,
             wall_clock=self.wall_clock,
-            rng=random.Random(self.cluster.rng.getrandbits(32)),
+            rng=self._election_rng(),
         )
         self.replica = replica
         self.cluster.observer.started(self)
@@ -327,6 +338,12 @@ class Node:
         self.applied_index = replica.node.last_applied
         self._lag = self._busy_until = 0.0
         self.schedule_turn(0.0)
+
+    def _election_rng(self) -> random.Random:
+        order = self.cluster.campaign_order
+        if self.id in order:
+            return _FixedDraw((order.index(self.id) + 1) / (len(order) + 1))
+        return random.Random(self.cluster.rng.getrandbits(32))
 
     def _open_events(self, data_dir: DataDir) -> EventLog:
         boot = data_dir.next_boot()
@@ -608,6 +625,7 @@ class Cluster:
         voters: int = 3,
         *,
         seed: int = 0,
+        campaign_order: tuple[int, ...] = (),
         settings: NodeSettings = SETTINGS,
         segment_bytes: int = 64 * 1024,
         room_bytes: int = 0,
@@ -617,6 +635,9 @@ class Cluster:
     ) -> None:
         self.seed = seed
         self.rng = random.Random(seed)
+        self.campaign_order = campaign_order
+        """These nodes have fixed election timeouts, evenly spaced within the configured range. So the first
+        node leads, the second succeeds it, and the seed decides neither the winner nor the time of an election."""
         self.clock = clock or Clock(1000.0)
         self.network: Network[Frame] = Network(
             self.clock, self._deliver, delay=(DELAY_SECONDS, DELAY_SECONDS), rng=self.rng
@@ -854,13 +875,6 @@ class Cluster:
         found = self.leading(but)
         assert found is not None
         return found
-
-    def leader_by_timeout(self) -> int:
-        """Return the first leader, elected without the fast start. Recorded stories depend on its name and time."""
-        self.old_welcomes = True
-        leader = self.leader()
-        self.old_welcomes = False
-        return leader
 
     def leading(self, but: Container[int] = ()) -> int | None:
         """Return the node that leads the highest term and has committed an entry of it, if any."""

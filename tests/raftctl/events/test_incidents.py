@@ -104,14 +104,14 @@ def wiped(cluster: Cluster, leader: int) -> None:
         (
             stopped_by_a_signal,
             "node.paused",
-            "the process of n2 was paused (a signal, or a suspended or busy machine); n3 became the leader; no writes "
-            "for 1.1s; n2 was unavailable for 4.9s",
+            "the process of n2 was paused (a signal, or a suspended or busy machine); n1 became the leader; no writes "
+            "for 1.5s; n2 was unavailable for 4.9s",
         ),
         (
             leader_cut_off,
             "quorum.lost",
-            "n2 had no answer from a majority of the voters while it was the leader; n3 became the leader; no writes "
-            "for 1.0s; n2 was unavailable for 15.5s",
+            "n2 had no answer from a majority of the voters while it was the leader; n1 became the leader; no writes "
+            "for 1.4s; n2 was unavailable for 15.4s",
         ),
         (follower_cut_off, "node.unreachable", "n1 lost contact with the leader, n2; n1 was unavailable for 15.5s"),
         (
@@ -123,7 +123,7 @@ def wiped(cluster: Cluster, leader: int) -> None:
         (
             handed_over,
             "leader.transferred",
-            "n2 handed over because 10.0.0.99 asked it to; n1 became the leader; no writes for 2ms",
+            "n2 handed over because 10.0.0.99 asked it to; n1 became the leader; no writes for 3ms",
         ),
         (
             members_changed,
@@ -140,7 +140,7 @@ def wiped(cluster: Cluster, leader: int) -> None:
             all_killed,
             "cluster.started",
             "n1, n2 and n3 were started again after a crash or kill; n2 became the leader; "
-            "no writes from an unknown time until 1970-01-01T00:17:18.303Z",
+            "no writes from an unknown time until 1970-01-01T00:17:17.237Z",
         ),
     ],
 )
@@ -187,7 +187,7 @@ def test_faults_of_different_nodes_are_told_apart() -> None:
     took_turns(cluster, leader)
     _, *found = find_incidents(timeline(cluster))
     assert [(i.code, i.node, len(i.outages)) for i in found] == [
-        ("node.paused", node, 1) for node in ("n2", "n3", "n1", "n3")
+        ("node.paused", node, 1) for node in ("n2", "n1", "n2", "n1")
     ]
 
 

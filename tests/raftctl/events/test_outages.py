@@ -15,24 +15,25 @@ from raftctl.events.fields import INF
 from raftctl.events.grouping import find_incidents
 from raftctl.events.outages import Outage
 from raftnode.config.values import rfc3339
+from raftnode.replica.reporting.outages import COMMIT_CHECK_SECONDS
 from raftnode.wire.client import Answer, EventRecord, TransferLeadership, Written
-from tests.raftctl.histories import History
+from tests.raftctl.histories import STEP_S, History
 from tests.raftctl.scenarios import outages_in, quiet_cluster, scripted_events, timeline
-from tests.support.replicas import change, put, remove
+from tests.support.replicas import SETTINGS, change, put, remove
 from tests.support.scale import HISTORIES, SECONDS_MAX
 
-TOLERANCE_S = 0.3
+TOLERANCE_S = STEP_S + SETTINGS.heartbeat_interval + COMMIT_CHECK_SECONDS
+"""How far each end of an outage may be off: writes, heartbeats and the leader's checks all come at intervals."""
 EDGE_S = 0.5
-"""How far each end of an outage in a random history may be off."""
-STEP_S = 0.1
+"""The same in a random history, where faults overlap. Both ends share the second to which an outage is timed."""
 NEW_FIELDS = {"no_writes_seconds", "silent_seconds", "alive_until", "leads", "code", "voters"}
 
 
 class Workload:
-    """A cluster with a writer. `acknowledged` has the times of its writes."""
+    """A cluster with random election timeouts and a writer. `acknowledged` has the times of its writes."""
 
     def __init__(self) -> None:
-        self.cluster, self.leader = quiet_cluster()
+        self.cluster, self.leader = quiet_cluster(campaign_order=())
         self.followers = self.cluster.followers(self.leader)
         self.acknowledged: list[float] = []
         self._client = self.cluster.client()
@@ -89,8 +90,8 @@ class Workload:
 
     @property
     def measured(self) -> list[tuple[float, float]]:
-        """The times without an acknowledged write."""
-        return [(a, b) for a, b in pairwise(self.acknowledged) if b - a > TOLERANCE_S]
+        """The gaps between acknowledged writes in which the writer missed at least one step."""
+        return [(a, b) for a, b in pairwise(self.acknowledged) if b - a > 1.5 * STEP_S]
 
 
 def leader_killed(workload: Workload) -> None:
@@ -190,17 +191,19 @@ def night(fault: Fault) -> tuple[list[EventRecord], list[tuple[float, float]]]:
 
 
 def told(events: list[EventRecord], lost: int | None = None) -> list[tuple[float, float]]:
-    """Return the outages that would matter to a writer. `lost`: a former leader whose events are missing."""
+    """Return the beginning and end of each outage. `lost`: a former leader whose events are missing."""
     outages = outages_in(events)
     assert not any(outage.since_unknown for outage in outages)
     assert {outage.missing for outage in outages if outage.missing} == ({(f"n{lost}",)} if lost else set())
-    return [(outage.begun, outage.ended) for outage in outages if outage.seconds > TOLERANCE_S]
+    return [(outage.begun, outage.ended) for outage in outages]
 
 
 def assert_near(found: list[tuple[float, float]], measured: list[tuple[float, float]]) -> None:
-    assert len(found) == len(measured), (found, measured)
-    for outage, gap in zip(found, measured, strict=True):
-        assert outage == pytest.approx(gap, abs=TOLERANCE_S)
+    """Check that each period has one match in the other list. A period within the tolerance needs none."""
+    for periods, others in ((found, measured), (measured, found)):
+        for begun, ended in periods:
+            if ended - begun > TOLERANCE_S:
+                assert others.count(pytest.approx((begun, ended), abs=TOLERANCE_S)) == 1, (found, measured)
 
 
 @pytest.mark.parametrize("fault", FAULTS)
@@ -221,10 +224,18 @@ def as_recorded_before(events: list[EventRecord]) -> list[EventRecord]:
     ]
 
 
-@pytest.mark.parametrize("fault", [leader_killed, leader_stopped, follower_stopped])
+@pytest.mark.parametrize("fault", [leader_stopped, follower_stopped])
 def test_the_events_of_an_earlier_release_show_the_same_outages(fault: Fault) -> None:
     events, measured = night(fault)
     assert_near(told(as_recorded_before(events)), measured)
+
+
+def test_an_earlier_release_did_not_record_when_a_killed_leader_fell_silent() -> None:
+    """Its outage begins only with the campaign, which follows the kill after a random time."""
+    events, _ = night(leader_killed)
+    ((begun, ended),) = told(events)
+    ((old_begun, old_ended),) = told(as_recorded_before(events))
+    assert begun <= old_begun <= old_ended == ended
 
 
 @pytest.mark.parametrize("fault", [followers_killed, followers_stopped, leader_cut_off])
@@ -398,15 +409,23 @@ def verdicts(history: History) -> Iterator[str]:
 
 
 def test_a_stall_of_a_second_is_reported_soon_after_a_shorter_one() -> None:
-    """The leader measures 0.9 s for both, and records only some of the short stalls."""
-    assert list(verdicts(History(98))) == ["timed", "timed"]
+    """The leader may measure only 0.9 s for it, and records only some of the short stalls."""
+    workload = Workload()
+    for seconds in (0.55, 0.75):
+        workload.hold(workload.followers, seconds)
+        workload.write_for(1.0)
+    outages = outages_in(timeline(workload.cluster))
+    assert [outage.seconds for outage in outages] == pytest.approx([0.7, 0.9], abs=0.01)
 
 
 @pytest.mark.timeout(max(SECONDS_MAX, 60 * HISTORIES))
 def test_the_outages_of_random_histories_are_those_of_their_writers() -> None:
     """No outage is false or missed. 95% are timed to a second or a fifth, and the rest say "unknown" or "at least"."""
     counts: Counter[str] = Counter()
-    for seed in range(HISTORIES):
+    for seed in range(HISTORIES + 20):
+        # A history may have no outage, so a short run continues until it has timed one.
+        if seed >= HISTORIES and counts["timed"]:
+            break
         history = History(seed)
         assert not false_outages(history), f"seed {seed}"
         counts.update(verdicts(history))
@@ -414,4 +433,6 @@ def test_the_outages_of_random_histories_are_those_of_their_writers() -> None:
         _, events = history.views[-1]
         # n4 is never started if the answer to its addition is lost.
         assert all(incident.is_over for incident in find_incidents(events) if incident.node != "n4"), f"seed {seed}"
-    assert counts["timed"] >= 0.95 * counts.total() > 0, counts
+    assert counts["timed"], counts
+    # In a short run, a single outage is more than 5%.
+    assert counts["uncertain"] <= max(1, 0.05 * counts.total()), counts

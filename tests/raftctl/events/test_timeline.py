@@ -11,7 +11,7 @@ from raftctl.events.fields import seconds_of
 from raftctl.events.timeline import draw
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
-from tests.raftctl.scenarios import all_killed, killed, killed_for_good, quiet_cluster, timeline
+from tests.raftctl.scenarios import QUIET_S, all_killed, killed, killed_for_good, quiet_cluster, timeline
 from tests.support.replicas import Cluster
 
 DAY_S = 86400.0
@@ -45,15 +45,22 @@ def renamed(event: EventRecord, names: dict[str, str]) -> EventRecord:
 def test_each_node_has_a_row_and_one_marks_when_writes_were_impossible() -> None:
     """The others know when a killed leader was gone. The length of an outage is below, because no column shows it."""
     assert picture(*night()) == [
-        "1970-01-01T00:16:40.000Z to 1970-01-01T00:17:06.154Z, a column is 0.38s",
-        "           |00:16:40         |00:16:47         |00:16:54          |00:17:01",
-        "n1         ???------------------?LLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLL",
-        "n2         ???LLLLLLLLLLLLLLLLLL......................--------------------------",
-        "n3         ???------------------?-----------------------------------------------",
-        "no writes                       XX",
-        "L leads, - follows, . absent, ? without a leader, X no writes",
-        "1970-01-01T00:16:48.148Z: no writes for 0.2s",
+        "1970-01-01T00:16:40.000Z to 1970-01-01T00:17:05.121Z, a column is 0.36s",
+        "           |00:16:40       |00:16:46       |00:16:52        |00:16:58",
+        "n1         --------------------LLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLLL",
+        "n2         LLLLLLLLLLLLLLLLLLL.......................---------------------------",
+        "n3         ---------------------------------------------------------------------",
+        "no writes                     XX",
+        "L leads, - follows, . absent, X no writes",
+        "1970-01-01T00:16:47.116Z: no writes for 0.2s",
     ]
+
+
+def test_the_followers_have_no_leader_during_an_election() -> None:
+    events, _ = night()
+    lines = picture(events, seconds_of(events[0]) + QUIET_S + 0.5)
+    assert [re.sub(r"(.)\1+", r"\1", line) for line in lines[2:5]] == ["n1 ?-?L", "n2 ?L.", "n3 ?-?-"]
+    assert "? without a leader" in lines[-2]
 
 
 @pytest.mark.parametrize(("begin", "seconds"), [(13.0, 4.0), (13.9, 1.5), (13.9, 20.0)])
