@@ -127,6 +127,7 @@ def test_a_connection_that_is_not_there_does_not_break() -> None:
     assert not hang_up(world)
     assert not world.operator.hang_up()
     world.cluster.leader()
+    world.cluster.run_until(lambda: any(client.client.waiting for client in world.clients))
     world.operator.snapshot()
     assert disconnect(world)
     assert hang_up(world)

@@ -22,6 +22,9 @@ AIMS = (
 def test_the_past_is_true_and_stays_within_its_bounds() -> None:
     """See past.py and past_checks.py for what is checked. A failure names its seed and how to replay it."""
     summary = run_seeds(range(PAST_SEEDS), kind=PastWorld)
-    assert not summary.failures, f"{len(summary.failures)} of {PAST_SEEDS} seeds failed; one: {summary.failures[0]}"
-    assert not [aim for aim in AIMS if not summary.happened[f"past: {aim}"]]
-    assert summary.happened["double damage"]
+    aims = {"double damage", *(f"past: {aim}" for aim in AIMS)}
+    # A few seeds may miss a rare aim, so a short run continues until it has reached them all.
+    while (missed := [aim for aim in aims if not summary.happened[aim]]) and summary.seeds < 60:
+        summary.add(run_seeds([summary.seeds], kind=PastWorld))
+    assert not summary.failures, f"{len(summary.failures)} of {summary.seeds} seeds failed; one: {summary.failures[0]}"
+    assert not missed
