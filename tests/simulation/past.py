@@ -13,6 +13,7 @@ import pytest
 from raftnode.config import disk_space
 from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import StorageError
+from raftnode.replica import durability
 from raftnode.replica.snapshots import catch_up, retention
 from raftnode.storage import archive
 from raftnode.storage.segment import HEAD_BYTES
@@ -147,6 +148,8 @@ class PastWorld(DamagedWorld):
             patch.setattr(disk_space, "PAST_MARGIN_BYTES", MARGIN_BYTES)
             patch.setattr(retention, "CONFIRM_SECONDS", 0.05)
             patch.setattr(retention, "REVIEW_SECONDS", 0.05)
+            # On a full disk, the next attempt to write removes the segments that a review has given up.
+            patch.setattr(durability, "DISK_FULL_RETRY_SECONDS", retention.REVIEW_SECONDS)
             patch.setattr(retention, "INDEXING_REST_SECONDS", 0.001)
             yield
 
