@@ -84,7 +84,9 @@ OTHER_NAMES: Final = {
     "snapshot inspect": ("snapshot status|info|show",),
     "events list": ("events ls|show", "get events"),
     "events list --type leader.changed": ("history",),
-    "events tail": ("logs",),
+    "events tail": ("logs $",),
+    "events tail --node *": ("logs *",),
+    "events tail --follow --node *": ("logs * -f|--follow",),
     "events tail --follow": ("monitor", "events follow|watch", "get events -w|--watch"),
     "bundle create": ("bundle save|make", "debug"),
     "kv": ("key|keys",),
@@ -438,8 +440,8 @@ def _as_option(command: Command, word: str, options: Sequence[str]) -> list[str]
 
 def _may_be_member(command: Command, word: str) -> bool:
     """Return whether a word can name a member and has no other meaning for the command, as 20 has for `log tail`."""
-    for name, param in _options(command.own_params).items():
-        if name == f"--{word}" or word in param.declaration.choices:
+    for name, param in _options(command.params).items():
+        if name == f"--{word}" or word in param.declaration.choices or (name == "--type" and "." in word):
             return False
         if (param.kind is int and word.isdigit()) or (name == "--since" and _is_valid(command, [name, word])):
             return False

@@ -31,6 +31,7 @@ from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home
 
 EXAMPLE: Final = advise("see node.toml(5), or create one", "cluster init DIR")
+WRONG_DIRECTORY: Final = advise("run this in your cluster's directory, or create one", "cluster init DIR")
 
 
 def load_cluster_file(path: str, *, data_dirs: bool = True, warn: Callable[..., None] | None = None) -> ClusterFile:
@@ -41,7 +42,8 @@ def load_cluster_file(path: str, *, data_dirs: bool = True, warn: Callable[..., 
     try:
         return ClusterFile.load(Path(path), data_dirs=data_dirs, tolerate=None if warn is None else _printing(warn))
     except SettingsError as error:
-        raise UsageError(error.what, error.why, EXAMPLE) from error
+        lacks_default = path == "cluster.toml" and not os.path.exists(path)
+        raise UsageError(error.what, error.why, WRONG_DIRECTORY if lacks_default else EXAMPLE) from error
 
 
 def _printing(warn: Callable[..., None]) -> Callable[[SettingsError], None]:
