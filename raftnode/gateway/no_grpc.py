@@ -31,7 +31,7 @@ def install_advice() -> str:
     settings = environment / "pyvenv.cfg"
     if (environment / "uv-receipt.toml").exists():
         # An upgrade of the tool would remove what `uv pip install` adds.
-        example = f"uv tool install '.[{'speed,' if find_spec('uvloop') else ''}etcd]'"
+        example = f"uv tool install --reinstall '.[{'speed,' if find_spec('uvloop') else ''}etcd]'"
         return f"repeat your installation with the extra etcd, and restart the gateway; in a checkout: {example}"
     if (environment / "pipx_metadata.json").exists():
         command = ["pipx", "inject", environment.name]

@@ -51,4 +51,4 @@ def test_the_advice_under_uv_tool_survives_an_upgrade(tmp_path, monkeypatch, ins
     (tmp_path / "uv-receipt.toml").touch()
     monkeypatch.setattr(sys, "prefix", str(tmp_path))
     monkeypatch.setattr(no_grpc, "find_spec", installed.get)
-    assert shlex.split(no_grpc.install_advice().partition(": ")[2]) == ["uv", "tool", "install", f".[{extras}]"]
+    assert no_grpc.install_advice().endswith(f": uv tool install --reinstall '.[{extras}]'")
