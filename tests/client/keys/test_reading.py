@@ -495,20 +495,22 @@ def test_readers_share_the_changes_of_one_watch(nodes: FakeCluster, client: Clie
             put(nodes, b"%d" % number, b"")
             time.sleep(0.001)
 
-    watch = client.watch(after=0, timeout=1.0)
-    *read, _ = in_threads(*[lambda: list(watch)] * 3, write)
+    watch = client.watch(after=0)
+    *read, _ = in_threads(*[lambda: list(islice(watch, 20))] * 3, write)
+    assert watch.next(timeout=0.05) is None
     assert sorted(change.revision for changes in read for change in changes) == list(range(1, 61))
 
     async def story() -> None:
         async with AsyncClient(nodes.endpoints) as client:
-            watch = client.watch(after=0, timeout=1.0)
+            watch = client.watch(after=0)
 
             async def take() -> list[int]:
-                return [change.revision async for change in watch if isinstance(change, Change)]
+                return [(await anext(watch)).revision for _ in range(40)]
 
             writing = asyncio.to_thread(write)
             *read, _ = await asyncio.gather(take(), take(), take(), writing)
             assert sorted(revision for revisions in read for revision in revisions) == list(range(1, 121))
+            assert await watch.next(timeout=0.05) is None
 
     asyncio.run(story())
 
