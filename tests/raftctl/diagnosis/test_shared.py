@@ -10,11 +10,12 @@ from raftctl.cluster.health import build_view
 from raftctl.cluster.member_state import Attempts
 from raftctl.diagnosis.diagnose import diagnose
 from raftctl.diagnosis.findings import Finding, Severity, find_large_files, fold_findings
+from raftctl.diagnosis.node_directory import NodeProcess
 from raftctl.diagnosis.shared import merge_shared
 from raftnode.cli_common.advice import Advice, advise
-from raftnode.wire.client import MemberState, MemberStatus
+from raftnode.wire.client import MemberState, MemberStatus, TlsStatus
 from tests.raftctl.conftest import Cli, use_terminal
-from tests.raftctl.facts import describe, find, healthy
+from tests.raftctl.facts import describe, find, healthy, make_view
 from tests.support.fake_node import FakeCluster, make_status
 
 DU = find_large_files("/var/lib/raftnode")
@@ -138,6 +139,24 @@ def test_a_headline_is_true_of_all_its_members() -> None:
         ("n2 and n3 are down or partitioned", ("n2: no route", "n3: timeout")),
         ("n4 is down or listening on another address: refused", ()),
     ]
+
+
+@pytest.mark.parametrize(
+    ("pid", "is_stopped", "state"),
+    [(7, False, "running, but do not answer: timeout"), (7, True, "down"), (None, False, "down: they are not running")],
+)
+def test_the_headline_of_local_members_has_the_state_of_their_processes(pid, is_stopped, state) -> None:
+    members = [voter(node) for node in (1, 2, 3)]
+    failures = {member.address: "timeout" for member in members[1:]}
+    view = build_view([make_status(1, members, role="follower", leader_id=None)], Attempts(failures=failures))
+    processes = {m.name: NodeProcess(m.name, m.id, "c", m.address, pid, is_stopped) for m in members[1:]}
+    found = merge_shared(diagnose(replace(healthy(), view=view, failures=failures, processes=processes)))
+    assert found[0].text == f"n2 and n3 are {state}"
+
+
+def test_the_headline_of_an_ended_certificate_says_so() -> None:
+    found = diagnose(replace(healthy(), view=make_view(tls=TlsStatus("required", "2020-01-01T00:00:00.000Z"))))
+    assert found[0].headline.endswith("have expired")
 
 
 def test_a_member_without_a_detail_keeps_its_whole_text() -> None:

@@ -158,7 +158,7 @@ def test_a_command_that_is_printed_asks_the_same_cluster(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A printed command has the endpoints that an option gave; those of the environment need no option."""
-    assert cli("member remove n9 --yes").err.splitlines()[-1] == "  see: raftctl member list"
+    assert cli("member remove n9 --yes").err.splitlines()[-1].partition("raftctl ")[2] == "member list"
     monkeypatch.delenv("RAFTCTL_ENDPOINTS")
     printed = cli("member remove n9 --yes -e", cluster.endpoints).err.splitlines()[-1].partition("raftctl ")[2]
     assert printed == f"-e {cluster.endpoints} member list"

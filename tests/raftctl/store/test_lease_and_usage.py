@@ -101,6 +101,7 @@ def test_only_the_selected_leases_are_revoked(cluster: FakeCluster, cli: Cli) ->
     assert cli("lease revoke --empty --owner app --yes -o name").out.split() == ALL[2:]
     assert (ids(cli), len(contents(cluster))) == (ALL[:2], 5)
     assert cli("lease revoke 1a 1b --if-exists -o json").json["key_count"] == 3
+    assert ["--if-exists" in cli(f"lease {verb} 1a").err for verb in ("revoke", "show")] == [True, False]
     assert (ids(cli), len(contents(cluster))) == (ALL[:1], 2)
     assert cli("lease revoke --owner '' --all --yes -o name").out.split() == ALL[:1]
 
