@@ -179,12 +179,13 @@ def test_a_backup_restores_into_a_new_cluster_as_the_manual_says(tmp_path: Path)
     """Backup and restore: the page's own lines, run one after the other, end in a cluster with the old keys."""
     by_hand = OPERATIONS["by-hand"].partition("\n## Recover a lost")[0]
     lines = re.findall(r"^ *(?:\$ )?raftctl (snapshot .+)$", OPERATIONS["backup"] + by_hand, re.MULTILINE)
-    assert [line.split()[1] for line in lines] == ["save", "rehearse", "restore"]
-    save, rehearse, restore = lines
+    assert [line.split()[1] for line in lines] == ["save", "rehearse", "inspect", "restore"]
+    save, rehearse, inspect, restore = lines
     with running_cluster(tmp_path) as cluster:
         cluster.raftctl("kv", "put", "greeting", "hello")
         run_in(tmp_path, cluster, save)
         run_in(tmp_path, cluster, rehearse)
+        run_in(tmp_path, cluster, inspect.partition("#")[0].replace("fetched/FILE.snap", save.split()[2]))
     document = tomllib.loads(cluster.cluster_file.read_text())
     document["cluster"] |= {"name": "restored", "id": "11b1f0de-6a0b-4a52-9d3a-2d5d3f4b7a10"}
     cluster.cluster_file.write_text(tomli_w.dumps(document))
