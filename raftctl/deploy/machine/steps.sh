@@ -259,6 +259,8 @@ if [ -e hold ]; then take_lock; fi
 exec 9>"$sysroot/run/raftctl-deploy.lock"
 flock --timeout "$timeout" 9 || fail "an earlier step is still at work" "wait for it"
 [ ! -e run ] || is_our_lock || locked_out "this run has lost its lock, after a reboot or a broken connection"
+# A download only reads. If its connection breaks, it may wait for hours, and must not block the next run.
+case $step in copy | read_backup | read_staged | package) exec 9>&- ;; esac
 
 prefix=$(find_prefix) is_packaged=yes package='' cluster_id=- address=''
 python=$(find_python "$prefix") || python=''
