@@ -44,6 +44,7 @@ The work on a machine:
     ssh.py              runs a script there as root
     machines.py         runs the steps of machine/steps.sh, and holds the machines' locks
     forwards.py         forwards the ports that this computer cannot reach
+    ports.py            tries or forwards one port
     tunnel_advice.py    says how other commands can reach those ports
     machine/            the scripts that are sent there
     probation.py        watches a node with a new package, and puts the former one back if it fails

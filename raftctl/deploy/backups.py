@@ -143,12 +143,14 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
             if survivor.is_newer_format:
                 raise of_later_version(Path(survivor.data_dir).name, "; ".join(survivor.reasons))
         if not (ranked := rank(found)):
-            raise NotFound(
+            empty = NotFound(
                 "no machine has recoverable data",
                 "; ".join(reason for survivor in found for reason in survivor.reasons) or "none has a data directory",
                 restore_advice(facts),
                 code="E_EMPTY",
             )
+            empty.details = uncompared(facts)
+            raise empty
         yield ranked
 
 
@@ -168,7 +170,7 @@ def possible_losses(ranked: list[Survivor]) -> list[str]:
 
 
 def uncompared(facts: Facts) -> list[str]:
-    """Warn of each member's machine that gave no report. A stalled download of an earlier run may still block it."""
+    """Warn of each member's machine that gave no report."""
     return [
         f"warning: the directory of {place} was not compared, and may be better: {facts.failures[place.host]}"
         for place in facts.members

@@ -14,119 +14,23 @@ forward. So the login of a forward also tries the port from its machine:
     not open        silent, or no ssh   forwarded by another machine that finds it open; otherwise direct
 
 The last row lets a restore see an old node whose machine refuses ssh. No row is an error, because the command may not
-need that port, or may reach it a moment later.
+need that port, or may reach it a moment later. Only a restore concludes from silence that a node is stopped, so it
+calls `require_routes()`.
 """
 
-import enum
-import select
-import shlex
-import socket
-import subprocess
 from collections.abc import Callable, Collection, Iterable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
-from dataclasses import dataclass
-from typing import Final
+from dataclasses import dataclass, field
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.view import View
+from raftctl.deploy.ports import LOGIN_S, Forward, Port, probe_from_here, probe_from_machine
 from raftctl.deploy.ssh import MachineError, Ssh
-from raftnode.cli_common.errors import CommandError
+from raftnode.cli_common.errors import CommandError, Unreachable
 from raftnode.cli_common.interrupts import Interrupted
-from raftnode.client.connections.dialer import FORWARDED_PORTS, LOOPBACK, Dialer
+from raftnode.client.connections.dialer import FORWARDED_PORTS
 from raftnode.client.deadline import Deadline
 from raftnode.wire.address import is_loopback, parse_address
-
-PROBE_S: Final = 2
-LOGIN_S: Final = 30.0
-REFUSAL_S: Final = 0.2
-"""How long ssh may take to close a connection after sshd has refused to forward it."""
-PROBED: Final = "raftctl-probe: done"
-
-
-class Port(enum.Enum):
-    """The outcome of a connection attempt."""
-
-    OPEN = enum.auto()
-    REFUSED = enum.auto()
-    SILENT = enum.auto()
-
-
-def probe_from_here(address: str) -> Port:
-    """Try to connect to an address without a forward."""
-    deadline = Deadline(PROBE_S)
-    try:
-        with closing(Dialer(*parse_address(address), is_direct=True)) as dialer:
-            while (connected := dialer.advance()) is None:
-                if deadline.passed:
-                    return Port.SILENT
-                poll = select.poll()
-                poll.register(dialer, select.POLLOUT if dialer.wants_to_write else select.POLLIN)
-                poll.poll(1000 * (deadline.remaining() if dialer.wait_s is None else dialer.wait_s))
-    except ConnectionRefusedError:
-        return Port.REFUSED
-    except OSError:
-        return Port.SILENT
-    connected.close()
-    return Port.OPEN
-
-
-class Forward:
-    """One login that forwards a loopback port to an address. All but `close()` raise MachineError.
-
-    Its script ends with its input, so ssh exits even if this process is killed.
-    """
-
-    def __init__(self, ssh: Ssh, host: str, address: str) -> None:
-        self.host = host
-        try:
-            with socket.create_server((LOOPBACK, 0)) as free:
-                self.port: int = free.getsockname()[1]
-        except OSError as error:
-            raise MachineError(f"there is no loopback port: {error.strerror}") from error
-        options = [
-            # A shared connection would keep the port after the command.
-            "-oControlPath=none",
-            "-oClearAllForwardings=no",
-            # Another login may hold the ports of a LocalForward in ~/.ssh/config.
-            "-oExitOnForwardFailure=no",
-            "-oLogLevel=INFO",
-            *("-L", f"{LOOPBACK}:{self.port}:{address}"),
-        ]
-        target = shlex.quote("/dev/tcp/{}/{}".format(*parse_address(address)))
-        attempt = f"""LC_ALL=C timeout {PROBE_S} bash -c ': <"$0"' {target} 2>&1 </dev/null && echo open"""
-        script = f"while read -r line; do {attempt}; printf '{PROBED}'; done"
-        self._login = ExitStack()
-        self._call = self._login.enter_context(ssh.started(host, script, subprocess.PIPE, options))
-
-    @property
-    def has_ended(self) -> bool:
-        return self._call.process.poll() is not None
-
-    def probe(self) -> Port:
-        """Try to connect to the address from the machine."""
-        output = self._call.exchange(b"\n", PROBED.encode(), LOGIN_S)
-        if output.endswith(b"open\n"):
-            return Port.OPEN
-        return Port.REFUSED if b"Connection refused" in output else Port.SILENT
-
-    def check(self) -> None:
-        """Raise MachineError if ssh does not pass connections on."""
-        try:
-            with socket.create_connection((LOOPBACK, self.port), PROBE_S) as connection:
-                # sshd answers in order, so its refusal arrives before the end of this round trip.
-                self.probe()
-                select.select([connection], [], [], REFUSAL_S)
-        except OSError as error:
-            raise MachineError(f"ssh does not listen on port {self.port}: {error}") from error
-        messages = self._call.messages()
-        if "administratively prohibited" in messages:
-            raise MachineError("its sshd forbids forwarding (see AllowTcpForwarding, PermitOpen and authorized_keys)")
-        if f"cannot listen to port: {self.port}" in messages:
-            raise MachineError(f"another program has taken port {self.port}")
-
-    def close(self) -> None:
-        self._login.close()
 
 
 @dataclass
@@ -141,6 +45,11 @@ class Route:
     forward: Forward | None = None
     failure: str = ""
     """Why the port could not be forwarded."""
+    failed_forwards: dict[str, str] = field(default_factory=dict)
+    """By host: the failures of ssh itself in the last attempt. They say nothing about the port."""
+
+    def fail(self, host: str, reason: object) -> None:
+        self.failure = f"cannot reach {self.address} from here, or over ssh to {host}: {reason}"
 
     @property
     def is_forwarded(self) -> bool:
@@ -177,6 +86,8 @@ class Forwards:
         self._ssh = Ssh(user, LOGIN_S)
         self._routes: dict[str, Route] = {}
         self._silent_hosts: set[str] = set()
+        self._missing: list[str] = []
+        """The addresses for which `require_routes()` has failed."""
 
     def __enter__(self) -> "Forwards":
         return self
@@ -185,8 +96,11 @@ class Forwards:
         failures = [route.failure for route in self._routes.values() if route.failure]
         if isinstance(error, CommandError) and not isinstance(error, Interrupted):
             error.details = (*error.details, *failures)
-            if failures and self.blocked:
-                advice = f"allow forwarding over ssh, or let this computer reach {', '.join(self.blocked)}; "
+            if failures and (needed := self._missing or self.blocked):
+                advice = (
+                    "allow forwarding over ssh, for a login that works without a ControlMaster; or copy the "
+                    f"deployment's directory to a computer that reaches {', '.join(needed)}, such as the jump host; "
+                )
                 error.next_step = advice + error.next_step
         self._ssh.interrupt()
         self.reset()
@@ -231,6 +145,69 @@ class Forwards:
                 self.warn(f"warning: {route.failure}")
         return any(route.is_forwarded for route in undecided)
 
+    def require_routes(self, addresses: Collection[str]) -> None:
+        """Raise Unreachable if a failed forward may hide a node at one of the addresses, now or once it starts.
+
+        Call it after the nodes were asked, and `note_logins()` has all their machines.
+        """
+        # A new login would conceal that a forward was broken when its node was asked.
+        used = (*self.forwarded, *self.blocked)
+        self.reach(address for address in addresses if address not in used)
+        routes = [route for route in self._routes.values() if route.address in addresses]
+        verdicts = self._ssh.map(self._may_hide_node, routes)
+        self._missing = [route.address for route, may_hide in zip(routes, verdicts, strict=True) if may_hide]
+        if self._missing:
+            raise Unreachable(
+                f"cannot see whether a node runs at {', '.join(self._missing)}",
+                "a restore or a recovery must find the old nodes, and reach the new ones",
+                "then repeat the command",
+            )
+
+    def _may_hide_node(self, route: Route) -> bool:
+        """Return whether ssh has failed on a route that needs it. If so, `route.failure` says how."""
+        if route.from_here is Port.OPEN:
+            return False
+        has_login = route.host not in self._silent_hosts
+        if has_login and route.host in route.failed_forwards and self._is_filtered(route):
+            # Another machine forwards the port only while the old node runs.
+            route.fail(route.host, route.failed_forwards[route.host])
+            return True
+        if route.forward and route.is_forwarded:
+            try:
+                route.forward.probe()
+            except MachineError as error:
+                route.fail(route.forward.host, error)
+                return True
+            return False
+        return route.is_blocked or self._may_listen(route)
+
+    def _is_filtered(self, route: Route) -> bool:
+        """Return whether a closed port would also be out of reach if its server ran."""
+        if route.from_here is Port.SILENT:
+            return True
+        # A firewall that rejects looks like a stopped server, unless it does the same for one that runs.
+        return any(r.from_here is Port.REFUSED and r.from_machine is Port.OPEN for r in self._routes.values())
+
+    def _may_listen(self, route: Route) -> bool:
+        """Ask the machines whose forwards have failed about a port, with ordinary logins.
+
+        On a direct route they find it closed too, so a restore needs no forward there.
+        """
+        failed = dict(route.failed_forwards)
+        if route.host in self._silent_hosts:
+            for other in self._routes.values():
+                failed |= other.failed_forwards
+        for host in sorted(failed.keys() - self._silent_hosts):
+            try:
+                found = probe_from_machine(self._ssh, host, route.address)
+            except MachineError as error:
+                route.fail(host, error)
+                return True
+            if found is Port.OPEN:
+                route.fail(host, failed[host])
+                return True
+        return False
+
     def whole_view(self, cluster: Cluster, fetch: Callable[[Cluster], View]) -> View:
         """Fetch a view, and again if it shows further members that need a forward."""
         view = fetch(cluster)
@@ -267,6 +244,7 @@ class Forwards:
         return forward.host
 
     def _try_own_machine(self, route: Route) -> None:
+        route.failed_forwards.clear()
         route.from_here = probe_from_here(route.address)
         if route.from_here is Port.OPEN or (route.forward and route.forward.has_ended):
             route.close()
@@ -290,7 +268,8 @@ class Forwards:
             route.forward = route.forward or Forward(self._ssh, host, route.address)
             route.from_machine = route.forward.probe()
             if route.from_machine is Port.SILENT:
-                raise MachineError("that machine does not reach the port either; check its firewall")
+                route.fail(host, "that machine does not reach the port either; check its firewall")
+                return
             if route.from_here is Port.REFUSED and route.from_machine is Port.REFUSED and not self.forwarded:
                 return
             if route.from_here is Port.REFUSED and probe_from_here(route.address) is Port.OPEN:
@@ -300,6 +279,7 @@ class Forwards:
                 return
             route.forward.check()
         except MachineError as error:
-            route.failure = f"cannot reach {route.address} from here, or over ssh to {host}: {error}"
+            route.fail(host, error)
+            route.failed_forwards[host] = str(error)
         else:
             FORWARDED_PORTS[parse_address(route.address)] = route.forward.port

@@ -7,7 +7,7 @@ from raftnode.cli_common.errors import RefusedError, Unreachable
 
 
 def check_stopped(site: Site) -> None:
-    """Raise CommandError if a machine has come back with the old cluster since the survey.
+    """Raise CommandError if a machine has come back with the old cluster since the survey, or may have.
 
     Every machine and every port is tried again, because either may be the only way to see a node.
     """
@@ -33,6 +33,7 @@ def check_stopped(site: Site) -> None:
         # The jump host may be down, and would then hide every old node.
         why = "; ".join(f"{places[host]}: {reason}" for host, reason in failures.items())
         raise Unreachable("cannot check that the old cluster is stopped", why, "repair the login")
+    forwards.require_routes(site.endpoints)
 
 
 def _still_runs(why: str) -> RefusedError:

@@ -26,7 +26,7 @@ import msgspec
 
 from raftctl.deploy.facts import MachineReport
 from raftctl.deploy.forwards import Forwards
-from raftctl.deploy.ssh import Files, MachineError, Ssh, SshCall, write_archive
+from raftctl.deploy.ssh import LOGGED_IN, Files, MachineError, Ssh, SshCall, write_archive
 from raftctl.deploy.state import Placement
 from raftctl.deploy.tls_files import extract
 from raftnode.cli_common.errors import ConflictError
@@ -41,7 +41,7 @@ DONE: Final = b"\nraftctl-deploy: done\n"
 BULKY: Final = ("install", "backup", "package")
 """The steps whose files go to a disk. The others stay in memory, because they may be keys."""
 DOWNLOADS: Final = ("copy", "read_backup", "read_staged", "package")
-"""The steps whose output may be large."""
+"""The steps whose output may be large. steps.sh lists them too, because they do not keep later steps waiting."""
 GRACE_S: Final = 30.0
 """How much longer than the machine's own time limit a step may take."""
 SILENCE_S: Final = 60
@@ -76,6 +76,8 @@ class Machines:
         self._ssh = Ssh(user, timeout + GRACE_S)
         self.forwards = Forwards(user)
         """A command that asks the nodes enters this context manager first."""
+        self.failed_logins: set[str] = set()
+        """The hosts that were off or refused ssh when they were last asked for a report."""
         self._run: dict[str, bytes] = {}
         """The file that names this run, while it takes locks."""
         self._locks: dict[str, SshCall] = {}
@@ -111,8 +113,13 @@ class Machines:
         def report(place: Placement) -> MachineReport:
             files, argument = request(place)
             run = self._run_and_lock if self._run and place.host not in self._locks else self.run
+            self.failed_logins.discard(place.host)
             try:
                 found = msgspec.json.decode(run(place, files, "report", argument), type=MachineReport)
+            except MachineError as error:
+                if error.is_login_failure:
+                    self.failed_logins.add(place.host)
+                raise
             except msgspec.DecodeError as error:
                 raise MachineError(f"its report cannot be read: {error}") from error
             return msgspec.structs.replace(found, clock_ahead_s=found.clock - time.time() if found.clock else 0.0)
@@ -188,6 +195,7 @@ class Machines:
 
     def _script(self, place: Placement, words: Sequence[str], source: str = "") -> str:
         return (
+            f"echo {LOGGED_IN} >&2; "
             f"d=$(mktemp -d $RAFT_ROOT{'/var/tmp' if words[0] in BULKY else '/run'}/raft-deploy.XXXXXX); "
             f'trap "rm -rf $d" EXIT; trap "exit 1" HUP INT PIPE TERM; cd "$d"; {source}tar -xmof -; '
             + shlex.join(["bash", "steps.sh", place.name or "-", str(math.ceil(self.timeout)), *words])

@@ -64,10 +64,14 @@ class DeploySession:
         """Survey the machines, and plan the next steps."""
         site = self._site
         facts = self._survey()
+        if self._wishes.replaces_cluster:
+            self._require_routes(facts)
         notes: list[str] = []
         if self._wishes.recover:
             facts, notes = self._prepare_recovery(facts)
         plan = make_plan(facts, self._wishes)
+        if plan.has(Do.RESCUE):
+            self._ask_about_unreported(facts, plan)
         issued = [name for step in plan.steps if step.action is Do.ISSUE for name in step.arguments]
 
         if plan.has(Do.COMMIT):
@@ -90,6 +94,25 @@ class DeploySession:
         plan.notes = [text for text in all_notes if text not in self.notes]
         self.notes += plan.notes
         return facts, plan
+
+    def _require_routes(self, facts: Facts) -> None:
+        self._site.machines.forwards.require_routes([place.address for place in (*facts.members, *facts.places)])
+
+    def _ask_about_unreported(self, facts: Facts, plan: Plan) -> None:
+        """Let only a person recover without a member that accepts the login, but gives no report."""
+        hosts = facts.failures.keys() - self._site.machines.failed_logins
+        unreported = [place for place in facts.members if place.host in hosts]
+        if not unreported:
+            return
+        names = ", ".join(map(str, unreported))
+        if self._yes:
+            raise RefusedError(
+                f"cannot compare the data of {names}, which may have writes that the others lack",
+                "; ".join(f"{p} accepts the login, but gives no report: {facts.failures[p.host]}" for p in unreported),
+                "correct that, and try again; to recover without that data, switch the machine off, or confirm at a "
+                "terminal: " + self._ctx.command_line(yes=False),
+            )
+        plan.question += f", and without the data of {names}"
 
     def _shows_backup(self, plan: Plan) -> bool:
         """Return whether a plan compares the backup with the cluster: at the question, and in a dry run before it."""
@@ -213,7 +236,9 @@ class DeploySession:
                 voters = [Placement(v.name, v.address) for v in voters_of(ranked[0].members) if v.address]
             if unknown := [place for place in voters if place not in facts.members]:
                 state = msgspec.structs.replace(facts.state, members=(*facts.state.members, *unknown))
-                return self._compare_survivors(with_reports(self._site, replace(facts, state=state), unknown))
+                facts = with_reports(self._site, replace(facts, state=state), unknown)
+                self._require_routes(facts)
+                return self._compare_survivors(facts)
             if not count_voters(ranked).quorum:
                 return facts, [*possible_losses(ranked), *uncompared(facts)]
         if facts.state.source != RESCUE:

@@ -26,14 +26,21 @@ Files = Mapping[str, Path | bytes]
 DOWNLOAD_POLL_S: Final = 0.2
 LOGINS_MAX: Final = 8
 """By default, the sshd of a jump host drops logins if ten are under way."""
+SSH_FAILED: Final = 255
+"""The exit code of ssh for a failed login, and for a broken connection."""
+LOGGED_IN: Final = "raftctl-login: accepted"
+"""A script prints this line to standard error first, if its caller must tell those two apart."""
 
 
 class MachineError(Exception):
-    """A machine has not confirmed its work. The text says why."""
+    """A machine has not confirmed its work. The text says why.
 
-    def __init__(self, reason: str, exit_code: int | None = None) -> None:
+    `is_login_failure` means that the machine is off, out of reach, or refuses ssh.
+    """
+
+    def __init__(self, reason: str, exit_code: int | None = None, *, is_login_failure: bool = False) -> None:
         super().__init__(reason)
-        self.exit_code = exit_code
+        self.exit_code, self.is_login_failure = exit_code, is_login_failure
 
 
 class Ssh:
@@ -167,9 +174,11 @@ class SshCall:
         if not self.ends_within(timeout):
             raise MachineError("it did not finish in time")
         if code := self.process.returncode:
-            lines = self.messages().splitlines()[-12:]
+            messages = self.messages()
+            lines = messages.replace(f"{LOGGED_IN}\n", "").splitlines()[-12:]
             said = "; ".join(line.strip().removeprefix("steps.sh: ") for line in lines if line.strip())
-            raise MachineError(said or f"ssh exited with {code}, and the machine reported nothing", code)
+            reason = said or f"ssh exited with {code}, and the machine reported nothing"
+            raise MachineError(reason, code, is_login_failure=code == SSH_FAILED and LOGGED_IN not in messages)
 
 
 def write_archive(stream: IO[bytes], files: Files) -> None:

@@ -12,7 +12,8 @@ import shutil
 import signal
 import subprocess
 import sys
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -111,6 +112,17 @@ class Loopback:
         self.systemctl(number, "disable --now")
         words = ["-mindepth", "1", "-maxdepth", "1", "!", "-name", keep, "-exec", "rm", "-r", "{}", "+"]
         subprocess.run(["find", self.data(number), *words], check=True)
+
+    @contextmanager
+    def broken_download(self, number: int) -> Iterator[None]:
+        """Break the connection of a machine's next download. Its step keeps waiting until the end of the block."""
+        fifo = self.root(number) / "breaks-download"
+        os.mkfifo(fifo)
+        with fifo.open("r+b", buffering=0):
+            try:
+                yield
+            finally:
+                fifo.unlink(missing_ok=True)
 
     def package(self, version: str, prelude: str = "") -> str:
         """Make a package, whose path is its version. Its node first runs the line `prelude`."""

@@ -88,7 +88,7 @@ def test_the_limit_of_the_job_reaches_the_command(monkeypatch: pytest.MonkeyPatc
         job.run(*job.save_command(), "--to", tmp_path, "-e", f"127.0.0.1:{own.getsockname()[1]}", "-o", "json")
 
 
-def test_a_recovery_warns_of_a_machine_that_a_stalled_download_blocks() -> None:
+def test_a_recovery_warns_of_a_machine_that_an_earlier_step_blocks() -> None:
     facts = Mock(members=[PLACE], failures={PLACE.host: "an earlier step is still at work"})
     (warning,) = backups.uncompared(facts)
     assert warning.endswith("may be better: an earlier step is still at work")

@@ -1,13 +1,14 @@
 """Draws what the operators do. A story is a few related acts, so that one act meets what another has left."""
 
+import errno
 import random
 import re
 from pathlib import Path
 
 from raftctl.deploy.steps import Do
-from tests.deployment.operators.checks import CLIENTS, Run
+from tests.deployment.operators.checks import CLIENTS, REFUSALS, Run
 from tests.deployment.operators.on_call import advice_in, reach_healthy_cluster
-from tests.deployment.operators.team import BACKUP, BACKUPS, REMOTE, Interruption, Team
+from tests.deployment.operators.team import BACKUP, BACKUPS, REMOTE, Interruption, JumpHost, Team
 
 PRODUCTION = (1, 2, 3, 4, 5)
 LABORATORY = 6
@@ -42,6 +43,7 @@ class Stories:
             *(self.change_members, self.restore, self.change_remote),
             *(self.night_on_call, self.change_certificates, self.upgrade, self.retire, self.leave_question_open),
             *(self.change_settings, self.drill, self.lose_all_data, self.lose_majority, self.change_members),
+            *(self.fail_forwards, self.break_download),
         ]
         for position in range(count):
             # The seeds take turns at the first story, so that a few of them tell different ones.
@@ -366,6 +368,47 @@ class Stories:
             self.team.write_nodes(directory, {"n1": self.spare(nodes)})
             options += "".join(f" --stop 127.0.0.{number}" for number in nodes.values())
         self.finish_elsewhere(self.act(directory, options, **self.faults(FOUNDING, interrupted=0.4, clock=0.6)))
+
+    def fail_forwards(self) -> None:
+        """Behind a jump host, the cluster seems to be gone. All but one of its machines may refuse ssh."""
+        team, directory = self.team, self.latest
+        nodes = self.nodes()
+        name, number = self.any_node()
+        if not team.scene.machines[number].process or number in team.unreachable:
+            return
+        if self.chance(0.5):
+            team.cut_off(*sorted(set(nodes.values()) - {number}))
+            team.write_nodes(directory, {name: number})
+        jump_host = JumpHost(
+            self.random.choice(("needs-master", "forbids-forwarding")),
+            self.random.choice((PRODUCTION, [number])),
+            self.random.choice((errno.ENETUNREACH, errno.ECONNREFUSED)),
+        )
+        options = self.random.choice(("--recover", f"--restore {BACKUP} --again"))
+        runs = [team.deploy(directory, f"{options} {last}", jump_host=jump_host) for last in ("--dry-run", "--yes")]
+        team.write_nodes(directory, nodes)
+        assert all(run.code in REFUSALS for run in runs), "a cluster is replaced although a forward has failed"
+
+    def break_download(self) -> None:
+        """Half of the voters survive, one of them behind. The download of the better one breaks."""
+        team, directory = self.team, self.latest
+        team.heal()
+        nodes = self.nodes()
+        while len(nodes) < 4:
+            nodes[f"n{self.random.randrange(10, 100)}"] = self.spare(nodes)
+        team.write_nodes(directory, nodes)
+        if self.act(directory, "").code:
+            return
+        best, behind, *lost = self.random.sample(sorted(nodes.values()), len(nodes))
+        team.stop_node(behind)
+        # The checks write a key, and note who has it, around each command.
+        team.deploy(directory, "--dry-run")
+        for number in lost:
+            team.wipe(number)
+        with team.broken_download(best):
+            team.deploy(directory, "--recover --yes")
+            run = self.act(directory, "--recover --yes")
+        assert "was not compared" not in run.output, "a broken download keeps a survivor out of the recovery"
 
     def night_on_call(self) -> None:
         """A node stops, and the colleague on call has only a clone."""

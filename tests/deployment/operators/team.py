@@ -2,6 +2,7 @@
 
 import contextlib
 import datetime
+import errno
 import io
 import os
 import shlex
@@ -11,7 +12,7 @@ import subprocess
 import sys
 import time
 import tomllib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import NamedTuple
@@ -19,7 +20,7 @@ from typing import NamedTuple
 import pytest
 
 from raftctl import main
-from raftctl.deploy import probation, runner, tls_install, tls_places
+from raftctl.deploy import forwards, probation, runner, tls_install, tls_places
 from raftctl.deploy.ssh import Ssh
 from raftctl.deploy.steps import Do
 from raftctl.pki import certificates
@@ -43,6 +44,20 @@ class Interruption(NamedTuple):
 
     def __str__(self) -> str:
         return f"Ctrl-C after {self.connections} connections" + (f" of {self.step.name}" if self.step else "")
+
+
+class JumpHost(NamedTuple):
+    """The operator's connections to the nodes fail with `error`; 0: they work.
+
+    `fault` is a file of stand_ins/ssh, which makes the forwards of the `machines` fail.
+    """
+
+    fault: str
+    machines: Collection[int] = range(1, 7)
+    error: int = errno.ENETUNREACH
+
+    def __str__(self) -> str:
+        return f"the ports give {errno.errorcode.get(self.error)}, and the sshd of {list(self.machines)} {self.fault}"
 
 
 class Team:
@@ -102,6 +117,7 @@ class Team:
         *,
         interruption: Interruption | None = None,
         clock: int = 0,
+        jump_host: JumpHost | None = None,
         before_answer: Callable[[], object] | None = None,
     ) -> Run:
         """Run a command, and check it. `clock` is in seconds. With `before_answer`, a question gets a late yes."""
@@ -112,9 +128,10 @@ class Team:
         run = Run(line, self.scene, self.directory(directory), _other_contexts(contexts, directory))
         run.is_disturbed, run.clock = bool(interruption or self.unreachable), clock
         # The colleague's command during a question has the same lock.
-        application = None if before_answer else self._start_application(run)
+        application = None if before_answer or jump_host else self._start_application(run)
         self._waits.clear()
         faults = [interruption, clock and f"the clock is off by {clock:+} s", before_answer and "in a terminal"]
+        faults.append(jump_host)
         self.acts.append(f"raftctl {line}" + "".join(f"  # {fault}" for fault in faults if fault))
         position, output = len(self.acts) - 1, io.StringIO()
 
@@ -123,6 +140,8 @@ class Team:
             patch.setattr(sys, "stdin", SimpleNamespace(isatty=lambda: bool(before_answer), readline=answer))
             _shift_clock(patch, clock)
             self._disturb(patch, run, interruption, application)
+            if jump_host:
+                self._filter_ports(patch, jump_host.error)
 
         def answer() -> str:
             patch.undo()
@@ -132,7 +151,7 @@ class Team:
             begin()
             return "y\n"
 
-        with pytest.MonkeyPatch.context() as patch:
+        with pytest.MonkeyPatch.context() as patch, self._failing_forwards(jump_host):
             begin()
             with contextlib.redirect_stdout(output), contextlib.redirect_stderr(output):
                 run.code = main.run(shlex.split(line))
@@ -192,7 +211,32 @@ class Team:
         patch.setattr(runner.Runner, "take", take_or_not)
         patch.setattr(socket.socket, "connect_ex", connect_or_not)
 
+    @contextlib.contextmanager
+    def _failing_forwards(self, jump_host: JumpHost | None) -> Iterator[None]:
+        with contextlib.ExitStack() as repairs:
+            for number in jump_host.machines if jump_host else ():
+                file = self.site.root(number) / jump_host.fault
+                file.touch()
+                repairs.callback(file.unlink)
+            yield
+
+    def _filter_ports(self, patch: pytest.MonkeyPatch, error: int) -> None:
+        connect = socket.socket.connect_ex
+
+        def connect_or_not(own: socket.socket, address):
+            if address[1] != self.site.port:
+                # The port of a forward is on this computer, even if the machine 127.0.0.1 is unreachable.
+                return super(socket.socket, own).connect_ex(address)
+            return error or connect(own, address)
+
+        patch.setattr(socket.socket, "connect_ex", connect_or_not)
+        patch.setattr(forwards, "is_loopback", lambda host: False)
+
     # The acts on the machines.
+
+    def broken_download(self, number: int) -> contextlib.AbstractContextManager[None]:
+        self.acts.append(f"# 127.0.0.{number} does not notice that the connection of its next download breaks")
+        return self.site.broken_download(number)
 
     def is_off(self, number: int) -> bool:
         return (self.site.root(number) / "off").exists()

@@ -32,7 +32,8 @@ def main() -> None:
     with Path(os.environ["MACHINES"], "forwarders").open("a") as processes:
         print(os.getpid(), file=processes)
     if Path("forbids-forwarding").exists():
-        print("channel 3: open failed: administratively prohibited: open failed", file=sys.stderr)
+        reason = Path("forbids-forwarding").read_text() or "administratively prohibited: open failed"
+        print(f"channel 3: open failed: {reason}", file=sys.stderr)
     else:
         threading.Thread(target=serve, args=(server, (host, int(port)))).start()
     os._exit(subprocess.call(["sh", "-c", sys.argv[2]]))
