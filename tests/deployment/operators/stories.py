@@ -395,7 +395,7 @@ class Stories:
         team.heal()
         nodes = self.nodes()
         while len(nodes) < 4:
-            nodes[f"n{self.random.randrange(10, 100)}"] = self.spare(nodes)
+            nodes.setdefault(f"n{self.random.randrange(10, 100)}", self.spare(nodes))
         team.write_nodes(directory, nodes)
         if self.act(directory, "").code:
             return
