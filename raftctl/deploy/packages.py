@@ -18,6 +18,7 @@ from raftctl.deploy.standing import related_reports
 from raftctl.deploy.state import Placement
 from raftctl.deploy.versions import fits, programs_of, release_of
 from raftnode.cli_common.errors import Unreachable, UsageError
+from raftnode.config.values import version_key
 
 BUILD: Final = "packaging/build.sh"
 ADVICE: Final = f"run this in a checkout, or pass --package with a checkout or with a result of its {BUILD}"
@@ -77,8 +78,10 @@ class Packages:
         return None
 
     def kept_copy(self, platform: Platform, version: str) -> Path | None:
+        """Return the kept package of a version, or the newest for the version ""; None if none fits."""
         found = self._kept.glob(f"{glob.escape(version) or '*'}/*-{platform.python}-{platform.machine}/raftctl*")
-        return max((path for path in found if path.is_dir() or platform.format == "deb"), default=None)
+        usable = [path for path in found if path.is_dir() or platform.format == "deb"]
+        return max(usable, key=lambda path: (version_key(path.parents[1].name), path), default=None)
 
     def _fitting_source(self, platform: Platform) -> Path:
         if not _is_checkout(self.source) and not fits(self._source_version, platform):

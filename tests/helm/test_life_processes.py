@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+from raftnode.config.values import version_key
 from tests.compatibility.releases import RELEASES
 from tests.deployment.machines import host
 from tests.helm.guide import NODES, RAFTCTL, Operator, documented
@@ -193,7 +194,8 @@ class Life(Operator):
     def install_the_last_release(self) -> None:
         source = self.directory / "release"
         source.mkdir()
-        host("git", "-C", ROOT, "archive", "--output", source / "all.tar", RELEASES[max(RELEASES)]["commit"])
+        last = max(RELEASES, key=version_key)
+        host("git", "-C", ROOT, "archive", "--output", source / "all.tar", RELEASES[last]["commit"])
         host("tar", "--extract", "--file", source / "all.tar", "--directory", source)
         build_image("raft:old", source)
         self.install(source, "old")
