@@ -21,6 +21,7 @@ from raftctl.cli.parser import leading_options
 from raftnode import commands as raftnode_commands
 from tests.compatibility.releases import RELEASES
 from tests.support.documents import OPERATIONS, README, blocks, long_paragraphs
+from tests.support.git import NoHistoryError, git_output
 from tests.support.paths import ROOT
 from tests.support.printed_commands import check_command
 
@@ -288,11 +289,11 @@ def shipped_text() -> str:
 
 def released_text(release: str) -> str:
     """Return the same of a release, from the history of this repository."""
-    command = ["git", "grep", "-h", "-I", "--no-line-number", "", RELEASES[release]["commit"], "--", *SHIPPED]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, errors="replace")
-    if done.returncode != 0:
-        pytest.skip(f"the source of {release} is not in this clone: {done.stderr.strip()}")
-    text = as_printed(done.stdout)
+    try:
+        source = git_output("grep", "-h", "-I", "--no-line-number", "", RELEASES[release]["commit"], "--", *SHIPPED)
+    except NoHistoryError as error:
+        pytest.skip(f"the source of {release} is missing: {error}")
+    text = as_printed(source.decode(errors="replace"))
     for spelling, heading in OLD_SPELLINGS.items():
         text = text.replace(f" {spelling} in ", f" {heading} in ")
     return text

@@ -23,11 +23,12 @@ from typing import Final, NamedTuple
 
 from raftctl.store.bench_figures import Figures
 from raftctl.store.bench_load import Load, Nodes, run_load
+from raftnode import __version__
 from tests.benchmarks import connections, costs, overload
 from tests.benchmarks.etcd import EtcdLoad, running_etcd
+from tests.support.git import NoHistoryError, git_output
 
 FAILED: Final = "failed"
-ROOT: Final = Path(__file__).resolve().parents[2]
 
 
 class Target(NamedTuple):
@@ -252,9 +253,12 @@ def describe_machine(etcd: str) -> str:
         (line.partition(": ")[2] for line in Path("/proc/cpuinfo").read_text().splitlines() if "model name" in line),
         platform.machine(),
     )
-    commit = _output("git", "-C", str(ROOT), "describe", "--always", "--dirty")
+    try:
+        source = "commit " + git_output("describe", "--always", "--dirty").decode().strip()
+    except NoHistoryError:
+        source = f"an unknown commit of {__version__}"
     parts = [
-        f"Measured on {time.strftime('%Y-%m-%d')} at commit {commit}",
+        f"Measured on {time.strftime('%Y-%m-%d')} at {source}",
         f"{os.cpu_count()} processors ({model}), Linux {platform.release()}",
         f"Python {platform.python_version()} ({Path(sys.executable).resolve()})",
         f"uvloop {metadata.version('uvloop')}" if find_spec("uvloop") else "no uvloop, which would be faster",

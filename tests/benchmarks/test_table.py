@@ -2,6 +2,7 @@
 
 import sys
 from contextlib import nullcontext
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -33,6 +34,16 @@ def test_a_row_that_fails_says_so_and_the_others_are_measured(
     ]
     monkeypatch.setattr(table, "COSTS", rows[1:])
     assert table.main() == 0
+
+
+def test_the_machine_is_described_without_git(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert "unknown commit" in table.describe_machine("")
+
+
+def test_the_commit_of_a_surrounding_repository_is_not_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("tests.support.git.ROOT", Path(__file__).parent)
+    assert "unknown commit" in table.describe_machine("")
 
 
 def test_what_several_rows_need_fails_once() -> None:

@@ -1,5 +1,6 @@
 """Which mutants are drawn, which tests each gets, and what counts as caught."""
 
+import shutil
 import signal
 import subprocess
 from pathlib import Path
@@ -16,6 +17,7 @@ from tests.support.mutation_targets import EVERYTHING, TARGETS, files
 BOOT, PKI = "raftnode/daemon/boot/member.py", "raftctl/pki/rotation.py"
 
 
+@pytest.mark.skipif(not shutil.which("git"), reason="git is not installed")
 def test_changed_lines_are_those_that_are_new_since_the_commit(tmp_path: Path) -> None:
     """A renamed file and a deleted line add none. Uncommitted lines and untracked files count."""
 
