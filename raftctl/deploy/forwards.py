@@ -98,8 +98,8 @@ class Forwards:
             error.details = (*error.details, *failures)
             if failures and (needed := self._missing or self.blocked):
                 advice = (
-                    "allow forwarding over ssh, for a login that works without a ControlMaster; or copy the "
-                    f"deployment's directory to a computer that reaches {', '.join(needed)}, such as the jump host; "
+                    "allow forwarding over ssh, for a login that works without a ControlMaster; or work from a "
+                    f"computer that reaches {', '.join(needed)}, such as the jump host, with a copy of the directory; "
                 )
                 error.next_step = advice + error.next_step
         self._ssh.interrupt()
