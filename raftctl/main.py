@@ -1,16 +1,16 @@
 """The raftctl program: finds the command, runs it, and turns errors into exit codes.
 
-A command line that `parser.parse` understands runs without typer. Mistakes go to typer, built in typer_app.py from the
-same table.
+A command runs only with the values that `parser.parse` has read from the whole line. typer (typer_app.py) explains
+mistakes, and cannot run a command.
 """
 
 import os
 import sys
-from collections.abc import Callable, Sequence
-from functools import partial
+from collections.abc import Sequence
+from itertools import takewhile
 
 from raftctl.cli import registry
-from raftctl.cli.command import Command, RawValue, explain_bundle_option
+from raftctl.cli.command import Command, explain_bundle_option
 from raftctl.cli.context import run_command
 from raftctl.cli.parser import (
     check_program_words,
@@ -114,13 +114,19 @@ def dispatch(arguments: Sequence[str]) -> None:
     leading, rest = leading_options(asked_for_help(arguments))
     found = registry.find(rest)
     if found is None:
-        if not _print_help(rest):
-            # Leave out the options before the command, or typer would explain them instead of the unknown command.
-            _run_typer(rest, partial(_suggest, [*leading, *rest]))
-        return
+        if _print_help(rest):
+            return
+        # Leave out the options before the command, or typer would explain them instead of the unknown command.
+        mistake = _usage_error(rest)
+        _suggest([*leading, *rest], mistake)
+        raise mistake
     path, given = found
     command = registry.load(path)
-    words = fill_bare(command, [*leading, *given])
+    typed = [*leading, *given]
+    words = fill_bare(command, typed)
+    if words != typed and arguments.count("--") > typed.count("--") and _is_valid(command, typed):
+        # After a -- before the command, earlier releases read `--watch 5s` as `--watch=5s`.
+        words = typed
     raw = parse(command, words)
     if raw is None and _print_help([*path.split(), *words]):
         return
@@ -128,8 +134,9 @@ def dispatch(arguments: Sequence[str]) -> None:
         check_replaced(command, dropped)
         note(f"{quote(dropped)} is ignored: the same option is given again")
     if raw is None:
-        _run_typer([*path.split(), *words], partial(_explain, command, words))
-        return
+        mistake = _usage_error([*path.split(), *words])
+        _explain(command, words, mistake)
+        raise mistake
     if command.runs_program:
         check_program_words(command, words)
     try:
@@ -141,6 +148,17 @@ def dispatch(arguments: Sequence[str]) -> None:
         error.next_step = guess([*path.split(), *words]).advice or error.next_step
         raise
     run_command(command, values)
+
+
+def _is_valid(command: Command, words: Sequence[str]) -> bool:
+    raw = parse(command, words)
+    if raw is None:
+        return False
+    try:
+        command.bind(raw)
+    except UsageError:
+        return False
+    return True
 
 
 def _print_help(arguments: Sequence[str]) -> bool:
@@ -156,19 +174,11 @@ def _print_help(arguments: Sequence[str]) -> bool:
     return text is not None
 
 
-def _run_typer(arguments: Sequence[str], explain: Callable[[UsageError], object]) -> None:
-    """Run a command line that only typer understands, or raise its error after `explain`. Raises CommandError."""
-    from raftctl.cli.typer_app import run_typer
+def _usage_error(arguments: Sequence[str]) -> UsageError:
+    """Load typer, and return its error for an invalid command line."""
+    from raftctl.cli.typer_app import usage_error
 
-    # The command runs outside of typer, which would not pass on the signal that interrupts it.
-    parsed: list[tuple[Command, dict[str, RawValue]]] = []
-    try:
-        run_typer(arguments, lambda command, raw: parsed.append((command, raw)))
-    except UsageError as error:
-        explain(error)
-        raise
-    for command, raw in parsed:
-        run_command(command, command.bind(raw))
+    return usage_error(arguments)
 
 
 def _suggest(words: Sequence[str], error: UsageError) -> bool:
@@ -209,14 +219,19 @@ def asked_for_help(arguments: Sequence[str]) -> list[str]:
     if rest[:1] == ["--version"]:
         rest = ["version", *rest[1:]]
     elif rest[:1] == ["help"]:
-        rest = [*rest[1:], "--help"]
+        leading, rest = leading_options([*leading, *rest[1:]])
+        # After -- or another option, --help could be a value, and the command would run.
+        names = list(takewhile(lambda word: not word.startswith("-"), rest))
+        rest.insert(len(names), "--help")
     return [*leading, *rest]
 
 
 def _fail(error: CommandError, arguments: Sequence[str]) -> int:
     """Report an error and return the exit code. With --check, use the format and exit codes for monitors."""
-    if sys.stdout is None or not _is_check(arguments):
-        return report(error, as_json=_wants_json(arguments))
+    leading, rest = leading_options(arguments)
+    words = [*leading, *rest]
+    if sys.stdout is None or not _is_check(words):
+        return report(error, as_json=_wants_json(words))
     from raftctl.diagnosis.diagnose import unknown_line
 
     sys.stdout.write(unknown_line(error) + "\n")

@@ -8,8 +8,8 @@
         Example: raftctl kv get greeting
         '''
 
-Both parser.py and typer, which explains mistakes (typer_app.py), read a command line by these parameters. Both pass the
-texts to `Command.bind()`, so a value has the same meaning for both.
+parser.py reads a command line by these parameters, and `Command.bind()` converts its texts to values. typer gets
+the same parameters to explain a mistake (typer_app.py).
 """
 
 from collections.abc import Callable, Mapping, Sequence

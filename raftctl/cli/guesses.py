@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
 from raftctl.cli import registry
-from raftctl.cli.command import COMMON_PARAMS, Arg, Command, Opt, Param
+from raftctl.cli.command import COMMON_PARAMS, CONNECT_PARAMS, Arg, Command, Opt, Param
 from raftctl.cli.options import cluster_file_at
 from raftctl.cli.parser import fill_bare, parse, sort_words
 from raftctl.cli.time_range import parse_range
@@ -302,13 +302,28 @@ def _valid_arguments(path: str, given: Sequence[str], literal: Sequence[str]) ->
 
 
 def _command_first(words: Sequence[str]) -> list[str]:
-    """Return the words with the leading options at the end. Each of them has a value, or stands for one like --json."""
+    """Return the words with the leading options after the command.
+
+    Each of these options has a value, or stands for one like --json. They go to the end, but stay before any later
+    option that chooses the cluster, because the last value counts.
+    """
     start = 0
     while start < len(words) and words[start].startswith("-"):
         word = words[start]
         implies_value = any(" " in ours for ours in _named("--" + word.lstrip("-")))
         start += 1 if implies_value or "=" in word or _attached(COMMON_PARAMS, word) else 2
-    return [*words[start:], *words[:start]] if start < len(words) else []
+    if start >= len(words):
+        return []
+    end = start
+    while end < len(words) and not _chooses_cluster(words[end]):
+        end += 1
+    return [*words[start:end], *words[:start], *words[end:]]
+
+
+def _chooses_cluster(word: str) -> bool:
+    """Return whether a word is a long option such as --context, even with one dash or a typo."""
+    name = "--" + word.partition("=")[0].lstrip("-")
+    return word.startswith("-") and misspelled(name, _options(CONNECT_PARAMS)) is not None
 
 
 def translate_command(words: list[str]) -> list[str]:

@@ -1,4 +1,4 @@
-"""Reads a command line without typer or another parser library: the fast path.
+"""Reads a command line without typer or another parser library, which would be slow to load.
 
 If `parse()` does not understand something, it returns None. Unless that is --help (help_screen.py), typer then explains
 the mistake (typer_app.py).
@@ -8,6 +8,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from raftctl.cli import registry
 from raftctl.cli.command import COMMON_PARAMS, Arg, Command, Opt, Param, RawValue
 from raftctl.output.output import note
 from raftnode.cli_common.errors import UsageError
@@ -31,7 +32,7 @@ class Words(NamedTuple):
 
 
 def parse(command: Command, arguments: Sequence[str]) -> dict[str, RawValue] | None:
-    """Return the values in `arguments` by parameter name; None if only typer can handle them."""
+    """Return the values in `arguments` by parameter name, or None if the command does not take them."""
     words = sort_words(command.params, arguments)
     if not words.is_clear or words.unfinished is not None:
         return None
@@ -67,6 +68,9 @@ def sort_words(params: Sequence[Param], arguments: Sequence[str]) -> Words:
         if not word.startswith("-") or word == "-":
             positional.append(word)
             continue
+        if separate := _split_joined(word, options):
+            words[:0] = separate
+            continue
         name, equals, value = word.partition("=") if word.startswith("--") else (word[:2], word[2:], word[2:])
         param = options.get(name)
         if param is None or param.kind is bool:
@@ -82,6 +86,21 @@ def sort_words(params: Sequence[Param], arguments: Sequence[str]) -> Words:
             value = words.pop(0)
         store(param, value)
     return Words(raw, positional, is_clear=is_clear, replaced=replaced)
+
+
+def _split_joined(word: str, options: Mapping[str, Param]) -> list[str]:
+    """Return the short options that a word joins, such as -f and -n3 for -fn3. Return [] for any other word."""
+    separate = []
+    for at in range(1, len(word)):
+        name = f"-{word[at]}"
+        # -h joins nothing, so that a mistake such as -health does not succeed by printing the help.
+        if name not in options or name == "-h":
+            return []
+        if options[name].kind is not bool:
+            separate.append(f"-{word[at:]}")
+            break
+        separate.append(name)
+    return separate if len(separate) > 1 else []
 
 
 def check_replaced(command: Command, dropped: str) -> None:
@@ -217,13 +236,24 @@ def fill_bare(command: Command, arguments: Sequence[str]) -> list[str]:
 
 
 def leading_options(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Split the common options before the first word from the rest."""
+    """Split the common options before the command from the rest.
+
+    A `--` before the command or its verb has no meaning, and is left out. Wrappers write it, as in
+    `raftctl --context staging -- "$@"`. Only a `--` after the command's name ends the options.
+    """
     flags = {n for p in COMMON_PARAMS if isinstance(p.declaration, Opt) for n in p.declaration.names}
-    position = 0
-    while position < len(arguments):
-        word = arguments[position]
-        if word.partition("=")[0] not in flags and word[:2] not in flags:
+    leading: list[str] = []
+    rest = list(arguments)
+    while rest:
+        word = rest[0]
+        if word == "--":
+            del rest[0]
+        elif word.partition("=")[0] in flags or word[:2] in flags:
+            length = 2 if word in flags else 1
+            leading += rest[:length]
+            del rest[:length]
+        else:
             break
-        alone = word in flags
-        position += 2 if alone else 1
-    return list(arguments[:position]), list(arguments[position:])
+    while rest[1:2] == ["--"] and rest[0] in registry.GROUPS:
+        del rest[1]
+    return leading, rest

@@ -1,4 +1,7 @@
-"""The typer application, built from the command table: it says what is wrong with a command line."""
+"""The typer application, built from the command table: it says what is wrong with a command line.
+
+Its commands have the parameters of ours, but do nothing. So it is safe to pass it only a part of a line.
+"""
 
 import inspect
 from collections.abc import Callable, Iterable, Sequence
@@ -9,7 +12,7 @@ from typer.core import TyperGroup
 from typer.exceptions import TyperException
 
 from raftctl.cli import registry
-from raftctl.cli.command import Arg, Command, Param, RawValue
+from raftctl.cli.command import Arg, Command, Param
 from raftnode.cli_common.errors import EXIT_INTERRUPTED, UsageError
 from raftnode.cli_common.usage import problem_text
 
@@ -24,13 +27,8 @@ class _Group(TyperGroup):
         return super().resolve_command(ctx, args)
 
 
-def build(
-    paths: Iterable[str], runner: Callable[[Command, dict[str, RawValue]], None], listed: Iterable[str] = ()
-) -> typer.Typer:
-    """Return the application with these commands and every group; `runner` runs a command.
-
-    Commands in `listed` have only a name, to correct misspelled ones. They cannot run.
-    """
+def build(paths: Iterable[str]) -> typer.Typer:
+    """Return the application with these commands and every group."""
     settings: dict[str, Any] = {
         "cls": _Group,
         "add_completion": False,
@@ -43,33 +41,15 @@ def build(
     groups = {name: typer.Typer(**settings) for name in registry.GROUPS}
     for name, group in groups.items():
         app.add_typer(group, name=name)
-    callbacks = {path: _callback(registry.load(path), runner) for path in paths} | dict.fromkeys(listed, _listed_only)
-    for path, callback in callbacks.items():
+    for path in paths:
         home, _, name = path.rpartition(" ")
-        groups.get(home, app).command(name)(callback)
+        groups.get(home, app).command(name)(_callback(registry.load(path)))
     return app
 
 
-def _listed_only() -> None:
-    raise AssertionError("a command line that runs a command begins with its name")
-
-
-def concerned(arguments: Sequence[str]) -> tuple[list[str], list[str]]:
-    """Return the commands that a command line may run, and those that the user may have meant.
-
-    Loading the modules of all commands would take longer than loading typer.
-    """
-    if (found := registry.find(arguments)) is not None:
-        return [found[0]], []
-    named = {word for word in arguments if word in registry.GROUPS}
-    paths = [path for path in registry.COMMANDS if " " not in path or path.split()[0] in named]
-    # Typer also finds a command behind "--".
-    return (paths, []) if "--" in arguments else ([], paths)
-
-
-def _callback(command: Command, runner: Callable[[Command, dict[str, RawValue]], None]) -> Callable[..., None]:
-    def callback(**given: Any) -> None:
-        runner(command, {name: value for name, value in given.items() if value not in (None, [])})
+def _callback(command: Command) -> Callable[..., None]:
+    def callback(**_given: Any) -> None:
+        pass
 
     parameters = [_parameter(param) for param in command.params]
     callback.__signature__ = inspect.Signature(parameters)  # type: ignore[attr-defined]  # typer reads it
@@ -105,15 +85,19 @@ def _declared(param: Param) -> Any:
     return typer.Option(*names, metavar=metavar)
 
 
-def run_typer(arguments: Sequence[str], runner: Callable[[Command, dict[str, RawValue]], None]) -> None:
-    """Run a command line through typer. Raises UsageError if it is invalid."""
-    paths, listed = concerned(arguments)
-    group = typer.main.get_command(build(paths, runner, listed))
+def usage_error(arguments: Sequence[str]) -> UsageError:
+    """Return the error for a command line that has no known command, or that `parser.parse` has refused."""
+    found = registry.find(arguments)
+    # Loading the modules of all commands would take longer than loading typer.
+    group = typer.main.get_command(build([found[0]] if found else []))
     try:
         # typer catches KeyboardInterrupt, and returns this exit code.
         if group.main(list(arguments), prog_name="raftctl", standalone_mode=False) == EXIT_INTERRUPTED:
             raise KeyboardInterrupt
+    except UsageError as error:
+        return error
     except TyperException as error:
         context = getattr(error, "ctx", None)
         path = context.command_path if context is not None else "raftctl"
-        raise UsageError(problem_text(error), "nothing was done", f"see: {path} --help") from error
+        return UsageError(problem_text(error), "nothing was done", f"see: {path} --help")
+    return UsageError("the command line is not valid", "nothing was done", "see: raftctl --help")

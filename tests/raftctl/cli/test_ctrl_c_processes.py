@@ -52,12 +52,10 @@ def test_without_a_signal_to_raftctl_130_is_only_a_number(cluster: FakeCluster, 
     assert lock("--", "sh", "-c", script).code == 130
 
 
-@pytest.mark.parametrize("step", ["raftctl.cli.command.Command.bind", "typer.core.TyperGroup.parse_args"])
-def test_typer_does_not_turn_ctrl_c_into_success(cli: Cli, monkeypatch: pytest.MonkeyPatch, step: str) -> None:
-    """It catches KeyboardInterrupt, both while it parses and while a command runs."""
-    monkeypatch.setattr("raftctl.main.parse", lambda *_: None)
-    monkeypatch.setattr(step, lambda *_: signal.raise_signal(signal.SIGINT))
-    assert cli("version").code == 130
+def test_typer_does_not_turn_ctrl_c_into_a_usage_error(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It catches KeyboardInterrupt while it parses."""
+    monkeypatch.setattr("typer.core.TyperGroup.parse_args", lambda *_: signal.raise_signal(signal.SIGINT))
+    assert cli("version --bogus").code == 130
 
 
 def test_a_watch_dies_after_its_program(cluster: FakeCluster) -> None:

@@ -1,4 +1,4 @@
-"""The fast parser reads what typer reads, and leaves the rest to it."""
+"""The fast parser reads what typer reads, so typer can explain every line that it refuses."""
 
 import re
 from typing import Any
@@ -9,7 +9,7 @@ from typer.exceptions import TyperException
 
 from raftctl.cli import registry
 from raftctl.cli import typer_app as app
-from raftctl.cli.command import Command, Param, RawValue
+from raftctl.cli.command import Param
 from raftctl.cli.parser import fill_bare, leading_options, parse
 from raftnode.cli_common.errors import UsageError
 from tests.raftctl.conftest import Cli
@@ -17,14 +17,12 @@ from tests.raftctl.conftest import Cli
 
 def by_typer(path: str, words: list[str]) -> dict[str, Any]:
     """Return what typer makes of a command line. Raises TyperException."""
-    seen: list[dict[str, Any]] = []
-
-    def keep(command: Command, raw: dict[str, RawValue]) -> None:
-        seen.append(command.bind(raw))
-
-    group = typer.main.get_command(app.build([path], keep))
-    group.main([*path.split(), *words], prog_name="raftctl", standalone_mode=False)
-    return seen[0]
+    command: Any = typer.main.get_command(app.build([path]))
+    for name in path.split():
+        command = command.commands[name]
+    with command.make_context(path, list(words)) as context:
+        given = {name: list(value) if isinstance(value, tuple) else value for name, value in context.params.items()}
+    return registry.load(path).bind({name: value for name, value in given.items() if value not in (None, [])})
 
 
 @pytest.mark.parametrize(
@@ -77,6 +75,10 @@ def test_options_that_all_commands_have_are_replaced_in_silence(cli: Cli, option
         "member remove|n4 -y --dry-run",
         "log range|1 20",
         "log tail|-f -n 3",
+        "log tail|-fn 3",
+        "log tail|-ffn3",
+        "member remove|-ye a:1 n4",
+        "kv get|--context -fn3 -- -fn3",
         "events list|--type member.*",
         "snapshot trigger|--all",
         "context set|prod -e a:1 --use",
@@ -106,6 +108,9 @@ def test_both_parsers_read_a_command_line_the_same(line: str) -> None:
         "version|extra",
         "member add|n4",
         "kv get|a -x",
+        "log tail|-fx",
+        "log tail|-f-",
+        "log tail|-fn",
     ],
 )
 def test_what_the_fast_path_does_not_understand_typer_refuses(line: str) -> None:
