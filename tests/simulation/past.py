@@ -108,6 +108,8 @@ class PastWorld(DamagedWorld):
         self.checks = self.past = PastChecks(self.cluster, self.checks.configuration_at(0), self.happened)
         self.absent: set[int] = set()
         """The nodes that must not start yet."""
+        self._deleted_damage: set[int] = set()
+        """The nodes whose start has deleted a damaged segment, until a later start finds the loss recorded."""
         self._pause_between_faults = self.rng.choice([0.013, 0.025, 0.05])
         self._faults |= {
             "flip": (self.rng.choice([0, 0, 10, 40]), flip),
@@ -174,16 +176,38 @@ class PastWorld(DamagedWorld):
         found = self.cluster.nodes[node]
         self.power_off(node)
         archived = self._archived_segments(found)
+        self._allow_unrecorded_deletion(found)
+        damaged = self.bits[node].keys() & Files(found.fs).segments.keys()
         found.fs.read_to.clear()
         try:
             super().boot(node, power=power)
         except BaseException:
             self.past.past_index.pop(node, None)
             raise
+        finally:
+            if not damaged.issubset(found.fs.files()):
+                self._deleted_damage.add(node)
         for path in archived:
             self.happened["past: segment left unread by a start"] += 1
             read = found.fs.read_to[path]
             assert read <= HEAD_BYTES, f"node {node} reads {read} bytes of the archived {path} at its start"
+
+    def _allow_unrecorded_deletion(self, node: Node) -> None:
+        """Allow the cause REMOVED if the node ended between deleting a damaged segment and recording the loss.
+
+        The log records it only with its next sync. Before that, the files look as if the segment was deleted by hand.
+        """
+        if node.id not in self._deleted_damage:
+            return
+        files = Files(node.fs)
+        oldest = next(iter(files.segments.values())).head
+        if oldest is None:
+            return
+        if files.start < oldest.last_index:
+            self.past.causes[node.id].add(PastLimit.REMOVED)
+            self.happened["past: deletion of damage unrecorded"] += 1
+        else:
+            self._deleted_damage.remove(node.id)
 
     @staticmethod
     def _archived_segments(node: Node) -> list[str]:

@@ -28,3 +28,11 @@ def test_the_past_is_true_and_stays_within_its_bounds() -> None:
         summary.add(run_seeds([summary.seeds], kind=PastWorld))
     assert not summary.failures, f"{len(summary.failures)} of {summary.seeds} seeds failed; one: {summary.failures[0]}"
     assert not missed
+
+
+def test_a_start_may_crash_between_deleting_a_damaged_segment_and_recording_that() -> None:
+    """A recorded story: the next start finds no damage, so it reports that the segment was removed."""
+    world = PastWorld(396, events=1100)
+    world.run()
+    assert world.happened["past: deletion of damage unrecorded"]
+    assert world.happened["past: cut by removed"]
