@@ -409,13 +409,17 @@ def verdicts(history: History) -> Iterator[str]:
 
 
 def test_a_stall_of_a_second_is_reported_soon_after_a_shorter_one() -> None:
-    """The leader may measure only 0.9 s for it, and records only some of the short stalls."""
+    """The leader may measure only 0.8 to 0.9 s for it, and records only some of the short stalls."""
     workload = Workload()
     for seconds in (0.55, 0.75):
         workload.hold(workload.followers, seconds)
         workload.write_for(1.0)
     outages = outages_in(timeline(workload.cluster))
-    assert [outage.seconds for outage in outages] == pytest.approx([0.7, 0.9], abs=0.01)
+    gaps = [ended - begun for begun, ended in workload.measured]
+    assert gaps == pytest.approx([0.7, 0.9], abs=0.01)
+    # The leader notices the end of a stall at its next check, and the election decides when the checks are due.
+    for outage, gap in zip(outages, gaps, strict=True):
+        assert gap - COMMIT_CHECK_SECONDS - 0.01 <= outage.seconds <= gap + 0.01
 
 
 @pytest.mark.timeout(max(SECONDS_MAX, 60 * HISTORIES))
