@@ -2,13 +2,17 @@
 
 import time
 from collections import deque
+from typing import Final
 
 from raftctl.cluster.connection import Cluster
 from raftnode.client.connections.connection import Connection
 from raftnode.client.dispatch.discovery import SILENT_S
 from raftnode.client.errors import ConnectionFailed
-from raftnode.wire.client import Answer, ReadSnapshot, SnapshotInfo, SnapshotPiece
+from raftnode.wire.client import SNAPSHOT_LEASE_S, Answer, ReadSnapshot, SnapshotInfo, SnapshotPiece
 from raftnode.wire.window import Window
+
+RENEW_S: Final = SNAPSHOT_LEASE_S / 6
+"""After this time without a request, the snapshot's lease is renewed."""
 
 
 class ReadAhead:
@@ -27,6 +31,9 @@ class ReadAhead:
         self._sent: deque[tuple[int, float]] = deque()
         """The id and the time of each request whose piece the caller has not taken."""
         self._arrived: dict[int, Answer] = {}
+        self._renewal = ReadSnapshot(0, 0, 0, 0, 1)
+        """A request for one byte, whose answer is ignored."""
+        self._requested_at = 0.0
 
     def start(self, snapshot: SnapshotInfo, offset: int, piece_bytes: int) -> None:
         """Read from `offset` on, over the connection that has just brought a piece. Does nothing while it reads."""
@@ -34,6 +41,7 @@ class ReadAhead:
             self._connection = self._pool.take(self._address)
             offsets = range(offset, snapshot.size_bytes, piece_bytes)
             self._unsent = deque(ReadSnapshot(0, snapshot.index, snapshot.term, at, piece_bytes) for at in offsets)
+            self._renewal = ReadSnapshot(0, snapshot.index, snapshot.term, offset, 1)
 
     def next_piece(self) -> SnapshotPiece | None:
         """Return the next piece within the cluster's deadline, or None if this has stopped."""
@@ -50,7 +58,12 @@ class ReadAhead:
 
     def _next_answer(self, connection: Connection) -> Answer:
         while self._unsent and len(self._sent) < self._window.size:
-            self._sent.append((connection.send(self._unsent.popleft()), time.monotonic()))
+            self._requested_at = time.monotonic()
+            self._sent.append((connection.send(self._unsent.popleft()), self._requested_at))
+        # Only a request renews the lease, and none is due while the window shrinks or the last pieces arrive.
+        if time.monotonic() - self._requested_at > RENEW_S:
+            self._requested_at = time.monotonic()
+            connection.send(self._renewal)
         connection.flush()
         number, sent_at = self._sent.popleft()
         deadline = self._cluster.deadline.idle_limit(SILENT_S)

@@ -1,11 +1,15 @@
 """`snapshot save` requests a window of pieces, and resumes if something fails in the middle of one."""
 
+import time
 import zlib
+from itertools import pairwise
 from pathlib import Path
 
 import msgspec
 import pytest
 
+from raftctl.output.progress import ProgressDisplay
+from raftnode.client.connections.connection import Connection
 from raftnode.wire import client as wire
 from raftnode.wire.window import WINDOW_CHUNKS_MAX
 from tests.raftctl.data_dirs import log_entries, make_snapshot
@@ -59,3 +63,23 @@ def test_a_fault_in_the_middle_of_a_window_costs_at_most_that_window(node, tmp_p
     assert cli(f"snapshot save {tmp_path}/backup").code == 0
     assert (tmp_path / "backup").read_bytes() == node.data
     assert len(node.offsets) <= len(node.data) // PIECE + WINDOW_CHUNKS_MAX + 3
+
+
+@pytest.mark.parametrize("is_at_end", [False, True])
+def test_a_slow_reader_keeps_the_lease(node, tmp_path, cli, clock, monkeypatch, is_at_end):
+    """No piece is requested while the window shrinks, or after the last one."""
+    slow_from = len(node.data) - WINDOW_CHUNKS_MAX * PIECE if is_at_end else MIDDLE
+    requested_at = []
+    real_send = Connection.send
+
+    def send(connection, request):
+        if isinstance(request, wire.ReadSnapshot):
+            requested_at.append(time.monotonic())
+        return real_send(connection, request)
+
+    monkeypatch.setattr(Connection, "send", send)
+    monkeypatch.setattr(ProgressDisplay, "at", lambda _, done: clock.advance(6 if done > slow_from else 0))
+    node.spoil = shortened
+    assert cli(f"snapshot save {tmp_path}/backup").code == 0
+    assert (tmp_path / "backup").read_bytes() == node.data
+    assert max(later - earlier for earlier, later in pairwise(requested_at)) < wire.SNAPSHOT_LEASE_S
