@@ -263,24 +263,29 @@ class EventStream:
         return self._merged()
 
     def read_tail(self, tail: Tail) -> list[LostEvents | StreamedEvent]:
-        """Like `read_all()`, but a member may omit the events that do not affect the output of `tail`."""
+        """Like `read_all()`, but a member may omit the events that `tail` does not need."""
         self._read_pages(self._sources, tail.newest)
         self._compare_clocks()
-        while self._omitted_until:
+        read_from = dict(self._omitted_until)
+        starts: dict[int, int] = {}
+        while read_from:
             events = list(in_order(self._events.values(), self.clock_offsets, self.future))
             starts = tail.starts(events, self.clock_offsets, self.future)
-            short = {node: start for node, start in starts.items() if start < self._omitted_until.get(node, 0)}
+            short = {node: start for node, start in starts.items() if start < read_from.get(node, 0)}
             if not short:
                 break
-            self._read_again(short)
+            self._read_again(short, tail.between)
+            read_from.update(short)
+        if tail.counts_routine and any(start < self._omitted_until.get(node, 0) for node, start in starts.items()):
+            self._say("not all older events were read, so the counts of routine events may be too low")
         return self._merged()
 
-    def _read_again(self, starts: Mapping[int, int]) -> None:
-        """Read all events after these sequences, by node id. The selected events stay if a member stops answering."""
+    def _read_again(self, starts: Mapping[int, int], newest: dict[str, int]) -> None:
+        """Read the `newest` events after these sequences, by node id. Stored events stay if a member goes silent."""
         gaps, read = list(self._gaps), dict(self._read)
         self._read.update(starts)
         self._omitted_until.update(starts)
-        self._read_pages({route: member for route, member in self._sources.items() if member.id in starts})
+        self._read_pages({route: member for route, member in self._sources.items() if member.id in starts}, newest)
         # The first reading has found the same gaps.
         self._gaps = gaps
         for node in starts:

@@ -1,7 +1,10 @@
-"""Decides which events `events tail` must read to print the same as if it had read all.
+"""Decides which events `events tail` must read to print the same events as if it had read all.
 
 The newest events of each type include the lines to print. But the events between those lines matter too: a terminal
 counts the routine ones, and with several nodes they decide the order and the cursors.
+
+The lines may be months apart, so only the newest of the events between them are read. An older line's cursor may then
+lie before events that the filters hide, which makes no difference to a stream that resumes with the same filters.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -18,6 +21,8 @@ from raftnode.wire.client import EventRecord
 
 CONTEXT: Final = 20
 """How many more events of each type are read, because earlier events decide the order, and what is news."""
+BETWEEN_MAX: Final = 500
+"""How many events of each type are read between the lines."""
 
 
 @dataclass(frozen=True)
@@ -33,6 +38,16 @@ class Tail:
     def newest(self) -> dict[str, int]:
         """The selection to read first, as `GetEvents.newest`."""
         return {OTHER_TYPES: min(self.lines + CONTEXT, SEQUENCE_MAX)}
+
+    @property
+    def between(self) -> dict[str, int]:
+        """The selection to read after `starts()`."""
+        return {OTHER_TYPES: min(self.lines + BETWEEN_MAX, SEQUENCE_MAX)}
+
+    @property
+    def counts_routine(self) -> bool:
+        """Whether the output counts routine events, which all have the lowest level."""
+        return self.folds and not self.hidden_levels
 
     def starts(self, events: Sequence[EventRecord], offsets: Mapping[int, float], future: float) -> dict[int, int]:
         """Return the sequence after which all events are needed, by node id. See `in_order()` for the arguments."""

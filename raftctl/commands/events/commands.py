@@ -98,7 +98,7 @@ def tail(
 ) -> None:
     """Show the last events of the nodes, and with -f new ones as they arrive.
 
-    To resume a stream from a cursor, see COLLECT EVENTS in raft-operations(7).
+    To resume a stream from a cursor, keep its --type and --level: see COLLECT EVENTS in raft-operations(7).
 
     A terminal folds routine events into one line, and -n does not count them. Warnings and errors are never folded, and
     --type turns folding off. -o wide shows every event with its type and all its fields.

@@ -88,6 +88,27 @@ def test_a_terminal_counts_the_same_routine_events(cli: Cli, history: History, m
     assert got == cli("events tail").out
 
 
+@pytest.mark.parametrize("option", ["--type snapshot.saved", "--level error", "--type tls.* -n 70"])
+def test_old_lines_do_not_need_the_history_after_them(cli: Cli, history: History, option: str) -> None:
+    command = f"events tail -o jsonl {option}"
+    first, *rest = cli(command).lines
+    assert history.sent < 3 * STEPS / 2
+    history.is_old = True
+    assert without_cursors([first, *rest]) == without_cursors(cli(command).lines)
+    assert without_cursors(rest) == without_cursors(cli(f"{command} --since {first['cursor']}").lines)
+
+
+def without_cursors(events: list[dict]) -> list[dict]:
+    return [event | {"cursor": ""} for event in events]
+
+
+def test_a_terminal_says_if_it_has_not_counted_all_routine_events(cli: Cli, history: History, monkeypatch) -> None:
+    monkeypatch.setattr("raftctl.output.output.Output.is_terminal_table", True)
+    assert "too low" in cli("events tail -n 70").err
+    assert history.sent < 3 * STEPS / 2
+    assert "too low" not in cli("events tail").err + cli("events tail --level error").err
+
+
 def test_old_damage_is_found_in_two_requests_to_each_node(cli: Cli, cluster: FakeCluster, history: History) -> None:
     got = cli("status n2 -o json").json
     assert "storage.damaged" in [finding["code"] for finding in got["findings"]]
