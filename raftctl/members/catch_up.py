@@ -196,7 +196,7 @@ def change_when_caught_up(
     with tell_if_interrupted(left), access_explained(name, again, lambda: lost, added=added):
         while True:
             known = progress_text(view, member)
-            advance.observe(member, view.commit_index)
+            advance.observe(view, member)
             done, of = (member.match_index or 0, view.commit_index)
             if member.snapshot_bytes:
                 done, of = member.snapshot_sent, member.snapshot_bytes

@@ -589,6 +589,8 @@ class MemberStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     instance_id: str = ""
     """The member's `NodeStatus.instance_id` when the answering node first met it; empty: it has never met it. If the
     member has another one now, it has lost its data."""
+    lag_bytes: int | None = None
+    """About how many bytes of the log a learner lacks. None for other members, or if those entries are compacted."""
 
 
 class TlsStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):

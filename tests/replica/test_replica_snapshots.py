@@ -446,6 +446,23 @@ def test_a_new_learner_gets_a_snapshot() -> None:
     assert cluster.replica(4).node.log_snapshot_index > 0
 
 
+def test_the_status_has_a_learners_lag_in_bytes_until_its_entries_are_compacted() -> None:
+    cluster = Cluster(settings=COMPACT)
+    client, leader = cluster.client(), cluster.leader()
+
+    def lags() -> list[int | None]:
+        return [member.lag_bytes for member in cluster.replica(leader).status().members]
+
+    cluster.join(4, client.ask(leader, change(client, add_learner(4))).members)
+    cluster.run_until(lambda: lags() == [None, None, None, 0])
+    cluster.kill(4)
+    client.ask(leader, put(client, b"large", bytes(1000)))
+    assert 1000 < lags()[3] < 2000
+    cluster.run_for(60)
+    fill(cluster, client, leader, 50)
+    assert lags() == [None] * 4
+
+
 @pytest.mark.usefixtures("small_chunks")
 @pytest.mark.parametrize("seed", range(5))
 def test_a_transfer_goes_on_after_lost_doubled_and_reordered_chunks(seed: int) -> None:

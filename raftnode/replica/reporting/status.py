@@ -20,6 +20,7 @@ from raftnode.replica.requests.quota import Quota
 from raftnode.replica.snapshots.healing import Healer
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.storage.data_dir import public_instance, restored_index_of
+from raftnode.storage.wal import Wal
 from raftnode.wire.client import MemberStatus, NodeStatus, Task
 from raftnode.wire.codes import TaskKind
 
@@ -39,6 +40,7 @@ class StatusReport(Component):
         process: Process,
         durability: Durability,
         log: CommittedLog,
+        wal: Wal,
         snapshots: Snapshots,
         healer: Healer,
         quota: Quota,
@@ -53,6 +55,7 @@ class StatusReport(Component):
         self._process = process
         self._durability = durability
         self._log = log
+        self._wal = wal
         self._snapshots = snapshots
         self._healer = healer
         self._quota = quota
@@ -69,7 +72,7 @@ class StatusReport(Component):
         """Return the status as it is now. `member_health`: the members' states, if they were asked."""
         core, identity, newest = self._node.status(), self._address_book.identity, self._snapshots.newest
         members = [
-            self._with_instance(self._with_snapshot(self._with_contact(member)))
+            self._with_instance(self._with_snapshot(self._with_lag(self._with_contact(member))))
             for member in member_statuses(core, core.configuration)
         ]
         if member_health is not None:
@@ -137,6 +140,12 @@ class StatusReport(Component):
     def _with_snapshot(self, member: MemberStatus) -> MemberStatus:
         sent, size = self._snapshots.progress_of(member.id)
         return replace(member, snapshot_sent=sent, snapshot_bytes=size) if size else member
+
+    def _with_lag(self, member: MemberStatus) -> MemberStatus:
+        wal, reached = self._wal, member.match_index
+        if member.kind != "learner" or reached is None or reached < wal.first_index - 1:
+            return member
+        return replace(member, lag_bytes=wal.position_after(wal.last_index) - wal.position_after(reached))
 
     def _with_instance(self, member: MemberStatus) -> MemberStatus:
         instance = self._instances.get(member.id)

@@ -25,6 +25,17 @@ def lags(*entries: int) -> list[dict[str, int]]:
     return [{"match_index": COMMIT - lag} for lag in entries]
 
 
+def writes(count: int, *, match: int, commit: int, bytes_gained: int | None = None) -> list[dict[str, int]]:
+    """The learner gets 1 entry in each step, and the leader 10. Without `bytes_gained`, the leader reports no bytes."""
+    reports = [{"match_index": match + step, "commit_index": commit + 10 * step} for step in range(count)]
+    if bytes_gained is not None:
+        for step, report in enumerate(reports):
+            report["lag_bytes"] = MIB - step * bytes_gained
+    return reports
+
+
+NEARLY = [{"match_index": COMMIT - 1, "lag_bytes": 50}]
+BURST = [{"match_index": COMMIT + 10 * step, "commit_index": 2 * COMMIT} for step in range(20)]
 STEADY = sent(*range(1, 9)) + lags(*range(9, 1, -1))
 STORIES = {
     "add": (ADD, STEADY, ""),
@@ -36,6 +47,17 @@ STORIES = {
     "explicit": (ADD + " --timeout 60s", STEADY, "still a learner after 60 s"),
     "stalled": (ADD, sent(*[5] * 20), "has not gained"),
     "constant lag": (ADD, lags(*[5, 6] * 10), "has not gained"),
+    "large old entries": (ADD, writes(30, match=1, commit=COMMIT, bytes_gained=100), ""),
+    "large old entries, older leader": (ADD, writes(30, match=1, commit=COMMIT), ""),
+    "burst": (ADD, lags(1) + BURST, ""),
+    "burst of large entries": (ADD, NEARLY + writes(30, match=COMMIT, commit=COMMIT + 50, bytes_gained=100), ""),
+    "too slow": (ADD, writes(7, match=1, commit=COMMIT, bytes_gained=-100), "has not gained"),
+    "too slow, older leader": (ADD, writes(10, match=COMMIT - 3, commit=COMMIT), "has not gained"),
+    "endless bursts": (
+        ADD,
+        [{"match_index": COMMIT + step, "commit_index": COMMIT + 100 * (step // 3)} for step in range(25)],
+        "has not gained",
+    ),
     "ever larger snapshots": (ADD, [s for n in range(15) for s in sent(1, 50 + n, size=100 + n)], "started a snapshot"),
 }
 
@@ -53,8 +75,10 @@ def test_only_progress_extends_the_wait(
         found = real_status(node)
         if refusals == len(reports):
             return found
-        members = [replace(m, promotable=False, **reports[refusals]) if m.id == 4 else m for m in found.members]
-        return replace(found, members=members, commit_index=COMMIT)
+        report = dict(reports[refusals])
+        commit_index = report.pop("commit_index", COMMIT)
+        members = [replace(m, promotable=False, **report) if m.id == 4 else m for m in found.members]
+        return replace(found, members=members, commit_index=commit_index)
 
     def refuse(node: int, request: Any) -> Reply | None:
         nonlocal refusals
