@@ -24,7 +24,7 @@ def metrics(ctx: CommandContext, node: Annotated[str | None, Arg("MEMBER", "Show
         details = take_details(cluster, members)
     for member in members:
         if member.is_unforwarded:
-            ctx.note(f"{member.absence}: its metrics are missing")
+            ctx.output.warn(f"{member.absence}: its metrics are missing")
     found = [NodeFigures(m.status, details[m.id]) for m in members if m.status is not None and m.id in details]
     if ctx.output.format in ("table", "wide"):
         ctx.output.emit_text(b"".join(metrics_text(found)[0]).decode().rstrip("\n"))

@@ -82,6 +82,11 @@ def recover(
     records = [_record(s, ranked) for s in ordered]
     voters = count_voters(ranked) if ranked else None
     steps = _steps(ordered, voters, records) if voters else []
+    is_by_hand = voters is not None and not voters.quorum and not deployed_from(*(each.data_dir for each in survivors))
+    moves = list(_moves(ranked)) if is_by_hand else []
+    for warning in moves:
+        ctx.output.warn(warning)
+    steps[:0] = (RescueStep(warning, ()) for warning in moves)
     for_people = ctx.output.format in ("table", "wide")
     # The commands can be given to a shell: raftctl recover DIR... | sh
     (ctx.output.emit_beside if for_people else ctx.output.emit)(_report(survivors, ranked, voters, records, steps))
@@ -96,12 +101,8 @@ def recover(
             + raftctl("snapshot restore BACKUP -f cluster.toml --name NODE"),
             code="E_EMPTY",
         )
-    if not voters.quorum and not deployed_from(*(each.data_dir for each in survivors)):
+    if is_by_hand:
         ctx.note(advise("the new cluster gets a new id; then, for each context", "context set NAME --cluster-id", ""))
-        warnings = list(_moves(ranked))
-        steps[:0] = (RescueStep(warning, ()) for warning in warnings)
-        for warning in warnings:
-            ctx.note(warning)
     if for_people:
         ctx.output.emit_text("\n".join(_script(steps, runs=not voters.quorum)))
 

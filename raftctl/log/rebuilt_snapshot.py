@@ -53,9 +53,9 @@ def save_offline(
         "damage": list(state.damage),
     }
     origin = f"from {escape_text(state.node)} in {escape_text(data_dir)}"
-    _save(ctx, state, file, origin, facts, replace=replace, mode=mode, dry_run=dry_run)
     for text in _remarks(state):
-        ctx.note(text)
+        ctx.output.warn(text)
+    _save(ctx, state, file, origin, facts, replace=replace, mode=mode, dry_run=dry_run)
 
 
 def save_past(

@@ -148,7 +148,7 @@ def _search(ctx: CommandContext, source: LogSource, first: int, last: int, times
     if times.since is not None and (intact := source.intact_from(first, last)) > first:
         first, may_be_cut = intact, True
     if may_be_cut:
-        ctx.note(f"the log may not reach back that far: it begins at entry {first}")
+        note(f"the log may not reach back that far: it begins at entry {first}")
     if first <= last and (doubt := next(filter(None, doubts), None)):
         note(f"warning: some of these entries may lie outside the period: {doubt.value}")
     return first, last

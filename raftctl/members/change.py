@@ -102,7 +102,7 @@ class MemberChange(NamedTuple):
             self._request(force=self.checks.force, wait_ms=math.ceil(wait_s * 1000)), wait_s + LEADER_S
         )
         if falls := falling_quota(done.quota_before, done.quota_after):
-            self.ctx.note(f"warning: {self.what} lowers the cluster's quota: {falls}")
+            self.ctx.output.warn(f"warning: {self.what} lowers the cluster's quota: {falls}")
         return done
 
     def was_made(self, view: View) -> bool:

@@ -4,7 +4,7 @@ Only one part of a long list is in memory at a time. Its output begins with the 
 earlier error leaves no output.
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from json import dumps
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -74,26 +74,28 @@ def _yaml_child(value: Any, indent: int) -> str:
 T = TypeVar("T")
 
 
-def json_pieces(listing: StreamedList[T], parts: Iterable[Iterable[T]], origin: Json) -> Iterator[str]:
-    """Give the same JSON document as a report with the whole list, and a line end."""
-    before, after = _around(listing, origin)
+def json_pieces(listing: StreamedList[T], parts: Iterable[Iterable[T]], closing: Callable[[], Json]) -> Iterator[str]:
+    """Give the same JSON document as a report with the whole list, and a line end. `closing` adds fields."""
+    before, after = _around(listing)
     opening = f"{json_text(before)[:-1]},{json_text(listing.around.items)}:["
     separator = opening
     for part in parts:
         for item in part:
             yield separator + json_text(listing.record(item))
             separator = ","
+    after = {**after, **closing()}
     yield (opening if separator is opening else "") + "]" + (f",{json_text(after)[1:]}" if after else "}") + "\n"
 
 
-def yaml_pieces(listing: StreamedList[T], parts: Iterable[Iterable[T]], origin: Json) -> Iterator[str]:
-    """Give the same YAML document as a report with the whole list, and a line end."""
-    before, after = _around(listing, origin)
+def yaml_pieces(listing: StreamedList[T], parts: Iterable[Iterable[T]], closing: Callable[[], Json]) -> Iterator[str]:
+    """Give the same YAML document as a report with the whole list, and a line end. `closing` adds fields."""
+    before, after = _around(listing)
     opening = f"{yaml_text(before)}\n{listing.around.items}:"
     for part in parts:
         for item in part:
             yield f"{opening}\n{yaml_text([listing.record(item)], 1)}"
             opening = ""
+    after = {**after, **closing()}
     yield (f"{opening} []" if opening else "") + (f"\n{yaml_text(after)}" if after else "") + "\n"
 
 
@@ -123,8 +125,8 @@ def table_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]], table: "
         yield from (f"{line}\n" for line in table.lines([]))
 
 
-def _around(listing: StreamedList[T], origin: Json) -> tuple[Json, Json]:
+def _around(listing: StreamedList[T]) -> tuple[Json, Json]:
     """Return the fields before the list, and those after it."""
-    fields = list(with_schema(listing.around.schema, {**listing.around.data, **origin}).items())
+    fields = list(with_schema(listing.around.schema, listing.around.data).items())
     at = [name for name, _ in fields].index(listing.around.items)
     return dict(fields[:at]), dict(fields[at + 1 :])

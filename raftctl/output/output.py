@@ -1,6 +1,7 @@
 """The only place that prints data: reports, in the format that `-o` names, on standard output.
 
-Everything that is not data goes to standard error through `note()`.
+Everything that is not data goes to standard error through `note()`. A warning about the data goes through
+`Output.warn()`, so that programs get it too.
 """
 
 import os
@@ -37,6 +38,8 @@ class Output:
         """Writes those records of a stream that are rows."""
         self.origin: Json = {}
         """Fields for JSON and YAML that name the data's origin, if it does not come from live nodes."""
+        self._warnings: list[str] = []
+        """The warnings that wait for the next report. Only structured output has any."""
 
     @property
     def structured(self) -> bool:
@@ -62,6 +65,30 @@ class Output:
     def _streams_json(self) -> bool:
         return self.structured or (not self._chosen and not sys.stdout.isatty())
 
+    def warn(self, *lines: str) -> None:
+        """Warn that data may be stale, incomplete or at risk. Call it before the report is complete.
+
+        People get the lines at once. Programs get them in the report's `warnings`, or on standard error after output
+        that has no place for them. So an error without a report stays the only text on standard error.
+        """
+        if self.structured:
+            self._warnings.append("; ".join(lines))
+        else:
+            note(*lines)
+
+    def _closing_fields(self) -> "Json":
+        """Return the fields that end a document in JSON or YAML."""
+        return {**self.origin, **self._take_warnings()}
+
+    def _take_warnings(self) -> "Json":
+        warnings, self._warnings = self._warnings, []
+        return {"warnings": [text.removeprefix("warning: ") for text in warnings]} if warnings else {}
+
+    def flush_warnings(self) -> None:
+        """Print the warnings that no record has taken."""
+        while self._warnings:
+            note(self._warnings.pop(0))
+
     def emit(self, report: "Report") -> None:
         """Print the whole report. Raises OutputFailed if it cannot be written.
 
@@ -75,20 +102,21 @@ class Output:
         wipe_progress()
         match self.format:
             case "json":
-                _line(_json(report.schema, {**report.data, **self.origin}))
+                _line(_json(report.schema, {**report.data, **self._closing_fields()}))
             case "jsonl":
-                for item in report.data[report.items] if report.items else [report.data]:
+                for item in report.data[report.items] if report.items else [{**report.data, **self._take_warnings()}]:
                     _line(_json(report.item_schema or report.schema, item))
             case "yaml":
                 from raftctl.output.formats import with_schema, yaml_text
 
-                _line(yaml_text(with_schema(report.schema, {**report.data, **self.origin})))
+                _line(yaml_text(with_schema(report.schema, {**report.data, **self._closing_fields()})))
             case "name":
                 for name in report.names:
                     _line(printable(name))
             case _:
                 self._table(report)
         sys.stdout.flush()
+        self.flush_warnings()
 
     def emit_list(self, listing: "StreamedList[T]", parts: "Iterable[Sequence[T]]") -> bool:
         """Print a long list part by part, each as soon as it arrives. Raises OutputFailed, and the errors of `parts`.
@@ -102,6 +130,7 @@ class Output:
             sys.stdout.flush()
         except ReaderGone:
             return False
+        self.flush_warnings()
         return True
 
     def _pieces(self, listing: "StreamedList[T]", parts: "Iterable[Sequence[T]]") -> Iterator[str]:
@@ -109,11 +138,11 @@ class Output:
 
         match self.format:
             case "json":
-                return json_pieces(listing, parts, self.origin)
+                return json_pieces(listing, parts, self._closing_fields)
             case "jsonl":
                 return json_lines(listing, parts)
             case "yaml":
-                return yaml_pieces(listing, parts, self.origin)
+                return yaml_pieces(listing, parts, self._closing_fields)
             case "name":
                 return name_lines(listing, parts)
             case _:

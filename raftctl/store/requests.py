@@ -56,11 +56,11 @@ def check_complete(ctx: CommandContext, cluster: Cluster, consistency: str, unap
     """
     if not unapplied:
         if consistency == "local" and (reason := cluster.dispatcher().stale_reason):
-            ctx.note(f"this may be stale: {reason}")
+            ctx.output.warn(f"this may be stale: {reason}")
         return
     why = f"the node has no leader, and has not applied the last {unapplied} of its log entries"
     if found:
-        ctx.note(f"this may be stale: {why}")
+        ctx.output.warn(f"this may be stale: {why}")
         return
     raise ConditionFalse(
         "nothing was found, but this node's state may not be complete",
@@ -103,7 +103,7 @@ def key_to_write(ctx: CommandContext, key: bytes, *, hex_: bool, must_exist: boo
             return key
     if must_exist:
         return shown
-    ctx.note(
+    ctx.output.warn(
         f"warning: the backslashes are part of the new key; the key that is printed as '{escape_key(shown)}' is "
         f"another one, which --hex names as {shown.hex()}"
     )

@@ -41,9 +41,9 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
         "tolerates": view.tolerates,
         "reasons": list(view.reasons),
     }
-    ctx.output.emit(Report("cluster.health", data, view.health, names=[view.health]))
     for problem in quota_problems(view):
-        ctx.note("warning: " + problem.text)
+        ctx.output.warn(ctx.render("warning: " + problem.text))
+    ctx.output.emit(Report("cluster.health", data, view.health, names=[view.health]))
     if view.health == HEALTHY:
         return
     kind = ConditionFalse if view.leader is not None and view.voters_up >= view.quorum else NoLeaderError

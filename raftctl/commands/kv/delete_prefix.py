@@ -25,6 +25,7 @@ from raftnode.wire.leases import LEASE_LEVEL
 from raftnode.wire.txn import DeleteRange
 
 UNDO = "to undo this: "
+NO_UNDO = "this cannot be undone, because the leader's history does not hold the keys"
 
 
 def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_: bool, dry_run: bool) -> None:
@@ -76,14 +77,17 @@ def delete_prefix(ctx: CommandContext, word: str, *, all_: bool, yes: bool, hex_
     record, title = ctx.changed(
         count > 0, text, count=count, revision=revision, undo=undo and ctx.render(undo), warnings=warnings
     )
+    is_final = count > 0 and not dry_run and not advice
+    if is_final:
+        record["warnings"] = [*warnings, NO_UNDO]
     names = [escape_key(prefix)]
     ctx.output.emit(Report("kv.delete.prefix", {**bytes_field("prefix", prefix), **record}, title, names=names))
     if warns_last:
         _warn(warnings)
     if advice:
         ctx.note(UNDO + advice)
-    elif count and not dry_run:
-        ctx.note("warning: this cannot be undone, because the leader's history does not hold the keys", FROM_BACKUP)
+    elif is_final:
+        ctx.note(f"warning: {NO_UNDO}", FROM_BACKUP)
 
 
 def _undo_warnings(status: NodeStatus, *, may_replay: bool) -> list[str]:

@@ -83,7 +83,7 @@ def export(
             revision = revision or past.revision_at(time or 0.0)
             note(f"exported {past.write(revision, through or revision)}")
     if exporter.skipped:
-        ctx.note(
+        note(
             f"the export leaves out {counted(exporter.skipped, 'key')} with {'a' if skip_leased else 'an ended'} lease"
         )
     elif wanted and not exporter.writer.keys:

@@ -55,6 +55,7 @@ def get(
         time = _time_of(ctx, item) if shows_time else None
     if raw:
         ctx.output.emit_bytes(item.value)
+        ctx.output.flush_warnings()
         return
     shown = item.value.hex() if hex_ else escape_bytes(item.value)
     if ctx.output.format == "table":

@@ -57,10 +57,11 @@ def history(
     if written:
         columns += Column("TIME", is_time=True), Column("BY"), Column("CAUSE")
     names = [str(change.revision) for change in found.changes]
+    if found.lost_before:
+        lost = f"changes up to revision {found.lost_before} are no longer available; " + in_the_log(name)
+        ctx.output.warn(ctx.render(lost))
     ctx.output.emit(Report("kv.history", data, "", columns, rows, "changes", "kv.change", names))
     values.note()
-    if found.lost_before:
-        ctx.note(f"changes up to revision {found.lost_before} are no longer available; " + in_the_log(name))
 
 
 def _from_log(ctx: CommandContext, key: bytes, revisions: list[int]) -> dict[int, tuple[Stamp, str | None]]:
@@ -79,7 +80,7 @@ def _from_log(ctx: CommandContext, key: bytes, revisions: list[int]) -> dict[int
                     if view.entry.index in wanted and (written := command_of(view)) is not None:
                         found[view.entry.index] = stamp(view), _cause(written, key)
     except CommandError as error:
-        ctx.note(f"warning: times, authors and causes are missing: {error.what}")
+        ctx.output.warn(f"warning: times, authors and causes are missing: {error.what}")
     return found
 
 

@@ -105,10 +105,10 @@ def import_(
             chosen = Selection(reader, old, new, expiring)
             chosen.check(ctx)
         if isinstance(reader, FormatReader) and reader.warning:
-            ctx.note(f"warning: {reader.warning}")
+            ctx.output.warn(f"warning: {reader.warning}")
         if chosen.marked and expiring == "keep":
             first = escape_key(min(chosen.marked))
-            ctx.note(
+            ctx.output.warn(
                 f"warning: the file marks {counted(len(chosen.marked), 'key')} as leased; first: '{first}'",
                 "such a key gets the TTL of its lease, or is skipped if the lease had ended",
             )
@@ -159,9 +159,9 @@ def _warn_of_lower_revisions(ctx: CommandContext, former: int, present: int) -> 
         step += ShellCommand(" && ") + raftctl("deploy cluster.toml --restore moved.snap")
     else:
         step += f", then restore it by hand with --skip-indexes {former}"
-    ctx.note(
+    ctx.output.warn(
         f"warning: revisions fall from {former} in etcd to {present} here, so a watch that resumes misses changes",
-        step,
+        ctx.render(step),
         "see MOVE FROM ETCD in raftnode-gateway(7)",
     )
 
@@ -169,15 +169,17 @@ def _warn_of_lower_revisions(ctx: CommandContext, former: int, present: int) -> 
 def _warn_of_expiring(ctx: CommandContext, run: Importer) -> None:
     """Warn of the keys that have a time to live in the cluster."""
     if (keys := run.held_locks).count:
-        ctx.note(f"warning: the import skips {counted(keys.count, 'held lock')}; first: '{escape_key(keys.first)}'")
+        ctx.output.warn(
+            f"warning: the import skips {counted(keys.count, 'held lock')}; first: '{escape_key(keys.first)}'"
+        )
     if (keys := run.not_shortened).count:
-        ctx.note(
+        ctx.output.warn(
             f"warning: the import does not shorten the TTL of {counted(keys.count, 'key')}",
             f"such a key may be a lock; first: '{escape_key(keys.first)}'",
-            "if none of them is a lock, shorten the TTLs: " + ctx.command_line(overwrite_expiring=True),
+            ctx.render("if none of them is a lock, shorten the TTLs: " + ctx.command_line(overwrite_expiring=True)),
         )
     if (keys := run.still_expiring).count:
-        ctx.note(
+        ctx.output.warn(
             f"warning: {counted(keys.count, 'key')} without a TTL in the export will still expire",
             f"a write keeps the TTL that a key has in the cluster; first: '{escape_key(keys.first)}'",
             "to keep such a key, write it with --ttl 0; or delete it, and import again",

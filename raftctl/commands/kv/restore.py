@@ -175,7 +175,7 @@ def _export_deletion(
     exporter.writer.add(item for item in removed.items.values() if item.key not in found.outdated)
     exporter.writer.end(first - 1)
     if found.first_read > past.oldest + 1 or found.last_read < past.source.committed_to:
-        ctx.note(f"looked for deletions only in the revisions {found.first_read} to {found.last_read}; {past}")
+        ctx.output.warn(f"looked for deletions only in the revisions {found.first_read} to {found.last_read}; {past}")
     others, warning = _other_deletions(ctx, found)
     outdated, left_out = _outdated(ctx, found)
     record = {
@@ -386,14 +386,14 @@ def _report(
     )
     prefix = chosen.reader.prefix
     data = {**bytes_field("prefix", prefix), **record, "revision": chosen.reader.revision, **source.record}
+    if (keys := run.still_expiring).count:
+        ctx.output.warn(
+            f"warning: {counted(keys.count, 'key')} will still expire by a newer TTL; first: '{escape_key(keys.first)}'"
+        )
     ctx.output.emit(Report("kv.restore", data, f"{source.text}\n{line}", names=[escape_key(prefix)]))
     if kept:
         overwrite = ctx.command_line(**source.options, overwrite=True, all_=not prefix, yes=False, dry_run=False)
         ctx.note(
             f"a newer value stays in {counted(kept, 'key')}; first: '{escape_key(run.kept.first)}'",
             "to overwrite all but locks and leased keys: " + overwrite,
-        )
-    if (keys := run.still_expiring).count:
-        ctx.note(
-            f"warning: {counted(keys.count, 'key')} will still expire by a newer TTL; first: '{escape_key(keys.first)}'"
         )

@@ -62,7 +62,9 @@ def txn(
 
     Example: raftctl kv txn if owner/17 absent then put owner/17 anna incr taken else get owner/17
     """
-    change = transaction(words_of(standard_input()) if words == ("-",) else map(Word, words), hex_=hex_, warn=ctx.note)
+    change = transaction(
+        words_of(standard_input()) if words == ("-",) else map(Word, words), hex_=hex_, warn=ctx.output.warn
+    )
     first = (*change.when, *change.then)[0].key
     done = write(ctx, first, change, kv.Transacted, dry_run=dry_run)
     ctx.output.emit(_report(ctx, change, done, hex_=hex_, dry_run=dry_run))

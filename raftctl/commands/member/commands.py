@@ -282,8 +282,10 @@ def drain(
         if wait:
             now = wait_everywhere(ctx, cluster, knows, change.what, still_needed)
             text += f" and can be stopped: {evaluate_stop(now, find_one_member(now, str(found.id))).arithmetic}"
+    for warning in unchecked:
+        ctx.output.warn(warning)
     change.emit(changed, text, id=found.id, drained=True)
-    ctx.note(*unchecked, advise("when it is back", "member undrain", found.name))
+    ctx.note(advise("when it is back", "member undrain", found.name))
 
 
 @command("member undrain", connects=True, timeout=30.0)
@@ -333,7 +335,7 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
         refused, unchecked = _refused_files(cluster, stop.member)
     stop = stop._replace(refused_files=refused)
     for warning in unchecked:
-        ctx.note(warning)
+        ctx.output.warn(warning)
     name = stop.member.name
     verdict = f"{name} {'can' if stop.allowed else 'cannot'} be stopped"
     data = {"member": name, "id": stop.member.id, **stop.record()}

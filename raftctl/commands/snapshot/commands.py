@@ -70,7 +70,7 @@ def list_snapshots(
     snapshots = [snapshot_record(m.name, s) for m in chosen for s in found[m.route].snapshots]
     for member in view.members:
         if not node and member.id in reasons:
-            ctx.note(f"{reasons[member.id]}: its snapshots are not listed")
+            ctx.output.warn(f"{reasons[member.id]}: its snapshots are not listed")
     ctx.output.emit(
         Report(
             "snapshot.list",
@@ -139,10 +139,10 @@ def trigger(
         if barrier is None or not barrier.is_covered_by(answer.snapshot):
             did = "took" if answer.changed else "already had"
             lacks = may_miss(view, max(longest_log(*view.members) - answer.snapshot.index, 0))
-            ctx.note(f"{why_not_led(view)}{member.name} {did} the snapshot, and {lacks}")
+            ctx.output.warn(f"{why_not_led(view)}{member.name} {did} the snapshot, and {lacks}")
     for member in view.members:
         if all_ and member not in chosen:
-            ctx.note(f"{member.absence}: it is skipped")
+            ctx.output.warn(f"{member.absence}: it is skipped")
     records = [{**snapshot_record(m.name, a.snapshot), "changed": a.changed} for m, a in taken]
     ctx.output.emit(
         Report(

@@ -81,7 +81,7 @@ def restore(
         if dry_run and findings.refusals:
             # Scripts check a backup in this way before they put the certificate in place.
             refusing = ", ".join(refusal.address for refusal in findings.refusals)
-            ctx.note(f"warning: {refusing} refused to answer; without --dry-run, that stops the command")
+            ctx.output.warn(f"warning: {refusing} refused to answer; without --dry-run, that stops the command")
             findings = findings._replace(refusals=())
         check_new_directory(findings, "restoring", "set RAFTCTL_CREDENTIALS to its directory")
         sha256 = sha256_of(source)
@@ -112,14 +112,14 @@ def restore(
         sha256=sha256,
         snapshot=head_record(stored) | {"file": file},
     )
-    ctx.output.emit(Report("snapshot.restore", *record, names=[path]))
-    if dry_run:
-        return
-    if level > 1:
-        ctx.note(
+    if level > 1 and not dry_run:
+        ctx.output.warn(
             "if programs use locks, stop all nodes of the old cluster and wait for the longest TTL of a lock before "
             "you start the new cluster: until then, a holder may still be running"
         )
+    ctx.output.emit(Report("snapshot.restore", *record, names=[path]))
+    if dry_run:
+        return
     if machine:
         ctx.note(f"when every node is restored from the same file, start the program of {machine} on each directory")
     else:
@@ -149,10 +149,11 @@ def _default_skip(ctx: CommandContext, cluster: ClusterFile, index: int, level: 
             f"the time in the id {cluster.id} does not exist", "its form is YYYYMMDDTHHMMSSZ", advice
         ) from None
     if start is None:
-        ctx.note(
+        ctx.output.warn(
             "warning: revisions and lock tokens from after the snapshot may be used again, and watches may miss the "
-            f"restore, because the new id has no time; to rule that out, restore all nodes with {_new_id()}"
+            "restore, because the new id has no time"
         )
+        ctx.note(f"to rule that out, restore all nodes with {_new_id()}")
         return SKIP_TOKENS if level > 1 else 0
     if start > scale.index_at(now + AHEAD_S_MAX):
         raise RefusedError(
@@ -193,7 +194,7 @@ def _check_cluster(ctx: CommandContext, cluster: ClusterFile, old: str) -> None:
             code="E_SAME_CLUSTER",
         )
     if not old:
-        ctx.note("the snapshot does not name its cluster: make sure that the new id is not the old one")
+        ctx.output.warn("the snapshot does not name its cluster: make sure that the new id is not the old one")
 
 
 def _check_unused(path: str) -> None:

@@ -122,7 +122,8 @@ def save(
     The copy resumes after a broken connection, but a copy into a pipe cannot switch members.
 
     FILE appears only when it is on disk and verified. The report, with the index, term, size and SHA-256, goes to
-    standard error if FILE is -. `entries_missing` counts the later entries, which may be uncommitted.
+    standard error if FILE is -. `entries_missing` counts the later entries, which may be uncommitted. It can be 0
+    although writes are missing, so a script should also check `warnings`.
 
     With - or /dev/stdout and >FILE, the shell sets the file's mode, so other users may be able to read the backup. Run
     `umask 077` first, or name the file.
@@ -258,11 +259,11 @@ def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None
     )
     if backups is not None:
         record["removed"] = removed
-    emit(Report("snapshot.save", record, line, names=[file]))
     if warning:
-        ctx.note(warning)
+        ctx.output.warn(warning)
     if exception:
-        ctx.note(f"kept {exception}")
+        ctx.output.warn(f"kept {exception}")
+    emit(Report("snapshot.save", record, line, names=[file]))
     if failure is not None:
         raise failure
 
@@ -401,7 +402,9 @@ def _confirm(ctx: CommandContext, cluster: Cluster, member: Member, snapshot: Sn
     try:
         cluster.call_any(ReadSnapshot(0, snapshot.index, snapshot.term, snapshot.size_bytes, 1), member.route)
     except CommandError as error:
-        ctx.note(f"the backup is intact, but {member.name} may not have recorded the event snapshot.saved: {error.why}")
+        ctx.output.warn(
+            f"the backup is intact, but {member.name} may not have recorded the event snapshot.saved: {error.why}"
+        )
 
 
 def _would_save(
@@ -432,9 +435,9 @@ def _would_save(
     would = f"would save {escape_text(file)}: {what}, from {escape_text(name)}"
     record, line = ctx.changed(True, would=would + "".join(f"\nwould remove {escape_text(path)}" for path in old))
     record |= {"file": file, "node": name, "index": index, **({} if backups is None else {"would_remove": old})}
-    ctx.output.emit(Report("snapshot.save", record, line, names=[file]))
     if exception:
-        ctx.note(f"would keep {exception}")
+        ctx.output.warn(f"would keep {exception}")
+    ctx.output.emit(Report("snapshot.save", record, line, names=[file]))
 
 
 def _refuse(wrong: bool, what: str, why: str) -> None:

@@ -80,6 +80,7 @@ def test_a_snapshot_from_a_directory_is_the_one_that_the_node_would_take(
         "size_bytes",
         "sha256",
         "created_at",
+        "warnings",
     ]
     assert (record["index"], record["committed_index"], record["entries_missing"]) == (index, 45, 60 - index)
     assert cli("snapshot verify", str(tmp_path / "a.snap")).code == 0

@@ -555,7 +555,9 @@ def test_without_a_leader_the_furthest_member_gives_the_snapshot(
     assert got.err == "there is no leader: n3 provided the snapshot, and up to 3 entries may be missing\n"
     record = cli(f"snapshot save {tmp_path}/b --timeout 0.2s -o json").json
     assert (record["node"], record["entries_missing"]) == ("n3", 3)
+    assert record["warnings"] == got.err.splitlines()
     got = cli("snapshot trigger --timeout 1s")
+    assert cli("snapshot trigger --timeout 1s -o jsonl").json["warnings"] == got.err.splitlines()
     assert (got.code, got.err) == (0, "there is no leader: n3 took the snapshot, and up to 3 entries may be missing\n")
     cluster.stop(2)
     got = cli(f"snapshot save {tmp_path}/c --timeout 0.2s")

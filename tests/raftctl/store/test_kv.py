@@ -54,6 +54,12 @@ def test_a_local_read_that_may_lack_entries_says_so(cluster: FakeCluster, cli: C
         assert "has not applied the last 500" in got.err
     got = cli("kv list --consistency local")
     assert (got.code, "this may be stale" in got.err) == (0, True)
+    for words in ("get there -o json", "get there -o jsonl", "list -o json", "list --count -o json"):
+        structured = cli(f"kv {words} --consistency local")
+        assert (structured.json["warnings"], structured.err) == (got.err.splitlines(), "")
+    assert "this may be stale" in cli("kv list --consistency local -o yaml").out
+    for words in ("list -o jsonl", "get there --raw -o json"):
+        assert cli(f"kv {words} --consistency local").err == got.err
 
 
 def test_a_missing_key_is_exit_3_and_no_output(cluster: FakeCluster, cli: Cli) -> None:
