@@ -269,17 +269,17 @@ def valid_certificates(record: Deployment) -> list[tuple[Certificate, str]]:
     return valid
 
 
-def installed_serials(report: MachineReport, node: str) -> list[str]:
-    """Return the intact certificates that a machine has for this node and its gateway."""
+def installed_serials(report: MachineReport, node: str) -> dict[str, str]:
+    """Return the intact certificates that a machine has for this node and its gateway, by name."""
     from raftctl.pki.certificates import read_certificates
 
-    serials = []
+    serials = {}
     for name, service in ((node, report.node), (node + GATEWAY_SUFFIX, report.gateway)):
         # A machine without a valid certificate cannot be locked out.
         with suppress(ValueError, TlsError):
             found = read_certificates(service.certificate.encode())[0]
             if found.identity.name == name:
-                serials.append(found.serial)
+                serials[name] = found.serial
     return serials
 
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, Wishes, place_of
+from raftctl.deploy.lost_keys import is_listed, missing_keys, reuse_warning, silence_warning
 from raftctl.deploy.revisions import is_premature
 from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Founding, Placement, State
@@ -93,7 +94,7 @@ class FoundingPlanner(Planner):
             plan.on(missing, Do.SEND_BACKUP)
         if kept_id is None:
             plan.add(Do.NEW_ID)
-        self.revoke_lost(place for place in facts.members if place not in facts.places)
+        self._lock_out_lost_disks()
         self._create(missing, Do.RESTORE)
         plan.add(Do.OUTWAIT_LOCKS)
         origin = "the best surviving directory" if recovers else "the backup"
@@ -102,6 +103,34 @@ class FoundingPlanner(Planner):
             f"replace cluster {facts.file.name}{where} with a new one from {origin}, without any later write"
         )
         return self._start()
+
+    def _lock_out_lost_disks(self) -> None:
+        """Revoke the keys on the disks that the new cluster lacks, and warn of the keys that must stay valid."""
+        facts, plan = self.facts, self.plan
+        self.revoke_lost(place for place in facts.members if not is_listed(facts, place))
+        for removal in facts.state.removals:
+            # COMMIT drops an interrupted removal.
+            if not is_listed(facts, removal.place):
+                self.revoke(removal.place, set(removal.serials) - self._revoked)
+
+        reused = []
+        for place in self.reachable:
+            lost: set[str] = set()
+            for name in missing_keys(facts, place):
+                own = facts.certificates[name]
+                lost.update(own.valid_serials)
+                is_renewed = own.is_due and not facts.cannot_sign
+                if own.files and not is_renewed and not self.is_revoked(name):
+                    lost.remove(own.serial)
+                    reused.append(name)
+            self.revoke(place, lost - self._revoked)
+        # An interrupted run has warned already, and may have issued these keys.
+        if reused and not facts.state.founding:
+            plan.notes.append(reuse_warning(reused))
+
+        for place in facts.places:
+            if place not in self.reachable and not self._revoked.issuperset(self.serials_of(place.name)):
+                plan.notes.append(silence_warning(place))
 
     def _version(self) -> str:
         """Return the version of the machines that stay; "" if all are new."""

@@ -81,7 +81,7 @@ def serials_in_use(pki: "Pki", facts: Facts) -> Iterator[str]:
     for place in facts.members:
         if report := facts.reports.get(place.host):
             if report.identity:
-                yield from installed_serials(report, report.identity.node_name)
+                yield from installed_serials(report, report.identity.node_name).values()
         elif is_live:
             yield from (current[name].serial for name in (place.name, place.name + GATEWAY_SUFFIX) if name in current)
 
