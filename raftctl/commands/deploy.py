@@ -1,6 +1,7 @@
 """raftctl deploy: make the machines match the directory of a cluster file."""
 
 import os
+from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -17,8 +18,10 @@ from raftctl.deploy.machines import Machines
 from raftctl.deploy.records import is_own_context
 from raftctl.deploy.session import DeploySession, confirm_plan, plan_lines
 from raftctl.deploy.site import Site
+from raftctl.deploy.state import State
 from raftctl.deploy.steps import Do, Plan
 from raftctl.deploy.tunnel_advice import tunnel_advice
+from raftctl.deploy.unstopped import running_old_nodes
 from raftctl.local.atomic_write import cannot_write
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.output.report import Report
@@ -119,20 +122,21 @@ def deploy(
         if adopted:
             session.done, session.notes, session.is_changed = adopted.steps, adopted.notes, bool(adopted.steps)
         ctx.note(f"checking {', '.join(node.name for node in site.file.nodes)}")
-        plan = session.plan()[1] if dry_run else _run(ctx, site, session)
+        plan = _plan(ctx, site, session) if dry_run else _run(ctx, site, session)
         _finish(ctx, site, session, plan)
 
 
 def _finish(ctx: CommandContext, site: Site, session: DeploySession, plan: Plan) -> None:
     """Print the result. Raises CommandError if something is left."""
     file, adopt = ctx.option("file"), ctx.option("adopt")
-    if not ctx.option("dry_run"):
-        for text in tunnel_advice(site):
-            session.notes.append(text)
-            ctx.note(text)
-        _warn_of_context(ctx, site)
+    if ctx.option("dry_run"):
+        tunnels = _show_tunnels(ctx, site, plan.state)
+    else:
+        tunnels = _show_tunnels(ctx, site, site.state)
+        if not tunnels:
+            _warn_of_context(ctx, site)
         plan = replace(plan, steps=session.done, notes=session.notes)
-    ctx.output.emit(_report(ctx, plan, site.endpoints, is_changed=session.is_changed))
+    ctx.output.emit(_report(ctx, plan, site.endpoints, tunnels, is_changed=session.is_changed))
     if plan.left:
         kind = UnknownOutcomeError if session.is_changed else RefusedError
         code = session.failure.code if session.failure else "E_INCOMPLETE"
@@ -197,6 +201,28 @@ def _repeat(ctx: CommandContext, session: DeploySession) -> str:
     return "to continue: " + ctx.command_line(again=ctx.option("again") and not has_begun)
 
 
+def _show_tunnels(ctx: CommandContext, site: Site, state: State) -> list[str]:
+    """Print the advice on tunnels, and return it for the notes of the JSON result."""
+    notes = tunnel_advice(site, state)
+    for text in notes:
+        ctx.note(text)
+    return notes
+
+
+def _plan(ctx: CommandContext, site: Site, session: DeploySession) -> Plan:
+    """Return the plan of a dry run. It shows the tunnels even if it refuses a pending edit."""
+    try:
+        facts, plan = session.plan()
+    except Interrupted:
+        raise
+    except CommandError:
+        _show_tunnels(ctx, site, site.state)
+        raise
+    # `doctor` names this command if it cannot reach the old nodes.
+    plan.notes += running_old_nodes(site, facts)
+    return plan
+
+
 def _run(ctx: CommandContext, site: Site, session: DeploySession) -> Plan:
     """Run the deployment. After the first change, no error keeps an exit code that means "nothing was changed"."""
 
@@ -212,8 +238,7 @@ def _run(ctx: CommandContext, site: Site, session: DeploySession) -> Plan:
         raise
     except CommandError as error:
         # The commands in the advice may need the tunnel.
-        for text in tunnel_advice(site):
-            ctx.note(text)
+        _show_tunnels(ctx, site, site.state)
         if not session.is_changed:
             raise
         advice = join("; ", filter(None, (error.next_step, _repeat(ctx, session))))
@@ -238,7 +263,9 @@ def _warn_of_context(ctx: CommandContext, site: Site) -> None:
         )
 
 
-def _report(ctx: CommandContext, plan: Plan, endpoints: list[str], *, is_changed: bool) -> Report:
+def _report(
+    ctx: CommandContext, plan: Plan, endpoints: list[str], tunnels: Sequence[str] = (), *, is_changed: bool
+) -> Report:
     dry_run, steps, name = ctx.option("dry_run"), plan.steps, plan.state.name
     matches = not plan.left and not (dry_run and steps)
     outcome = f"{'matches' if matches else 'does not match'} {Path(ctx.option('file'))}"
@@ -257,7 +284,7 @@ def _report(ctx: CommandContext, plan: Plan, endpoints: list[str], *, is_changed
             for step in steps
         ],
         left=plan.left,
-        notes=plan.notes,
+        notes=[*plan.notes, *tunnels],
     )
     text = "\n".join(map(printable, [*(plan_lines(plan) if dry_run else []), line]))
     return Report("deploy", record, text, items="steps", item_schema="deploy.step", names=list(map(str, steps)))

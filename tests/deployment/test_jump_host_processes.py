@@ -71,14 +71,16 @@ def test_a_cluster_is_formed_grown_and_restored_over_ssh_alone(site: Loopback) -
     result = site.deploy(f"--package {FIRST}")
     assert "schedule_backups" in [step["action"] for step in result["steps"]]
     *_, tunnel, save = result["notes"]
-    assert f"ExitOnForwardFailure=yes -L 127.0.0.1:17001:127.0.0.1:{site.port} 127.0.0.1" in tunnel
-    assert save.endswith("raftctl context set prod -e 127.0.0.1:17001")
+    endpoint = tunnel.partition(" -L ")[2].removesuffix(f":127.0.0.1:{site.port} 127.0.0.1")
+    assert save.endswith(f"raftctl context set prod -e {endpoint} --cluster-id {result['cluster']['id']}")
     run_directly(site, "kv put early write")
     run_directly(site, "snapshot save backup.snap")
 
     closed_tunnel = f"127.0.0.6:{site.port}"
     site.raftctl(f"context set prod -e {closed_tunnel}")
     site.write_file(1, learner=2)
+    assert site.deploy("--dry-run")["notes"][-2:] == [tunnel, save]
+    assert (endpoints(), site.process(2)) == ([closed_tunnel], 0)
     site.deploy()
     site.raftctl("tls renew n2 --install -f prod/cluster.toml")
     new_id = site.deploy("--restore backup.snap --yes")["cluster"]["id"]
@@ -164,6 +166,19 @@ def test_a_restore_sees_an_old_node_that_comes_back(
 
     before_step(monkeypatch, Do.OUTWAIT_LOCKS, come_back)
     assert (site.deploy("--restore backup.snap --yes", 7)["code"], site.process(2)) == ("E_STILL_RUNS", 0)
+
+
+def test_a_dry_run_finds_an_old_node_whose_machine_refuses_ssh(site: Loopback) -> None:
+    """Through a tunnel, the doctor relies on this command."""
+    site.form(1)
+    run_directly(site, "snapshot save backup.snap")
+    site.power_off(1)
+    site.write_file(2)
+    site.deploy("--restore backup.snap --yes")
+    assert "runs again" not in str(site.deploy("--dry-run")["notes"])
+    site.boot(1)
+    (site.root(1) / "off").touch()
+    assert "runs again on n1 (127.0.0.1)" in str(site.deploy("--dry-run")["notes"])
 
 
 def test_a_restore_does_not_take_failed_logins_for_stopped_nodes(
