@@ -67,6 +67,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     settings.find_plain_connections,
     gateways.find_missed_revocations,
     settings.find_ending_clients,
+    votes.find_unchecked_replaced,
     votes.find_removed_nodes,
     members.find_waiting_nodes,
     event_checks.find_refused_nodes,

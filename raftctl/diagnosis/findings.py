@@ -118,6 +118,8 @@ class Facts:
     gateways: Sequence["Gateway"] = ()
     replaced: Mapping[str, NodeStatus] = field(default_factory=dict)
     """The running nodes of a cluster that this one has replaced, by their addresses."""
+    replaced_unchecked: Sequence[str] = ()
+    """The addresses at which such nodes may run unseen, because this machine reaches no member's own address either."""
     setup: Manual = field(default_factory=Manual)
     """How the daemons are operated."""
     unread: Mapping[str, str] = field(default_factory=dict)

@@ -4,7 +4,7 @@ import os
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import chain
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
@@ -86,6 +86,10 @@ def gather(
         with_credentials=nodes_with_credentials(view, found),
         view=view,
     )
+    old_addresses = set(unstopped)
+    for node in nodes.values():
+        old_addresses.update(node.details.unstopped)
+    replaced = _ask_replaced(cluster, view, old_addresses)
     return Facts(
         now=cluster.now + ahead,
         asked_at=answered_at + ahead,
@@ -111,17 +115,40 @@ def gather(
         cluster_file=cluster_file,
         access=access,
         gateways=() if cluster.is_recorded else ask_gateways(view, cluster.authorities),
-        replaced=_ask_replaced(cluster, view, {*unstopped, *(a for n in nodes.values() for a in n.details.unstopped)}),
+        replaced=replaced.running,
+        replaced_unchecked=replaced.unchecked,
     )
 
 
-def _ask_replaced(cluster: Cluster, view: View, addresses: Iterable[str]) -> dict[str, NodeStatus]:
-    """Return the nodes at these addresses whose cluster has this one's name, but another id."""
-    if cluster.is_recorded:
-        return {}
-    found = cluster.ask(sorted(addresses), GetStatus(0), cluster.deadline.capped(DETAILS_S), any_cluster=True)
-    statuses = {address: answer.status for address, answer in sorted(found.answers.items())}
-    return {a: s for a, s in statuses.items() if s.cluster_name == view.name and s.cluster_id != view.cluster_id}
+class _Replaced(NamedTuple):
+    running: dict[str, NodeStatus]
+    unchecked: list[str]
+
+
+def _ask_replaced(cluster: Cluster, view: View, addresses: set[str]) -> _Replaced:
+    """Look at these addresses for nodes whose cluster has this one's name, but another id.
+
+    Silence means that a node is stopped only if this machine reaches a member at its own address.
+    """
+    if cluster.is_recorded or not addresses:
+        return _Replaced({}, [])
+    answering = [member for member in view.members if member.status is not None]
+    is_direct = any(not member.answered_at for member in answering)
+    asked = set(addresses)
+    if not is_direct:
+        # An endpoint may be only another name for a member, whose own address was then not awaited.
+        asked.update(member.address for member in answering if member.address)
+    found = cluster.ask(sorted(asked), GetStatus(0), cluster.deadline.capped(DETAILS_S), any_cluster=True)
+
+    running = {}
+    for address, answer in sorted(found.answers.items()):
+        if answer.status.cluster_id == view.cluster_id:
+            is_direct = True
+        elif address in addresses and answer.status.cluster_name == view.name:
+            running[address] = answer.status
+    if is_direct:
+        return _Replaced(running, [])
+    return _Replaced(running, sorted(addresses - found.answers.keys()))
 
 
 def _time_of_answer(view: View, begun: float, ended: float) -> float:

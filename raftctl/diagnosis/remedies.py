@@ -182,9 +182,9 @@ class Manual:
         """Let a removed node that has stopped join again. `rejoining` does that by hand."""
         return Step("", "", tuple(rejoining))
 
-    def stop_replaced(self) -> Step:
-        """Stop the nodes of the cluster that a restore has replaced. Only `deploy` records such nodes."""
-        return Deployed("cluster.toml").deploy()
+    def deploy_for_replaced(self, *options: str) -> Step:
+        """Stop, look for or forget the nodes that a restore has replaced. Only `deploy` records such nodes."""
+        return Deployed("cluster.toml").deploy(*options)
 
     def compare_members(self, cluster_file: str) -> Step:
         """Show the steps that would make the members match a cluster file."""
@@ -318,8 +318,8 @@ class Deployed(Manual):
     def rejoin_removed(self, node: Target, rejoining: Iterable[str]) -> Step:
         return self.stop_removed(node)
 
-    def stop_replaced(self) -> Step:
-        return self.deploy()
+    def deploy_for_replaced(self, *options: str) -> Step:
+        return self.deploy(*options)
 
     def compare_members(self, cluster_file: str) -> Step:
         return Step(raftctl("deploy", cluster_file, "--dry-run"))

@@ -142,7 +142,25 @@ def find_replaced_cluster(facts: Facts) -> Iterator[Finding]:
         "",
         f"the cluster that this one replaced runs again on {nodes}: {danger}",
         evidence=("the next command stops these nodes, and keeps their data",),
-    ).with_step(facts.remedies.stop_replaced())
+    ).with_step(facts.remedies.deploy_for_replaced())
+
+
+def find_unchecked_replaced(facts: Facts) -> Iterator[Finding]:
+    """Nodes of a replaced cluster that cannot be asked from here, for example through a tunnel."""
+    if not facts.replaced_unchecked:
+        return
+    addresses = ", ".join(facts.replaced_unchecked)
+    forget = facts.remedies.deploy_for_replaced("--forget", "NODE")
+    yield Finding(
+        Severity.WARNING,
+        "cluster.replaced-unchecked",
+        "",
+        f"cannot check from here whether the cluster that this one replaced runs again at {addresses}",
+        evidence=(
+            "no member answers at its own address either; the next command looks over ssh, and names the old nodes",
+            "only if an old node's disk is gone for good, or after a drill, end this warning: " + forget.command,
+        ),
+    ).with_step(facts.remedies.deploy_for_replaced("--dry-run"))
 
 
 def find_removed_nodes(facts: Facts) -> Iterator[Finding]:

@@ -12,8 +12,10 @@ from raftctl.diagnosis.diagnose import diagnose
 from raftctl.diagnosis.findings import Facts
 from raftctl.events.present import describe_writes
 from raftctl.output.report import Report
+from raftnode.testing.nodes import reserved_ports
 from raftnode.wire.client import MemberStatus
-from tests.support.fake_node import make_status
+from raftnode.wire.details import NodeDetails
+from tests.support.fake_node import FakeCluster, make_status
 from tests.support.processes import free_ports
 
 MEMBERS = [MemberStatus(i, f"n{i}", f"127.0.0.{i}:1", "voter") for i in (1, 2, 3)]
@@ -64,6 +66,23 @@ def test_another_name_for_a_member_does_not_hide_its_stopped_gateway() -> None:
         view = build_view([make_status(i, MEMBERS, gateways=urls) for i in (1, 2, 3)])
         view = with_members(view, address=f"127.0.0.1:{port}", answered_at=f"localhost:{port}")
         assert [gateway.state for gateway in ask_gateways(view, None, 60)] == ["down"]
+
+
+@pytest.mark.parametrize("route", ["direct", "alias", "tunnel"])
+def test_a_silent_old_node_counts_as_stopped_only_on_a_direct_route(cluster: FakeCluster, cli, route: str) -> None:
+    with reserved_ports(2) as ports:
+        old, hidden = (f"127.0.0.1:{port}" for port in ports)
+        endpoint = cluster.nodes[1].address
+        cluster.members = [MemberStatus(1, "n1", hidden if route == "tunnel" else endpoint, "voter")]
+        cluster.details[1] = NodeDetails(unstopped=[old])
+        if route == "alias":
+            endpoint = endpoint.replace("127.0.0.1", "localhost")
+        findings = cli("doctor -o json -e", endpoint).json["findings"]
+    found = [(each["severity"], each["next"]) for each in findings if old in each["text"]]
+    if route == "tunnel":
+        assert found == [("warning", "raftctl deploy cluster.toml --dry-run")]
+    else:
+        assert found == []
 
 
 def test_an_unknown_gateway_is_only_a_note() -> None:
