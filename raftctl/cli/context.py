@@ -139,14 +139,17 @@ class CommandContext:
 
     def context_advice(self, error: CommandError) -> str:
         """Return the advice for a context that does not fit the nodes; "" if it may fit."""
-        from raftnode.client.errors import NoNodeAnswers, WrongCluster
+        from raftnode.client.errors import NoLeader, NoNodeAnswers, WrongCluster
 
         cause = error.__cause__
         if isinstance(error, Unreachable) and "source" in self.__dict__ and not self.names_endpoints and needs_sudo():
             return "to ask this machine's node, repeat the command with sudo"
         is_silent = isinstance(error, Unreachable) and isinstance(cause, NoNodeAnswers)
+        # A real run would also apply the pending edits of the deployment's directory.
         if is_silent and (file := self.deployment):
-            return advise("start any stopped nodes, or see which tunnel reaches them", "deploy", file)
+            return advise("see whether nodes are stopped, or which tunnels reach them", "deploy", file, "--dry-run")
+        if isinstance(cause, NoLeader) and cause.unforwarded_leader and (file := self.deployment):
+            return advise("see which tunnel reaches it", "deploy", file, "--dry-run")
         if "source" not in self.__dict__ or not (isinstance(cause, WrongCluster) or error.code in _OTHER_CREDENTIALS):
             return ""
         origin = self.endpoint_origin

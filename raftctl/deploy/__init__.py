@@ -46,6 +46,7 @@ The work on a machine:
     forwards.py         forwards the ports that this computer cannot reach
     ports.py            tries or forwards one port
     tunnel_advice.py    says how other commands can reach those ports
+    unstopped.py        asks the ports of old nodes whose machines give no report, in a dry run
     machine/            the scripts that are sent there
     probation.py        watches a node with a new package, and puts the former one back if it fails
 

@@ -39,7 +39,9 @@ def test_the_printed_commands_bring_back_the_keys_of_wiped_machines(
     for unusable in (oldest, newest.replace("n1/", "n2/")):
         assert "--list-backups" in site.deploy(f"--restore {unusable} --yes", 3)["next"]
 
-    refused = site.follow(site.raftctl("status", 4)["next"].partition(";")[0], 6)
+    advice = site.raftctl("status", 4)["next"].partition(";")[0]
+    assert advice.endswith("--dry-run")
+    refused = site.follow(advice, 6)
     assert refused["next"].endswith(newest)
     site.follow(refused["next"] + " --yes")
     assert site.raftctl("kv get key")["value"] == "new"
