@@ -81,7 +81,9 @@ class DeploySession:
             notes += comparison(site, facts, self._backup)
         if self._backup and plan.has(Do.COMMIT):
             notes += omissions(site, self._backup.record, self._wishes)
-            notes += lost_key_warnings(site.pki, facts, self._backup.record, issued)
+        if self._backup and self._wishes.replaces_cluster and not plan.has(Do.FETCH):
+            is_complete = not plan.has(Do.COMMIT)
+            notes += lost_key_warnings(site.pki, facts, self._backup.record, issued, is_complete=is_complete)
         if self._wishes.replaces_cluster and plan.has(Do.NEW_ID):
             notes += self._revision_warnings(facts)
         check_names(site.pki, issued)

@@ -188,7 +188,9 @@ class UpkeepPlanner(RolloutPlanner):
         """Return the removal of a node; None if nothing is left to remove."""
         state, member = self.facts.state, self.members.get(name)
         if member is None:
-            known = [p for p in (*self.facts.places, *state.members, *state.removed) if p.name == name]
+            known = [
+                p for p in (*self.facts.places, *state.members, *state.removed, *state.unstopped) if p.name == name
+            ]
             for place in known:
                 if (node_id := self._node_id(place)) is not None:
                     return Removal(place, node_id, self.serials_of(name))

@@ -134,3 +134,32 @@ def test_a_restore_does_not_sign_with_a_ca_that_the_record_lists_as_lost(site: L
     assert restore(site, code=2)["code"] == "E_TLS_FILES"
     assert list(load_state(Path("copy/cluster.toml")).lost_authorities) == open_pki("copy/pki").authority_names
     assert not Path("copy/pki/n3").exists()
+
+
+def test_a_repetition_with_the_record_locks_out_a_machine_whose_address_is_used_again(site: Loopback) -> None:
+    site.form(1)
+    shutil.copytree("prod", "copy")
+    site.raftctl("tls renew n1 -f prod/cluster.toml")
+    site.deploy()
+    back_up(site)
+    site.wipe(1)
+    shutil.rmtree(site.root(1) / "var/lib/raftnode-backups")
+
+    restore(site, "alone.snap")
+    assert any("deployment*.json" in note for note in restore(site, "alone.snap")["notes"])
+    restore(site)
+    put(site, "prod/pki/n1", 9, machine=1)
+    put(site, site.data(1) / "tls", machine=1)
+
+
+def test_a_listed_machine_that_is_off_is_admitted_until_it_is_removed(site: Loopback) -> None:
+    site.form(1, learner=2)
+    shutil.copytree("prod", "copy")
+    back_up(site)
+    site.power_off(2)
+
+    assert any("--remove n2" in note for note in restore(site, code=7)["notes"])
+    put(site, site.data(2) / "tls", machine=1)
+    site.write_file(1, directory="copy")
+    site.deploy("--remove n2 --yes", directory="copy")
+    put(site, site.data(2) / "tls", 9, machine=1)
