@@ -136,7 +136,7 @@ def tail(
             if not all_answer:
                 cluster.pause(RETRY_S)
             if known.passed or not all_answer:
-                _look_again(cluster, stream, ctx.timeout)
+                _look_again(ctx, cluster, stream)
                 known = Deadline(POLL_S)
         if table:
             table.show([])
@@ -146,17 +146,17 @@ def _seconds_until(moment: float | None) -> float:
     return float("inf") if moment is None else moment - time.time()
 
 
-def _look_again(cluster: Cluster, stream: EventStream, timeout: float) -> None:
+def _look_again(ctx: CommandContext, cluster: Cluster, stream: EventStream) -> None:
     """Find the members again. If none answers, or the wanted member is gone, the stream waits."""
     silent = ""
     while True:
-        cluster.deadline = Deadline(timeout)
+        cluster.deadline = Deadline(ctx.timeout)
         try:
             stream.find_members()
         except (Unreachable, NotFound) as error:
             if str(error) != silent:
                 silent = str(error)
-                note(advise(f"{silent}; still trying. Check which nodes are up", "status"))
+                note(ctx.render(advise(f"{silent}; still trying. Check which nodes are up", "status")))
             cluster.pause(RETRY_S)
         else:
             return
