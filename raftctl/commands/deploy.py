@@ -136,6 +136,10 @@ def _finish(ctx: CommandContext, site: Site, session: DeploySession, plan: Plan)
         if not tunnels:
             _warn_of_context(ctx, site)
         plan = replace(plan, steps=session.done, notes=session.notes)
+    if ctx.output.format == "jsonl" and not plan.left:
+        # The lines have only the steps.
+        for text in (*plan.notes, *tunnels):
+            ctx.output.warn(ctx.render(text))
     ctx.output.emit(_report(ctx, plan, site.endpoints, tunnels, is_changed=session.is_changed))
     if plan.left:
         kind = UnknownOutcomeError if session.is_changed else RefusedError
@@ -145,6 +149,8 @@ def _finish(ctx: CommandContext, site: Site, session: DeploySession, plan: Plan)
         error.details = plan.left[1:]
         if session.failure and session.way_back:
             error.details = (*error.details, session.way_back)
+        if ctx.output.format == "jsonl":
+            error.details = (*error.details, *plan.notes, *tunnels)
         raise error
 
 
@@ -244,6 +250,8 @@ def _run(ctx: CommandContext, site: Site, session: DeploySession) -> Plan:
         advice = join("; ", filter(None, (error.next_step, _repeat(ctx, session))))
         partial = UnknownOutcomeError(error.what, error.why, advice, code=error.code)
         partial.details = (*error.details, progress(), *filter(None, [session.way_back]))
+        if ctx.output.structured:
+            partial.details = (*partial.details, *session.notes)
         raise partial from None
     except OSError as error:
         kind = UnknownOutcomeError if session.is_changed else UsageError

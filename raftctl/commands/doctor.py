@@ -115,7 +115,7 @@ def _unstopped(ctx: CommandContext, cluster_file: str | None) -> list[str]:
     try:
         return [place.address for place in load_state(Path(beside)).unstopped] if beside else []
     except UsageError as error:
-        ctx.note(f"warning: {error.what}: {error.why}")
+        ctx.output.warn(f"warning: {error.what}: {error.why}")
         return []
 
 

@@ -66,9 +66,9 @@ def list_backups(ctx: CommandContext, path: Path, machines: Machines) -> None:
         for backup in found
     ]
     data = {"backups": records, "unreachable": failures, "remote_folder": state.backup_folder or None}
-    ctx.output.emit(list_report("deploy.backups", data, "backups", "deploy.backup", COLUMNS, name="name"))
     for failure in failures:
-        ctx.note(f"warning: cannot list the backups of {failure}")
+        ctx.output.warn(f"warning: cannot list the backups of {failure}")
+    ctx.output.emit(list_report("deploy.backups", data, "backups", "deploy.backup", COLUMNS, name="name"))
     for text in _remote_notes(path, state):
         ctx.note(text)
     if found:

@@ -239,7 +239,8 @@ class Runner:
         path = backups.undo_file(site, site.state.cluster_id, self.wishes.recorded_source)
         try:
             if is_live:
-                site.ask("snapshot save", str(path), "--force")
+                for warning in site.ask("snapshot save", str(path), "--force").get("warnings", ()):
+                    self.say(f"warning: {path.name}: {warning}")
             else:
                 backups.rescue(site, self.facts, path)
         except (Interrupted, LockedOut):

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from raftctl import main
 from raftctl.deploy.machines import MachineError
 from raftctl.deploy.site import Site
 from tests.deployment.loopback import Loopback
@@ -54,3 +55,17 @@ def test_a_change_needs_one_machine_that_records_it(site: Loopback, monkeypatch:
     break_step(monkeypatch, "record", "n2")
     assert any("cannot record the deployment on n2" in note for note in site.deploy()["notes"])
     assert all('level = "warn"' in path.read_text() for path in settings)
+
+
+def test_json_hides_no_warning_of_a_restore(
+    site: Loopback, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    site.form(1)
+    site.raftctl("snapshot save backup.snap")
+    site.power_off(1)
+    site.write_file(2)
+    assert main.run(["deploy", "prod/cluster.toml", "--restore", "backup.snap", "--dry-run", "-o", "jsonl"]) == 0
+    assert "cannot stop n1" in capsys.readouterr().err
+
+    break_step(monkeypatch, "backup", "n2")
+    assert "cannot stop n1" in str(site.deploy("--restore backup.snap --yes", 7))

@@ -148,6 +148,8 @@ def save(job: dict[str, Any], data: Path, backups: Path) -> None:
         if not description.with_suffix("").exists():
             description.unlink()
     print(f"saved {saved['file']}")
+    for warning in saved.get("warnings", ()):
+        print(f"warning: {warning}", file=sys.stderr)
 
 
 def check_intact(backup: Path) -> None:
