@@ -162,6 +162,9 @@ class CommandContext:
                     f"if context {owner} means cluster {most}, save that", "context set", owner, "--cluster-id", most
                 )
             forget = advise("if its cluster was recreated, clear the id", "context set", owner, "--cluster-id", "")
+            if own_id and (file := self.deployment):
+                # Without its id, a drill's context would write through production's tunnel.
+                return advise("check the deployment, and any tunnels to it", "deploy", file, "--dry-run")
             return forget if own_id else ""
         if error.code == "E_TLS_FILES" and not os.path.isdir(self.source.credentials):
             # A misspelled directory should be corrected. Another context may have other rights.
