@@ -237,12 +237,6 @@ class Forwards:
             found = list(pool.map(probe_from_here, forwarded))
         return [address for address, port in zip(forwarded, found, strict=True) if port is not Port.OPEN]
 
-    def login_host(self, address: str) -> str:
-        """Return the machine through which an address is forwarded."""
-        forward = self._routes[address].forward
-        assert forward is not None, "it is forwarded"
-        return forward.host
-
     def _try_own_machine(self, route: Route) -> None:
         route.failed_forwards.clear()
         route.from_here = probe_from_here(route.address)

@@ -156,10 +156,10 @@ def test_a_restore_sees_an_old_node_that_comes_back(
     run_directly(site, "snapshot save backup.snap")
     site.power_off(1)
     site.write_file(2)
-    for number in () if may_forward else (1, 2):
-        (site.root(number) / "forbids-forwarding").touch()
 
     def come_back() -> None:
+        for number in () if may_forward else (1, 2):
+            (site.root(number) / "forbids-forwarding").touch()
         site.boot(1)
         if not has_ssh:
             (site.root(1) / "off").touch()
