@@ -45,12 +45,12 @@ def test_the_printed_commands_bring_back_the_keys_of_wiped_machines(
     assert refused["next"].endswith(newest)
     site.follow(refused["next"] + " --yes")
     assert site.raftctl("kv get key")["value"] == "new"
+    assert not site.follow(refused["next"] + " --yes")["changed"]
 
     site.raftctl("context set prod --cluster-id drill")
     advice = site.raftctl("kv put key lost", 2)["next"]
     assert ("--dry-run" in advice, "--cluster-id ''" in advice) == (True, False)
     assert (site.root(1) / "enabled.timer").exists()
-    assert not site.follow(refused["next"] + " --yes")["changed"]
 
 
 def test_the_job_follows_its_settings_and_the_doctor_reports_on_it(
