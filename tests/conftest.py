@@ -1,6 +1,7 @@
 """What holds for every test: its part, its clock, its signals, the closed ports, and garbage collection."""
 
 import gc
+import os
 import signal
 import socket
 import sys
@@ -62,6 +63,13 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """Let the files in FIRST start first."""
     items.sort(key=lambda item: item.path.name not in FIRST)
+
+
+def pytest_terminal_summary(terminalreporter: Any) -> None:
+    """List the skipped tests in the file that RAFT_TEST_SKIPPED names. .ci/run repeats them in the clone."""
+    if file := os.environ.get("RAFT_TEST_SKIPPED"):
+        reports = terminalreporter.stats.get("skipped", [])
+        Path(file).write_text("".join(f"{report.nodeid}\n" for report in reports))
 
 
 def pytest_collection_finish() -> None:

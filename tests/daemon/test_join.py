@@ -27,6 +27,16 @@ from tests.support.replacement import replaced
 from tests.support.replicas import first_configuration
 
 
+@pytest.fixture(params=["the caller", "another user"])
+def user(request: pytest.FixtureRequest) -> int:
+    """The owner of the node's files."""
+    if request.param == "the caller":
+        return os.geteuid()
+    if os.geteuid() != 0:
+        pytest.skip("only root can give files away")
+    return 65534
+
+
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[FakeCluster]:
     with FakeCluster(
@@ -50,9 +60,10 @@ def test_a_node_joins_with_its_own_certificate(cluster: FakeCluster, tmp_path: P
     assert sum(node.refused for node in cluster.nodes.values()) == 0
 
 
-def test_a_removed_node_joins_again_after_its_data_was_moved_away(cluster: FakeCluster, tmp_path: Path) -> None:
+def test_a_removed_node_joins_again_after_its_data_was_moved_away(
+    cluster: FakeCluster, tmp_path: Path, user: int
+) -> None:
     """What the error says can be pasted. The node keeps its certificate, its settings, and its user if root does it."""
-    user = 65534 if os.geteuid() == 0 else os.geteuid()
     data_dir = tmp_path / "the data"
     authority().issue(data_dir / "tls", "raft://demo/node/n4")
     assert join(request(cluster, data_dir))[:3] == (4, True, True)
@@ -90,7 +101,7 @@ def test_data_of_another_member_can_be_moved_away(cluster: FakeCluster, tmp_path
 
 
 def test_a_node_that_joins_with_other_files_is_told_to_copy_its_own(
-    cluster: FakeCluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    cluster: FakeCluster, tmp_path: Path, capsys: pytest.CaptureFixture[str], user: int
 ) -> None:
     """Without a certificate in its data directory it would run without TLS, and every other node would refuse it."""
 
@@ -98,7 +109,6 @@ def test_a_node_that_joins_with_other_files_is_told_to_copy_its_own(
         commands.join(cluster.endpoints, "n4", "127.0.0.1:1", data_dir, credentials=credentials)
         return capsys.readouterr().err
 
-    user = 65534 if os.geteuid() == 0 else os.geteuid()
     os.chown(tmp_path, user, -1)
     own = authority().issue(tmp_path / "n4", "raft://demo/node/n4")
     first = said(own, tmp_path / "data")

@@ -229,15 +229,23 @@ def test_a_token_is_read_from_a_file_that_only_its_owner_can_read(
         assert (got.code, "E_TLS_FILES" in got.err, "chmod 600" in got.err) == (2, True, True)
         file.chmod(0o600)
         assert cli("member list --credentials", str(tmp_path / "ci")).code == 0
-    if os.geteuid() == 0:
-        file.chmod(0o440)
-        with monkeypatch.context() as patch:
-            patch.setattr(os, "geteuid", lambda: 1000)
-            assert cli("member list --credentials", str(tmp_path / "ci")).code == 0
     monkeypatch.delenv("RAFTCTL_TOKEN_FILE")
     assert cli("context set ci --credentials ci --token-file", str(tmp_path / "elsewhere"), "-e", "h:1").code == 0
     assert "s3cret" not in cli("config explain --context ci -o json").out + (tmp_path / "contexts.toml").read_text()
     assert {hello.token for node in secured.nodes.values() for hello in node.hellos} == {"s3cret"}
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give a file to root")
+def test_a_token_that_root_owns_may_be_readable_by_its_group(
+    secured: FakeCluster, cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    trust(tmp_path / "ci", [authority()])
+    file = tmp_path / "token"
+    file.write_text("s3cret\n")
+    file.chmod(0o440)
+    monkeypatch.setenv("RAFTCTL_TOKEN_FILE", str(file))
+    monkeypatch.setattr(os, "geteuid", lambda: 1000)
+    assert cli("member list --credentials", str(tmp_path / "ci")).code == 0
 
 
 @pytest.mark.parametrize("kind", irregular.KINDS)
