@@ -818,5 +818,7 @@ def test_status_lists_a_gateway_that_it_cannot_ask(
     status, url = cluster.status, f"https://{cluster.nodes[2].address}"
     monkeypatch.setattr(cluster, "status", lambda node: msgspec.structs.replace(status(node), gateways={2: url}))
     (gateway,) = cli("status -o json").json["gateways"]
+    (listed,) = cli("tls status -o json").json["gateways"]
+    assert (listed["url"], listed["access_differs"]) == (gateway["url"], False)
     assert "no credentials" in gateway.pop("reason")
     assert gateway == {"member_id": 2, "member": "n2", "url": url, "state": "unknown", "ending": []}
