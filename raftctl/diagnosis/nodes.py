@@ -10,7 +10,7 @@ from raftctl.diagnosis.remedies import MANUAL_PAGE, Step
 from raftctl.output.text import format_bytes, human_duration, shown_time
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.config.disk_space import is_low
-from raftnode.config.values import parse_duration, rfc3339
+from raftnode.config.values import parse_duration, rfc3339, version_key
 from raftnode.wire import legacy
 from raftnode.wire.client import QuotaStatus
 from raftnode.wire.counted import counted
@@ -241,7 +241,7 @@ def find_versions(facts: Facts) -> Iterator[Finding]:
         if member.status is not None:
             versions.setdefault(member.status.version, []).append(member.name)
     if len(versions) > 1:
-        told = "; ".join(f"{version} on {', '.join(names)}" for version, names in sorted(versions.items()))
+        told = "; ".join(f"{each} on {', '.join(versions[each])}" for each in sorted(versions, key=version_key))
         text = f"the nodes run {len(versions)} versions: {told}"
         yield Finding(Severity.WARNING, "version.mixed", "", text).with_step(facts.remedies.finish_upgrade())
 

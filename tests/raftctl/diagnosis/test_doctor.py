@@ -1212,3 +1212,11 @@ def test_the_past_does_not_make_a_disk_look_nearly_full() -> None:
     disk = {"disk_bytes": 10_000, "disk_free_bytes": 2000, "log_bytes": 3000, "snapshot_bytes": 0}
     assert [finding.code for finding in diagnose(with_n2(**disk))] == ["disk.nearly-full"]
     assert diagnose(with_n2(**disk, past_bytes=2500)) == []
+
+
+def test_versions_are_listed_by_their_numbers() -> None:
+    statuses = [member.status for member in make_view().members]
+    versions = zip(statuses, ("0.10.0", "0.9.0", "0.9.0"), strict=True)
+    view = build_view([msgspec.structs.replace(status, version=version) for status, version in versions])
+    (mixed,) = [found for found in diagnose(Facts(0, view)) if found.code == "version.mixed"]
+    assert mixed.text.endswith("0.9.0 on n2, n3; 0.10.0 on n1")
