@@ -105,7 +105,8 @@ def set_(
         changed = (before, contexts.current) != (saved, current)
         contexts.saved[name] = saved
         contexts.current = current
-    if addresses and set(addresses).isdisjoint(before.endpoints):
+    is_same_cluster = bool(cluster_id) and cluster_id == before.cluster_id
+    if addresses and set(addresses).isdisjoint(before.endpoints) and not is_same_cluster:
         _say_what_is_kept(ctx, before, saved)
     _emit(ctx, "context.set", name, changes=changed)
 

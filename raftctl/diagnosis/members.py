@@ -533,8 +533,7 @@ def ask_other_cluster(facts: Facts) -> Step:
 
 def _ask_who_is_there(facts: Facts, member: Member) -> Step:
     if member.is_unforwarded:
-        # Its own address does not work from here. This shows where the endpoints come from.
-        return Step(raftctl("config explain"))
+        return facts.remedies.find_route()
     return Step(raftctl("status", *foreign_options([member])))
 
 

@@ -186,6 +186,10 @@ class Manual:
         """Stop, look for or forget the nodes that a restore has replaced. Only `deploy` records such nodes."""
         return Deployed("cluster.toml").deploy(*options)
 
+    def find_route(self) -> Step:
+        """Show the endpoints or tunnels, for a member whose own address does not work from here."""
+        return Step(raftctl("config explain"))
+
     def compare_members(self, cluster_file: str) -> Step:
         """Show the steps that would make the members match a cluster file."""
         return Step(raftctl("cluster plan -f", cluster_file))
@@ -320,6 +324,9 @@ class Deployed(Manual):
 
     def deploy_for_replaced(self, *options: str) -> Step:
         return self.deploy(*options)
+
+    def find_route(self) -> Step:
+        return self.deploy("--dry-run")
 
     def compare_members(self, cluster_file: str) -> Step:
         return Step(raftctl("deploy", cluster_file, "--dry-run"))

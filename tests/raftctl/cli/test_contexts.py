@@ -75,6 +75,8 @@ def test_a_context_for_other_nodes_says_what_it_keeps(cli: Cli) -> None:
     got = cli("context set prod -e h2:1")
     assert got.err == "kept: abc, /c; for another cluster, repeat it with --cluster-id '' --credentials ''\n"
     assert cli("context set prod -e h2:1,h3:1").err == ""
+    assert cli("context set prod -e h4:1 --cluster-id abc").err == ""
+    assert "kept: /c" in cli("context set prod -e h5:1 --cluster-id other").err
 
 
 def test_a_misspelled_list_of_endpoints_is_named(cli: Cli, file: Path) -> None:

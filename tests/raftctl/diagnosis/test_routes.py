@@ -10,11 +10,13 @@ from raftctl.cluster.health import build_view
 from raftctl.cluster.view import View
 from raftctl.diagnosis.diagnose import diagnose
 from raftctl.diagnosis.findings import Facts
+from raftctl.diagnosis.remedies import Deployed
 from raftctl.events.present import describe_writes
 from raftctl.output.report import Report
 from raftnode.testing.nodes import reserved_ports
 from raftnode.wire.client import MemberStatus
 from raftnode.wire.details import NodeDetails
+from tests.raftctl.facts import make_view
 from tests.support.fake_node import FakeCluster, make_status
 from tests.support.processes import free_ports
 
@@ -34,6 +36,12 @@ def test_another_address_may_be_a_forwarded_port_or_a_move(host: str) -> None:
     assert "change no address" in found.evidence[0]
     assert found.evidence[1].startswith("only if")
     assert "member update" not in found.next
+
+
+def test_a_dry_run_is_advised_for_the_closed_tunnel_of_a_deployed_member() -> None:
+    view = with_members(build_view([make_view().leader]), is_unforwarded=True)
+    findings = diagnose(Facts(0, view, setup=Deployed("prod.toml")))
+    assert [found.next for found in findings if found.subject == "n2"] == ["raftctl deploy prod.toml --dry-run"]
 
 
 def test_refused_connections_may_come_from_a_firewall() -> None:
