@@ -110,7 +110,7 @@ class DeploySession:
         if self._yes:
             raise RefusedError(
                 f"cannot compare the data of {names}, which may have writes that the others lack",
-                "; ".join(f"{p} accepts the login, but gives no report: {facts.failures[p.host]}" for p in unreported),
+                "; ".join(f"{p} may still be on, but gives no report: {facts.failures[p.host]}" for p in unreported),
                 "correct that, and try again; to recover without that data, switch the machine off, or confirm at a "
                 "terminal: " + self._ctx.command_line(yes=False),
             )
