@@ -10,9 +10,10 @@ import msgspec
 import pytest
 
 from raftctl.cli.context import CommandContext
-from raftctl.deploy import certificates
+from raftctl.deploy import certificates, forwards
 from raftctl.deploy.locks import only_run
 from raftctl.deploy.machines import Machines
+from raftctl.deploy.ports import Port
 from raftctl.deploy.records import update_records
 from raftctl.deploy.session import DeploySession
 from raftctl.deploy.settings import changed_keys, wanted_settings
@@ -43,6 +44,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
     monkeypatch.setattr(Machines, "run", answer)
     monkeypatch.setattr(Machines, "_run_and_lock", answer)
+    monkeypatch.setattr(forwards, "probe_from_here", lambda _address: Port.OPEN)
     monkeypatch.setenv("RAFTCTL_CONFIG", str(tmp_path / "contexts.toml"))
     monkeypatch.chdir(tmp_path)
     FILE.write_text(TEXT, encoding="utf-8-sig", newline="\r\n")
