@@ -168,3 +168,28 @@ def test_a_repeated_restore_warns_unless_it_has_a_record_or_machine_of_the_forme
     assert "the restored cluster's" in scene.warnings(is_complete=True)
     scene.world.change("m1", backups=(BackupFile("former.snap", 1, former_id),))
     assert not scene.warnings(is_complete=True)
+
+
+def test_a_machine_of_an_earlier_cluster_shows_nothing_about_the_replaced_one(scene: Scene) -> None:
+    first_id = scene.world.state.cluster_id
+    scene.world.deploy(restore_sha256="earlier backup")
+    scene.world.deploy(restore_sha256="backup")
+    scene.world.change("m1", backups=(BackupFile("first.snap", 1, first_id),))
+    assert "no record" in scene.warnings(is_complete=True)
+
+
+def test_a_lost_machine_also_has_the_key_of_a_stopped_gateway(scene: Scene) -> None:
+    scene.world.deploy(gateways=False)
+    scene.renew(3)
+    scene.world.machines["m3"] = EMPTY
+    scene.plan()
+    assert scene.revoked == scene.first[3]
+
+
+def test_a_recorded_key_is_lost_although_the_nodes_next_machine_is_off(scene: Scene) -> None:
+    world = scene.world
+    scene.keep_record()
+    scene.renew(3)
+    world.nodes[2], world.off = node(3, on=4), {"m3", "m4"}
+    facts = certificates.with_certificates(scene.pki, world.facts())
+    assert {key.serial for key in find_lost_keys(scene.pki, facts, scene.record)} == scene.first[3]

@@ -28,3 +28,12 @@ def test_the_newest_package_is_taken_if_no_version_is_recorded(tmp_path: Path, o
         kept[version] = packages.keep(PLATFORM, wheels)
     assert packages.kept_copy(PLATFORM, "") == kept[newer]
     assert packages.kept_copy(PLATFORM, older) == kept[older]
+
+
+def test_only_a_machine_with_dpkg_gets_a_kept_debian_package(tmp_path: Path) -> None:
+    package = tmp_path / "0.10.0/deb-3.11-x86_64/raftctl.deb"
+    package.parent.mkdir(parents=True)
+    package.touch()
+    packages = Packages(None, tmp_path)
+    assert packages.kept_copy(PLATFORM._replace(format="deb"), "") == package
+    assert packages.kept_copy(PLATFORM, "") is None
