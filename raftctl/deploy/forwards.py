@@ -185,7 +185,7 @@ class Forwards:
         """Return whether a closed port would also be out of reach if its server ran."""
         if route.from_here is Port.SILENT:
             return True
-        # A firewall that rejects looks like a stopped server, unless it does the same for one that runs.
+        # A refusal may come from a stopped server. Only the refusal of a running server's port proves a firewall.
         return any(r.from_here is Port.REFUSED and r.from_machine is Port.OPEN for r in self._routes.values())
 
     def _may_listen(self, route: Route) -> bool:

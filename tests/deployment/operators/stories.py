@@ -401,7 +401,7 @@ class Stories:
             return
         best, behind, *lost = self.random.sample(sorted(nodes.values()), len(nodes))
         team.stop_node(behind)
-        # The checks write a key, and note who has it, around each command.
+        # Around each command, the checks write a key, and record which machines have it.
         team.deploy(directory, "--dry-run")
         for number in lost:
             team.wipe(number)
