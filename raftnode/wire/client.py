@@ -206,6 +206,11 @@ class GetStatus(Request["StatusResult"], frozen=True, array_like=True, gc=False,
     probe: bool = False
     with_declarations: bool = False
     """Without `probe`: whether the status is to have the declarations of an embedded node's machine."""
+    wait_ms: Number = 0
+    """Without `probe`: how long a node that hears no leader may wait for one. Nodes up to 0.9.0 answer at once."""
+
+    def wait_s(self) -> float:
+        return self.wait_ms / 1000
 
 
 STATUS_PROBE_S: Final = 1.0
@@ -223,6 +228,8 @@ class Watch(Request["ReadResult"], frozen=True, array_like=True, gc=False, tag=2
 
     query: bytes
     wait_ms: Number
+    hold_ms: Number = 0
+    """Above 0, it asks for `Progress` reports, and may wait this long while the node is current. 0.9.0 ignores it."""
 
     def wait_s(self) -> float:
         return self.wait_ms / 1000
@@ -747,6 +754,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The members to which it has no connection now. They appear in `cannot_dial` only after an election timeout."""
     tasks: tuple[Task, ...] = ()
     """The snapshot and the digests that the node is working on."""
+    is_behind: bool = False
+    """Whether it has tried in vain for 2 s to become current under its present leader. Only watchers make it try."""
 
     @property
     def is_first_release(self) -> bool:

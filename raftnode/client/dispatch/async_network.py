@@ -3,7 +3,7 @@
 Requests on one connection wait behind each other, and a node stops reading from a connection that has too many open
 requests. So the connections to a node are divided into lanes:
 
-    MAIN            ordinary calls
+    MAIN            ordinary calls, and a search that waits for a leader, which saves a handshake in an outage
     URGENT          renewals and requests for the status, if the main lane would delay them
     FIRST_WAITING   requests that wait at the node; each POLLS_MAX of them get one more lane
 """
@@ -27,7 +27,7 @@ from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.dispatch.network import Scope
 from raftnode.client.errors import ClientClosed, ClientError, ConnectionFailed
 from raftnode.client.forks import forks
-from raftnode.wire.client import Failed, Request
+from raftnode.wire.client import Failed, GetStatus, Request
 
 CALLS_MAX: Final = 1000
 """How many calls of one client can be under way at a time: enough to keep a cluster busy, and still answered soon."""
@@ -59,7 +59,7 @@ class AsyncioNetwork:
     ) -> Awaitable[T | Failed]:
         """Send a request to one node. Connecting may take `dial_s` seconds. Raises ConnectionFailed, ClientClosed."""
         scope = self.scope()
-        if poll is not None or request.wait_s() != 0.0:
+        if poll is not None or (request.wait_s() != 0.0 and type(request) is not GetStatus):
             return self._wait_at(scope, address, request, deadline, dial_s, poll)
         main = scope.usable((address, MAIN))
         if main is not None and not main.delays(request):

@@ -164,6 +164,13 @@ class Round(Generic[T]):
         """Return whether the round may end STRAGGLER_WAIT_S after the last request, unless an answer has begun."""
         return False
 
+    def skip(self, failures: Iterable[ConnectionFailed]) -> None:
+        """Take these earlier failures as the results of their addresses, which are not asked."""
+        for failure in failures:
+            if failure.address in self._waiting:
+                del self._waiting[failure.address]
+                self.answers.failures[failure.address] = failure
+
     def planned(self) -> list[Redial]:
         """Return the redials for which the round waits."""
         return [redial for redial in self._redials.values() if redial.pause is not None]
