@@ -215,6 +215,10 @@ class Cluster:
         """Return what sends the requests, for `run()`. If it `explains` errors, they come half a second later."""
         return self._dispatcher if explains else Dispatcher(self._endpoints, self._network, explain_s=0.0)
 
+    def slow_down_in_outages(self) -> None:
+        """Retry at the client library's pace, for a command that runs for a long time and on many machines."""
+        self._network.guard.outage.slows_retries = True
+
     def run(self, call: Coroutine[Any, Any, T]) -> T:
         """Return the result of a call of the client library that uses `dispatcher()`. Raises CommandError."""
         return _run(call)

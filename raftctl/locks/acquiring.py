@@ -44,6 +44,7 @@ class CommandLock:
         self._signals = signals
         self._key = escape_key(terms.key)
         self._obstacles = Obstacles(ctx, terms)
+        cluster.slow_down_in_outages()
         self._contender = Contender(
             cluster.dispatcher(), terms.key, terms.value, ttl=terms.ttl, grace=terms.grace, slots=terms.slots
         )

@@ -30,7 +30,7 @@ The layers share these modules:
     errors.py       what can go wrong, grouped by what the caller can do next
     arguments.py    checks the callers' arguments
     deadline.py     time limits
-    backoff.py      the delays between retries
+    backoff.py      the pace of retries, also in a long outage
     sync.py         a semaphore and single flight, for threads and for asyncio
     forks.py        notices that the process was forked
     stats.py        counters and log lines

@@ -1,11 +1,42 @@
-"""Capped exponential backoff with jitter: how long a client waits before it retries a request or redials a node."""
+"""The pace of retries: `Backoff` for the tries of one operation, and `Outage` for a client that finds no leader."""
 
+import math
 import os
+import time
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
+
+from raftnode.client.deadline import Deadline
+from raftnode.client.errors import ConnectionFailed
+from raftnode.wire.client import NodeStatus
 
 RETRY_S_MIN: Final = 0.025
 RETRY_S_MAX: Final = 0.1
 """The cap is far below an election timeout, because a waiting call notices a new leader only with its next try."""
+
+ORDINARY_ELECTION_S: Final = 2.5
+"""For this long, a missing leader does not slow the retries, unless too many voters are down for an election."""
+
+PAUSE_S_MAX: Final = 2.5
+"""The longest pause in an outage. With jitter, the mean is about 2 s."""
+
+ELECTION_WAIT_S: Final = 0.25
+"""How long a search waits at one node during an election. It is short because that node may be cut off."""
+
+REFUSAL_S_MAX: Final = 3.0
+"""How long an address that has refused a connection is skipped, while another node answers and would name a leader."""
+
+FORGET_S: Final = 10.0
+"""If a client has not looked for a leader for this long, it no longer knows of an outage."""
+
+RENEWAL_SHARE: Final = 1 / 6
+"""How much of a lease's remaining time a pause or a skipped address may cost. Both together cost a third."""
+
+
+def jittered(seconds: float) -> float:
+    """Take off up to half, so that clients do not act in step."""
+    # The `random` module's generator belongs to the program, which may have seeded it.
+    return seconds * (1 - os.urandom(1)[0] / 512)
 
 
 class Backoff:
@@ -20,12 +51,112 @@ class Backoff:
         self._cap_s = cap_s
 
     def next_delay(self) -> float:
-        """Return the seconds to wait now. Jitter takes off up to half, so that clients do not retry in step."""
+        """Return the seconds to wait now, with jitter."""
         delay, self._next_s = self._next_s, min(2 * self._next_s, self._cap_s)
         self.retries += 1
-        # The `random` module's generator belongs to the program, which may have seeded it.
-        return delay * (1 - os.urandom(1)[0] / 512)
+        return jittered(delay)
 
     def reset(self) -> None:
         """Begin with the shortest delay again, after a success."""
         self._next_s = self._first_s
+
+
+class Outage:
+    """The backoff that all calls, watches and renewals of one client share while they find no leader.
+
+    Threads need no lock for it: each attribute is replaced as a whole, and a lost update costs only one pause.
+    """
+
+    def __init__(self) -> None:
+        self.slows_retries = False
+        """Set for programs that may run by the thousand. Gateways, nodes and one-time commands note no outage."""
+        self.lease_clocks: set[Callable[[], float]] = set()
+        """Each renewer's function for the seconds within which its most urgent renewal must succeed."""
+        self.survivors: list[str] = []
+        """The addresses that answered in the last round."""
+        self._began_at = self._noted_at = -math.inf
+        self._lacks_quorum = False
+        self._pause = Deadline(0)
+        self._refusals: dict[str, tuple[ConnectionFailed, float]] = {}
+        """The last refused connection of each address, with its time."""
+
+    @property
+    def is_on(self) -> bool:
+        """Whether the client has lately looked for a leader in vain, and has had no success since."""
+        return time.monotonic() - self._noted_at < FORGET_S
+
+    def note(self, statuses: Mapping[str, NodeStatus], failures: Iterable[ConnectionFailed]) -> None:
+        """Note a round that has reached no leader, with the statuses by the address that was asked."""
+        if not self.slows_retries:
+            return
+        now = time.monotonic()
+        if not self.is_on:
+            self._began_at, self._pause, self._refusals = now, Deadline(0), {}
+        self._noted_at = now
+        refusals, has_other_failure = {}, False
+        for failure in failures:
+            earlier = self._refusals.get(failure.address)
+            if earlier is not None and earlier[0] is failure:
+                # The address was skipped.
+                refusals[failure.address] = earlier
+            elif failure.refused:
+                refusals[failure.address] = failure, now
+            else:
+                has_other_failure = True
+        self._refusals, self.survivors = refusals, list(statuses)
+        self._lacks_quorum = _half_are_down(statuses, set(refusals)) if statuses else not has_other_failure
+
+    def end(self) -> None:
+        """Note a success."""
+        self._noted_at = -math.inf
+
+    def pause(self) -> Deadline:
+        """Return the end of the present pause, or begin the next. All callers pause in step, and share one round."""
+        if not self.is_on:
+            return Deadline(0)
+        if self._pause.passed:
+            self._pause = Deadline(self.pause_s())
+        return self._pause
+
+    def pause_s(self) -> float:
+        """Return the length of a pause that begins now; 0 without an outage, or during an ordinary election."""
+        return jittered(self._capped(min(self._slow_s(), PAUSE_S_MAX)))
+
+    def wait_s(self) -> float:
+        """Return how long to wait at a survivor, which answers early if it gets a leader."""
+        if self._lacks_quorum:
+            return jittered(self._capped(PAUSE_S_MAX))
+        return max(self.pause_s(), jittered(self._capped(ELECTION_WAIT_S)))
+
+    def skipped(self, deadline: Deadline, *, is_first: bool = False) -> list[ConnectionFailed]:
+        """Return the refusals that are too recent to dial their addresses again, for a call with this deadline."""
+        if not self.is_on:
+            return []
+        now = time.monotonic()
+        if self.survivors:
+            recent_s = min(ELECTION_WAIT_S + now - self._began_at, REFUSAL_S_MAX)
+        else:
+            # Only a dial shows that the nodes are back: one for each new call, and one in each pause.
+            recent_s = 0.0 if is_first or self._pause.passed else self._pause.elapsed
+        recent_s = self._capped(min(recent_s, deadline.seconds))
+        return [failure for failure, refused_at in self._refusals.values() if now - refused_at < recent_s]
+
+    def _slow_s(self) -> float:
+        """Return how long the outage has been more than an election. So each pause doubles the one before."""
+        if not self.is_on:
+            return 0.0
+        seconds = time.monotonic() - self._began_at
+        return seconds if self._lacks_quorum else max(seconds - ORDINARY_ELECTION_S, 0.0)
+
+    def _capped(self, seconds: float) -> float:
+        if not seconds:
+            return 0.0
+        left_s = min((clock() for clock in self.lease_clocks.copy()), default=math.inf)
+        return min(seconds, left_s * RENEWAL_SHARE)
+
+
+def _half_are_down(statuses: Mapping[str, NodeStatus], refusing: set[str]) -> bool:
+    """Return whether half of the voters refuse. Behind forwarded ports, their own addresses show nothing."""
+    direct = [status for address, status in statuses.items() if status.address == address]
+    voters = {member.address for status in direct for member in status.members if member.kind == "voter"}
+    return bool(voters) and 2 * len(voters & refusing) >= len(voters)

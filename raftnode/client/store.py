@@ -35,6 +35,7 @@ class Store:
         self.blocks = blocks
         self.timeout = check_seconds("timeout", timeout)
         self.dispatcher = Dispatcher(endpoints, network, explain_s=0.0)
+        network.guard.outage.slows_retries = True
         self.stats = network.guard.stats
         self.stats.log_to(logging.getLogger(LOGGER).info)
         self._caller_name: str | None = "" if network.guard.trust is None else None

@@ -56,6 +56,8 @@ class Service:
         """
         async with AsyncExitStack() as cleanup:
             client = await cleanup.enter_async_context(self._connect())
+            # One gateway serves many clients, and each pause would delay them all.
+            client._store.dispatcher.network.guard.outage.slows_retries = False
             status = (await client.call(GetStatus(0), timeout=TIMEOUT_S)).status
             if status.cluster_id == unless:
                 return False

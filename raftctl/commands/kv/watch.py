@@ -146,6 +146,7 @@ class _Changes:
         self._cluster = cluster
         self._prefix = prefix
         self._latest = latest
+        cluster.slow_down_in_outages()
         self._monitor = LagMonitor(cluster.dispatcher())
         self._reader = WatchReader(cluster.dispatcher(), self._monitor, prefix, ctx.timeout, SILENCE_S)
 

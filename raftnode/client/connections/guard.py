@@ -9,6 +9,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from raftnode import __version__
+from raftnode.client.backoff import Outage
 from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.connections.membership import Membership
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed, UnknownProtocol
@@ -49,6 +50,7 @@ class ClusterGuard:
         """The first one counts. Threads append without a lock, which a fork or a signal could leave locked."""
         self.trust = trust
         self.stats = ClientStats()
+        self.outage = Outage()
         self.membership = Membership()
         self._refresh_at = math.inf
         """When to ask for the members again, on the monotonic clock; inf: no node has named them yet."""
@@ -92,8 +94,11 @@ class ClusterGuard:
             self.trust.learn(status.members, status.configuration_index)
 
     def claim_refresh(self) -> bool:
-        """Return whether the caller should ask for the members now. That is true once in MEMBERS_REFRESH_S."""
-        if (now := time.monotonic()) < self._refresh_at:
+        """Return whether the caller should ask for the members now. That is true once in MEMBERS_REFRESH_S.
+
+        In an outage, the searches and comparisons already ask for them.
+        """
+        if (now := time.monotonic()) < self._refresh_at or self.outage.is_on:
             return False
         self._refresh_at = now + MEMBERS_REFRESH_S
         return True

@@ -2,6 +2,7 @@
 
 dispatcher.py     follows the leader, and retries
 discovery.py      asks the known nodes for the members and the leader
+pacing.py         repeats that search, and spends its pauses at a surviving node
 balancer.py       looks for the leader behind a load balancer
 leader_search.py  asks for the leader's list of members without a client
 fanout.py         sends one request to many nodes at once

@@ -143,7 +143,10 @@ class KnownNodes:
         others = [other for other in self._known if other != address and other not in skipped]
         wait = Deadline(wait_s + CONNECT_ROUND_TRIPS * self.round_trip_s)
         limit = wait if wait.remaining() < deadline.remaining() else deadline
-        found = await self._network.ask_all(Round(others, limit, enough=enough), request)
+        round_ = Round(others, limit, enough=enough)
+        if isinstance(request, GetStatus):
+            round_.skip(self._network.guard.outage.skipped(deadline))
+        found = await self._network.ask_all(round_, request)
         self._note_reached(found.answers)
         if wait.passed:
             reached_s, unreached_s = SKIP_S
@@ -203,11 +206,12 @@ class KnownNodes:
         enough: Callable[[StatusAnswers], bool] | None = None,
         head_start: float = 0.0,
         probe: bool = False,
+        skipped: Sequence[ConnectionFailed] = (),
     ) -> StatusAnswers:
         """Ask known members, and the members that they name, for their status. Missing answers are not an error.
 
         With `probe`, the leader first checks which members are up. If the deadline is too near to wait for silent
-        members, the leader answers without this check.
+        members, the leader answers without this check. The `skipped` failures stand for their addresses.
 
         Endpoints of other clusters are ignored. Raises WrongCluster if it is unclear which cluster is meant, or if no
         node answers and most endpoints are of other clusters. Raises NotAllowed if no node answers, and one refused
@@ -216,7 +220,7 @@ class KnownNodes:
         guard = self._network.guard
         while True:
             was_decided = guard.is_decided
-            found = await self._ask(deadline, enough, head_start, probe=probe)
+            found = await self._ask(deadline, enough, head_start, skipped, probe=probe)
             if found.denial is not None:
                 raise denied_error(found.denial)
             if self._is_unclear(found):
@@ -280,6 +284,7 @@ class KnownNodes:
         deadline: Deadline,
         enough: Callable[[StatusAnswers], bool] | None,
         head_start: float,
+        skipped: Sequence[ConnectionFailed],
         *,
         probe: bool,
     ) -> StatusAnswers:
@@ -293,6 +298,7 @@ class KnownNodes:
         round_ = _SurveyRound(
             self._network, self.endpoints, self._known, limit, enough=is_enough, head_start=head_start
         )
+        round_.skip(skipped)
         found = await self._network.ask_all(round_, GetStatus(0, probe))
         self._has_met_balancer = round_.has_met_balancer
         if probe and not _suffices(found) and not is_enough(found):
@@ -406,14 +412,15 @@ class KnownNodes:
                 answers, unreached_deadline, by_leader=not alone.passed
             )
 
-        answers = await self.survey(deadline.capped(DIAL_S), enough=enough, head_start=head_start)
+        skipped = self._network.guard.outage.skipped(deadline, is_first=quick)
+        answers = await self.survey(deadline.capped(DIAL_S), enough=enough, head_start=head_start, skipped=skipped)
         hopeless = [f.refused or f.foreign or isinstance(f, UnknownProtocol) for f in answers.failures.values()]
         if not self._has_answered and hopeless and all(hopeless):
             raise NoNodeAnswers(answers.failures)
         return answers
 
-    async def look_for_leader(self, deadline: Deadline, *, quick: bool) -> StatusAnswers | None:
-        """Ask the nodes once, and return their answers if they show where to try the leader. See `look_for()`."""
+    async def look_for_leader(self, deadline: Deadline, *, quick: bool) -> tuple[StatusAnswers, bool]:
+        """Ask the nodes once. Return their answers, and whether they show where to try the leader. See `look_for()`."""
 
         def is_clear(found: StatusAnswers) -> bool:
             failure = found.failures.get(reported_leader(found))
@@ -427,8 +434,8 @@ class KnownNodes:
         # A leader that has answered only at a forwarded port will not answer at its own address now.
         if is_clear(found) or (reported and reported not in self.forwarded and not self._has_met_balancer):
             self._network.guard.stay()
-            return found
-        return None
+            return found, True
+        return found, False
 
     def _find_unforwarded_leader(self, found: StatusAnswers) -> MemberStatus | None:
         """Return the leader if its followers hear from it, but this client reaches only them, at other addresses."""

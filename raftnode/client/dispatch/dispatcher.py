@@ -30,6 +30,7 @@ from raftnode.client.deadline import Deadline, IdleDeadline
 from raftnode.client.dispatch.discovery import KnownNodes, StatusAnswers, reported_leader
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.dispatch.network import ClientNetwork
+from raftnode.client.dispatch.pacing import PacedSearch, note_outage, sleep_through
 from raftnode.client.dispatch.session import WriteSession
 from raftnode.client.errors import (
     ClientClosed,
@@ -102,6 +103,8 @@ class Dispatcher:
         self.network = network
         self._stats = network.guard.stats
         self._nodes = KnownNodes(endpoints, network, explain_s)
+        self._search = PacedSearch(self._nodes, network)
+        self._outage = network.guard.outage
         self._leader = ""
         """The address of the last known leader; "": unknown."""
         self._node = ""
@@ -226,6 +229,7 @@ class Dispatcher:
                     await self._pause(backoff, deadline, cause, str(error))
                     continue
                 if not isinstance(answer, Failed):
+                    self._outage.end()
                     self._stats.answered(address, address.node_id if isinstance(address, MemberAddress) else 0)
                     return answer
                 last_error = answer.message
@@ -273,29 +277,11 @@ class Dispatcher:
 
         `quick`: see `KnownNodes.look_for`.
         """
-        found = await self._search(deadline, quick=quick)
+        found = await self._search.find(deadline, quick=quick)
         if found is None:
             raise await self._nodes.no_leader(deadline, last_error)
         self._leader = self._nodes.leader_route(found) or reported_leader(found)
         return self._leader
-
-    async def _search(self, deadline: Deadline, *, quick: bool) -> StatusAnswers | None:
-        """Return the nodes' answers as soon as a node names the leader; None: no node does by the deadline.
-
-        If several callers need the leader at the same time, only one of them asks.
-        """
-
-        async def search() -> StatusAnswers | None:
-            is_first, backoff = quick, Backoff()
-            while True:
-                found = await self._nodes.look_for_leader(deadline, quick=is_first)
-                if found is not None:
-                    return found
-                is_first = False
-                if not await self._sleep(backoff, deadline):
-                    return None
-
-        return await self.network.scope().searches.do(search, deadline)
 
     async def leader_status(self, deadline: Deadline) -> NodeStatus:
         """Return the leader's status. Raises as `call_leader` does."""
@@ -305,7 +291,7 @@ class Dispatcher:
         while True:
             address = self._leader
             if not address:
-                found = await self._search(deadline, quick=is_first)
+                found = await self._search.find(deadline, quick=is_first)
                 if found is None:
                     raise await self._nodes.no_leader(deadline, "")
                 if leader := self._nodes.leader_route(found):
@@ -487,9 +473,10 @@ class Dispatcher:
             able = fit(found)
             return any(address not in tried for address in able) or (bool(able) and untried_deadline.passed)
 
-        is_first, backoff = True, Backoff()
+        # A long poll is no new call in an outage: it follows one that has just failed.
+        is_first, backoff = poll is None or not self._outage.is_on, Backoff()
         while True:
-            untried_deadline = Deadline(OTHER_NODE_WAIT_S)
+            untried_deadline, pause = Deadline(OTHER_NODE_WAIT_S), self._outage.pause()
             look = partial(self._nodes.look_for, deadline, enough, quick=is_first)
             found = await (look() if poll is None else self.network.scope().poll_searches.do(look, deadline))
             if poll is not None and self._node and (found is None or not found.answers):
@@ -498,6 +485,10 @@ class Dispatcher:
             if found is None:
                 raise await self._nodes.no_leader(deadline, "", "no node answers")
             self._accept(found)
+            if poll is not None and reported_leader(found):
+                self._outage.end()
+            elif poll is not None or not found.answers:
+                note_outage(self.network, found)
             is_first = False
             able = fit(found)
             if poll is not None:
@@ -505,6 +496,7 @@ class Dispatcher:
             if able or found.answers:
                 address = min(able or found.answers, key=lambda address: tried.get(address, 0))
                 return address, gets_entries(found.answers[address].status)
+            await sleep_through(self.network, pause, deadline)
             await self._pause(backoff, deadline, "", "no node answers")
 
     async def _sleep(self, backoff: Backoff, deadline: Deadline) -> bool:

@@ -26,6 +26,8 @@ class Scope:
         self.semaphore = Semaphore(calls_max, event)
         self.searches: SingleFlight[Answers[StatusResult]] = SingleFlight(event)
         """Searches for the leader."""
+        self.extra_searches: SingleFlight[Answers[StatusResult]] = SingleFlight(event)
+        """Single rounds for the calls whose time is too short for the pause of that search."""
         self.poll_searches: SingleFlight[Answers[StatusResult]] = SingleFlight(event)
         """Searches for a node for long polls. Thousands of watches lose their node at the same moment."""
         self.openings: SingleFlight[WriteSession] = SingleFlight(event)

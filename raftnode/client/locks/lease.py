@@ -9,6 +9,7 @@ difference of 5% allows for clocks that run at different speeds. All moments are
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 from raftnode.core.clock import BOOT_CLOCK
@@ -66,6 +67,10 @@ class LeaseTime:
     def renewal_timeout(self) -> float:
         """How long a renewal waits for one node, in seconds. Several tries fit before the lease ends."""
         return self.ttl / 12
+
+    def time_left(self, moment: float) -> float:
+        """Return the seconds until the holder must begin to stop, then until the lease ends, and after that inf."""
+        return next((end - moment for end in (self.stop_at, self.until) if end > moment), math.inf)
 
     def may_start(self, moment: float) -> bool:
         """Return whether enough time is left to begin the work. If not, renew first, and use that `LeaseTime`."""

@@ -168,13 +168,23 @@ class LeaseRenewer:
                 return
             self._is_running = True
         self.failure, self._check_at = None, now() + EXISTENCE_CHECK_S
+        # Another `run()` may begin before this one has ended, so each has its own object.
+        clocks, clock = self._dispatcher.network.guard.outage.lease_clocks, partial(self._time_left)
         try:
+            clocks.add(clock)
             while (step := self._next_step()) is not None:
                 await step()
         except BaseException as error:
             self.failure = ClientError(f"the renewals failed with {error!r}")
             self._wake, self._is_running = _nothing, False
             raise
+        finally:
+            clocks.discard(clock)
+
+    def _time_left(self) -> float:
+        """Return the seconds within which the most urgent renewal must succeed."""
+        moment = now()
+        return min((held.lease.time_left(moment) for held in self._held.copy()), default=math.inf)
 
     def _next_step(self) -> Callable[[], Awaitable[None]] | None:
         """Return what to do now; None: `run()` ends. A key that is added from now on interrupts a wait."""
