@@ -33,11 +33,12 @@ from raftnode.daemon.network.listener import Listener
 from raftnode.daemon.network.outbound import OutboundConnection
 from raftnode.daemon.tls.handshakes import Handshakes
 from raftnode.daemon.tls.security import Security
-from raftnode.wire.client import Answer, AnyRequest, ErrorCode, Failed, TlsStatus
+from raftnode.wire.client import Answer, AnyRequest, ErrorCode, Failed, GetStatus, TlsStatus
 from raftnode.wire.details import Durations
 from raftnode.wire.hello import Hello, Rejected, Welcome
 from raftnode.wire.identity import Caller
-from raftnode.wire.peer import PeerMessage, PeerRequest, PeerResponse
+from raftnode.wire.peer import PeerFrame, PeerRequest, PeerResponse, ReadIndexRequest, ReadIndexResponse
+from raftnode.wire.progress import Progress
 
 SLOW_CLIENT_CHECK_SECONDS: Final = 1.0
 """How often the node looks for clients that are too slow. A turn begins at least this often."""
@@ -56,9 +57,10 @@ class HostedReplica(Protocol):
     def check_hello(self, hello: Hello, caller: Caller | None = None, host: str = "") -> Welcome | Rejected: ...
     def check_welcome(self, peer: int, welcome: Welcome) -> Rejected | None: ...
     def name_of(self, peer: int) -> str: ...
-    def receive_peer(self, peer: int, message: PeerMessage) -> bool: ...
+    def receive_peer(self, peer: int, message: PeerFrame) -> bool: ...
     def receive_client(self, client: Hashable, request: AnyRequest) -> None: ...
     def client_gone(self, client: Hashable) -> None: ...
+    def client_retired(self, client: Hashable) -> None: ...
     def peer_connected(self, peer: int) -> None: ...
     def peer_receiving(self, peer: int) -> PeerRequest | None: ...
     def peer_disconnected(self, peer: int, *, is_alive: bool = False) -> None: ...
@@ -225,6 +227,9 @@ class Runtime:
             if refusal is not None:
                 self.accepted_refused(connection, refusal)
                 connection.retire(refusal)
+                if connection.peer == 0:
+                    self._replica.client_retired(connection)
+                    self._schedule_turn()
 
     def tls_status(self) -> TlsStatus:
         """Return how this node protects its connections, and how many clients are connected with and without TLS."""
@@ -338,12 +343,12 @@ class Runtime:
 
     # The replica's Transport.
 
-    def send_request(self, peer: int, message: PeerRequest) -> bool:
+    def send_request(self, peer: int, message: PeerRequest | ReadIndexRequest) -> bool:
         """Send on the connection dialed to `peer`; False if there is none or it is full."""
         link = self._links.get(peer)
         return link is not None and link.connection is not None and link.connection.request(message)
 
-    def send_response(self, peer: int, message: PeerResponse) -> None:
+    def send_response(self, peer: int, message: PeerResponse | ReadIndexResponse) -> None:
         """Send on the connection accepted from `peer`; dropped if that is closed."""
         connection = self._inbound.peers.get(peer)
         if connection is not None:
@@ -359,6 +364,7 @@ class Runtime:
 
     # A client is represented by its connection, which saves one or two calls for each request.
     answer: Callable[[Any, Answer], None] = staticmethod(InboundConnection.answer)
+    report: Callable[[Any, Progress], None] = staticmethod(InboundConnection.send)
     is_writable: Callable[[Any], bool] = staticmethod(InboundConnection.is_writable)
     caller: Callable[[Any], Caller | None] = staticmethod(attrgetter("caller"))
 
@@ -451,7 +457,7 @@ class Runtime:
         if connection.peer == 0 and not self._stopped:
             self._call(lambda: self._replica.client_gone(connection))
 
-    def peer_messages(self, peer: int, messages: list[PeerMessage]) -> None:
+    def peer_messages(self, peer: int, messages: list[PeerFrame]) -> None:
         if self._stopped:
             return
         for message in messages:
@@ -466,7 +472,12 @@ class Runtime:
             return
         replica, has_slot = self._replica, self._inbound.limiter.has_client_slot(connection)
         for request in requests:
-            if has_slot or self._may_ask(connection, request):
+            if has_slot:
+                replica.receive_client(connection, request)
+            elif type(request) is GetStatus:
+                # Waiting requests would occupy the slots that are reserved for operators.
+                replica.receive_client(connection, replace(request, wait_ms=0))
+            elif self._may_ask(connection, request):
                 replica.receive_client(connection, request)
         replica.send_due_heartbeats()
         if not self._turn_soon:

@@ -13,7 +13,7 @@ from raftnode.client.errors import ConnectionFailed
 from raftnode.core.messages import AppendEntriesResponse
 from raftnode.daemon.loop import Runtime
 from raftnode.wire.client import Answer, AnyRequest
-from raftnode.wire.peer import PeerResponse
+from raftnode.wire.peer import PeerResponse, ReadIndexResponse
 
 ABANDONED_MAX: Final = 10_000
 """How many requests may wait for a stuck node after their deadlines. Further ones are not sent."""
@@ -131,7 +131,7 @@ class LocalRuntime(Runtime):
         """Close the port, also if the node could not start."""
         self._stop_listening()
 
-    def send_response(self, peer: int, message: PeerResponse) -> None:
+    def send_response(self, peer: int, message: PeerResponse | ReadIndexResponse) -> None:
         if type(message) is AppendEntriesResponse:
             self._last_response = (peer, message) if message.success else None
         super().send_response(peer, message)

@@ -24,6 +24,7 @@ The components share one `ReplicaContext` (`component.py`). They reach the outsi
     levels.py     feature levels, for members of older versions
     stalls.py     pauses of the process, and heartbeats during long turns
     readiness.py  whether the node has caught up since its start
+    freshness.py  whether the node is current now, for its watchers
     shutdown.py   an orderly stop
     timers.py     all deadlines
 

@@ -11,7 +11,8 @@ from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.timers import Timers
 from raftnode.wire.client import Answer
 from raftnode.wire.identity import Caller
-from raftnode.wire.peer import PeerRequest, PeerResponse
+from raftnode.wire.peer import PeerRequest, PeerResponse, ReadIndexRequest, ReadIndexResponse
+from raftnode.wire.progress import Progress
 
 
 class Transport(Protocol):
@@ -22,14 +23,17 @@ class Transport(Protocol):
     A client is any value that `answer` accepts. `str(client)` is the address that it connects from.
     """
 
-    def send_request(self, peer: NodeId, message: PeerRequest) -> bool:
+    def send_request(self, peer: NodeId, message: PeerRequest | ReadIndexRequest) -> bool:
         """Send on the connection that was dialed to `peer`. False: it is down or full; the message is dropped."""
 
-    def send_response(self, peer: NodeId, message: PeerResponse) -> None:
+    def send_response(self, peer: NodeId, message: PeerResponse | ReadIndexResponse) -> None:
         """Send on the connection that was accepted from `peer`; dropped if it is gone."""
 
     def answer(self, client: Hashable, answer: Answer) -> None:
         """Answer a client; dropped if it is gone."""
+
+    def report(self, client: Hashable, progress: Progress) -> None:
+        """Send a client a report, in order with its answers; dropped if it is gone."""
 
     def flush(self) -> None:
         """Send the answers now. The program of an embedded node still gets its own at the end of the turn."""

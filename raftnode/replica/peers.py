@@ -16,13 +16,14 @@ from raftnode.core.messages import (
 from raftnode.core.types import NodeId
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
+from raftnode.replica.freshness import Freshness
 from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.levels import Levels
 from raftnode.replica.readiness import Readiness
 from raftnode.replica.reporting.audit import Refusals
 from raftnode.replica.snapshots.catch_up import CatchUp
 from raftnode.replica.snapshots.scheduler import Snapshots
-from raftnode.wire.peer import PeerMessage, PeerResponse
+from raftnode.wire.peer import PeerFrame, PeerResponse, ReadIndexRequest, ReadIndexResponse
 
 REFUSED: Final = "peer_messages_refused"
 
@@ -46,6 +47,7 @@ class Peers(Component):
         connectivity: Connectivity,
         levels: Levels,
         readiness: Readiness,
+        freshness: Freshness,
         refusals: Refusals,
         heard: MutableMapping[NodeId, float],
     ) -> None:
@@ -56,12 +58,13 @@ class Peers(Component):
         self._connectivity = connectivity
         self._levels = levels
         self._readiness = readiness
+        self._freshness = freshness
         self._refusals = refusals
         self._heard = heard
         self._fault = ""
         """Why the leader does not count this node as up, although it answers."""
 
-    def handle(self, messages: list[tuple[NodeId, PeerMessage]], responses: list[tuple[NodeId, PeerResponse]]) -> None:
+    def handle(self, messages: list[tuple[NodeId, PeerFrame]], responses: list[tuple[NodeId, PeerResponse]]) -> None:
         """Handle messages, and add the responses. Forbidden messages are refused, counted and recorded."""
         now, heard, leader = self._clock(), self._heard, self._node.leader_id
         for peer, message in messages:
@@ -79,7 +82,7 @@ class Peers(Component):
                 if response is not None:
                     responses.append((peer, response))
 
-    def _dispatch(self, peer: NodeId, message: PeerMessage) -> PeerResponse | None:
+    def _dispatch(self, peer: NodeId, message: PeerFrame) -> PeerResponse | None:
         match message:
             case AppendEntriesRequest():
                 return self._take_entries(message)
@@ -95,6 +98,12 @@ class Peers(Component):
                 return None
             case TimeoutNowRequest():
                 self._take_over(peer, message)
+                return None
+            case ReadIndexRequest():
+                self._freshness.handle_request(peer, message)
+                return None
+            case ReadIndexResponse():
+                self._freshness.handle_response(message)
                 return None
         return self._node.step(peer, message)
 

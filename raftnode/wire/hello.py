@@ -74,6 +74,8 @@ class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
     """True: the node neither leads nor knows a leader. Clients do not learn it, and older nodes do not say it."""
     priority: float = 1.0
     """The node's `raft.priority`, for the choice of a leader's successor. Clients do not learn it."""
+    answers_read_index: bool = False
+    """Whether the node accepts a `ReadIndexRequest`. Clients do not learn it."""
 
 
 class Waiting(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -36,7 +36,7 @@ from raftnode.core.messages import (
     PreVoteRequest,
     RequestVoteRequest,
 )
-from raftnode.core.types import INDEX_MAX
+from raftnode.core.types import INDEX_MAX, Number
 from raftnode.wire.frame import FrameError, decode_as
 
 # The core's types under other names, because the client protocol has requests too.
@@ -44,9 +44,26 @@ PeerRequest: TypeAlias = messages.Request
 PeerResponse: TypeAlias = messages.Response
 PeerMessage: TypeAlias = messages.Message
 
+
+class ReadIndexRequest(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=7):
+    """A member asks its leader for the commit index, if the leader's Welcome has `answers_read_index`."""
+
+    nonce: Number
+
+
+class ReadIndexResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=8):
+    """The leader's commit index. A quorum has confirmed the leader after the request with this nonce arrived."""
+
+    nonce: Number
+    index: Number
+
+
+PeerFrame: TypeAlias = PeerMessage | ReadIndexRequest | ReadIndexResponse
+"""The core's messages, and those of `replica/freshness.py`, which never reach the core."""
+
 SNAPSHOT_INDEX_MAX: Final = 2**62
 
-_decoder: msgspec.msgpack.Decoder[PeerMessage] = msgspec.msgpack.Decoder(PeerMessage)
+_decoder: msgspec.msgpack.Decoder[PeerFrame] = msgspec.msgpack.Decoder(PeerFrame)
 _encoder = msgspec.msgpack.Encoder()
 
 
@@ -68,6 +85,14 @@ def decode_message(body: bytes) -> PeerMessage:
     only it can know, for example that entries follow each other. Raises SerializationError for bytes that are not a
     message: close the connection that they came from.
     """
+    message = decode_peer_frame(body)
+    if isinstance(message, (ReadIndexRequest, ReadIndexResponse)):
+        raise FrameError(f"{type(message).__name__} is not a message for a RaftNode")
+    return message
+
+
+def decode_peer_frame(body: bytes) -> PeerFrame:
+    """Return the message in the body of a peer's frame. Raises FrameError."""
     message = decode_as(_decoder, body, "a peer message")
     match message:
         case AppendEntriesRequest():

@@ -16,7 +16,7 @@ from raftnode.wire.client import AnyRequest
 from raftnode.wire.frame import FrameDecoder, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, REJECT_CLUSTER, Hello, Rejected, Welcome
 from raftnode.wire.identity import Caller
-from raftnode.wire.peer import PeerMessage
+from raftnode.wire.peer import PeerFrame
 
 CLUSTER = "c1"
 
@@ -27,7 +27,7 @@ class FakeReplica:
     def __init__(self, node_id: int) -> None:
         self.node_id = node_id
         self.requests: list[tuple[Hashable, AnyRequest]] = []
-        self.messages: list[tuple[int, PeerMessage]] = []
+        self.messages: list[tuple[int, PeerFrame]] = []
         self.gone: list[Hashable] = []
         self.connected: list[int] = []
         self.disconnected: list[int] = []
@@ -57,12 +57,15 @@ class FakeReplica:
     def name_of(self, peer: int) -> str:
         return f"n{peer}"
 
-    def receive_peer(self, peer: int, message: PeerMessage) -> bool:
+    def receive_peer(self, peer: int, message: PeerFrame) -> bool:
         self.messages.append((peer, message))
         return True
 
     def receive_client(self, client: Hashable, request: AnyRequest) -> None:
         self.requests.append((client, request))
+
+    def client_retired(self, client: Hashable) -> None:
+        """No watch is held here."""
 
     def client_gone(self, client: Hashable) -> None:
         self.gone.append(client)

@@ -63,7 +63,16 @@ from raftnode.wire.hello import (
 )
 from raftnode.wire.identity import NODE, Caller, Identity
 from raftnode.wire.kv import Get, GetResult, Increment, Put, decode_result, encode
-from raftnode.wire.peer import PeerMessage, PeerRequest, PeerResponse, decode_message, encode_member_context
+from raftnode.wire.peer import (
+    PeerFrame,
+    PeerRequest,
+    PeerResponse,
+    ReadIndexRequest,
+    ReadIndexResponse,
+    decode_peer_frame,
+    encode_member_context,
+)
+from raftnode.wire.progress import Progress
 from tests.support.filesystem import SimulatedCrash, SimulatedFilesystem
 
 CLUSTER_ID = "cluster-under-test"
@@ -109,8 +118,8 @@ class Frame(Packet):
     """Which run of the target it is for: a connection does not outlive either end."""
 
     @property
-    def message(self) -> PeerMessage:
-        return decode_message(unframe(self.data))
+    def message(self) -> PeerFrame:
+        return decode_peer_frame(unframe(self.data))
 
 
 class Observer:
@@ -133,6 +142,9 @@ class Observer:
 
     def answers(self, node: "Node", answer: Answer) -> None:
         """`node` is about to give a client this answer."""
+
+    def reports(self, node: "Node", progress: Progress) -> None:
+        """`node` reports to a client that it is current."""
 
     def heard(self, node: "Node", frame: Frame) -> None:
         """`node` has received a peer's response."""
@@ -434,18 +446,18 @@ class _Transport:
         self._node, self._boot = node, boot
         self._cluster = node.cluster
 
-    def send_request(self, peer: int, message: PeerRequest) -> bool:
+    def send_request(self, peer: int, message: PeerRequest | ReadIndexRequest) -> bool:
         if not self._node.links.get(peer):
             return False
         self._send(peer, message, response=False)
         return True
 
-    def send_response(self, peer: int, message: PeerResponse) -> None:
+    def send_response(self, peer: int, message: PeerResponse | ReadIndexResponse) -> None:
         other = self._cluster.nodes.get(peer)
         if other is not None and other.links.get(self._node.id):
             self._send(peer, message, response=True)
 
-    def _send(self, peer: int, message: PeerMessage, *, response: bool) -> None:
+    def _send(self, peer: int, message: PeerFrame, *, response: bool) -> None:
         assert self._node._boot == self._boot, "a replica that has ended still speaks"
         self._check_durable(message)
         self._node.journal.append(("response" if response else "request", (peer, message)))
@@ -456,11 +468,13 @@ class _Transport:
         else:
             self._cluster.network.send(frame)
 
-    def _check_durable(self, message: PeerMessage) -> None:
+    def _check_durable(self, message: PeerFrame) -> None:
         """Check that what this message promises is on the disk: the term always, and all but a leader's entries."""
         wal = self._node.storage
         assert wal is not None
         match message:
+            case ReadIndexRequest() | ReadIndexResponse():
+                return
             case AppendEntriesRequest() | InstallSnapshotRequest() | TimeoutNowRequest():
                 durable = True
             case AppendEntriesResponse(success=True, term=term, last_log_index=last):
@@ -485,6 +499,12 @@ class _Transport:
             self._cluster.clock.after(self._node._lag, self._answer_later, client, body)
         else:
             client.client.take(client, body)
+
+    def report(self, client: Hashable, progress: Progress) -> None:
+        assert isinstance(client, SimulatedConnection)
+        self._node.journal.append(("report", progress))
+        self._cluster.observer.reports(self._node, progress)
+        client.client.reports.append((self._cluster.clock.now, progress))
 
     def flush(self) -> None:
         """Answers are not buffered here."""
@@ -540,6 +560,8 @@ class Client:
     name: str
     answers: dict[int, list[Answer]] = field(default_factory=dict)
     waiting: dict[int, SimulatedConnection] = field(default_factory=dict)
+    reports: list[tuple[float, Progress]] = field(default_factory=list)
+    """The progress reports of all connections, with their times."""
     lost: set[int] = field(default_factory=set)
     """Requests whose node died before it answered."""
     caller: Caller | None = None
@@ -665,7 +687,7 @@ class Cluster:
         self.with_certificates = False
         """Whether each node dials the others with a certificate, for the name that it has as a member."""
         self.old_welcomes = False
-        """Whether each Welcome lacks `is_leaderless`, as that of 0.7.0 does."""
+        """Whether each Welcome lacks `is_leaderless` and `answers_read_index`, as that of 0.7.0 does."""
         self.effects: Counter[str] = Counter()
         """What faults of processes and clocks came to; those of the network and the disks count for themselves."""
         self.on_event: Callable[[Event], None] | None = None
@@ -804,7 +826,7 @@ class Cluster:
         if isinstance(answer, Welcome):
             answer = msgspec.structs.replace(answer, level=other.level)
             if self.old_welcomes:
-                answer = msgspec.structs.replace(answer, is_leaderless=False)
+                answer = msgspec.structs.replace(answer, is_leaderless=False, answers_read_index=False)
         if isinstance(answer, Rejected):
             node.rejections.append(answer)
             node.guard(lambda here: here.dial_refused(answer))

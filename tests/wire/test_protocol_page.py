@@ -13,8 +13,8 @@ from raftnode.daemon.network import connections, inbound, inflight
 from raftnode.machine.kv import history, plans
 from raftnode.machine.sessions import machine as sessions
 from raftnode.replica.leadership import leadership_transfer
-from raftnode.replica.requests import expiry, lock_queues, polls
-from raftnode.wire import client, codes, frame, hello, kv, tls, txn
+from raftnode.replica.requests import expiry, lock_queues, polls, searches
+from raftnode.wire import client, codes, frame, hello, kv, progress, tls, txn
 from raftnode.wire.identity import ROLES
 from tests.support.reference import reference, rows, structs
 from tests.wire.strategies import wire_structs
@@ -116,6 +116,10 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
         f"may send {tls.RECORDS_EMPTY_MAX} records without data",
         f"more than {inbound.RESULT_BYTES_UNREAD_MAX // mebi} MiB of responses were waiting",
         f"results of {inbound.LARGE_RESULT_BYTES} bytes or more",
+        f"within the last {progress.CURRENT_S:g} seconds by its own clock",
+        f"Here wait_ms is at most {searches.WAIT_MS_MAX}. If {searches.SEARCHES_PER_CONNECTION_MAX} such requests "
+        f"already wait on the connection, or {searches.SEARCHES_MAX} on the node",
+        f"silent for {searches.SILENT_S:g} seconds",
         f"a glob of at most {polls.TYPES_GLOB_MAX} characters",
     ):
         assert sentence in text
@@ -139,7 +143,9 @@ def test_a_frame_with_a_wrong_element_is_none(request_: list[object]) -> None:
     """The page calls it an invalid frame; a surplus element is ignored."""
     with pytest.raises(frame.FrameError):
         client.decode_request(msgspec.msgpack.encode(request_))
-    assert client.decode_request(msgspec.msgpack.encode([30, 1, True, False, "surplus"])) == client.GetStatus(1, True)
+    assert client.decode_request(msgspec.msgpack.encode([30, 1, True, False, 0, "surplus"])) == client.GetStatus(
+        1, True
+    )
 
 
 def test_the_example_is_what_the_code_sends() -> None:

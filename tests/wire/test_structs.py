@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from raftnode.core.errors import SerializationError
 from raftnode.core.membership import decode_configuration
-from raftnode.wire import client, hello, kv, peer
+from raftnode.wire import client, hello, kv, peer, progress
 from raftnode.wire.frame import FrameDecoder, FrameError, encode_frame
 from tests.support.scale import STRUCT_EXAMPLES, WIRE_EXAMPLES
 from tests.wire.strategies import structs_of, values, wire_structs
@@ -23,6 +23,7 @@ DECODERS: list[Callable[[bytes], object]] = [
     kv.decode_query,
     kv.decode_result,
     peer.decode_message,
+    peer.decode_peer_frame,
     peer.decode_member_context,
 ]
 
@@ -46,7 +47,7 @@ def test_every_struct_survives_the_journey_and_may_grow_at_its_end(struct: type[
 
 def test_no_two_frames_share_a_tag() -> None:
     """One port serves peers and clients: the tag alone says what a frame is."""
-    everyone = [*hello.__dict__.values(), *client.__dict__.values(), *vars(peer).values()]
+    everyone = [*hello.__dict__.values(), *client.__dict__.values(), *vars(peer).values(), progress.Progress]
     tags = [
         (value.__struct_config__.tag, value)
         for value in {v for v in everyone if isinstance(v, type) and issubclass(v, msgspec.Struct)}

@@ -24,7 +24,7 @@ from raftnode.daemon.tls.handshakes import Handshakes
 from raftnode.daemon.tls.security import Security
 from raftnode.wire.client import AnyRequest
 from raftnode.wire.hello import Hello, Rejected
-from raftnode.wire.peer import PeerMessage
+from raftnode.wire.peer import PeerFrame
 
 
 class Rejector:
@@ -75,7 +75,7 @@ class Rejector:
 
     # These happen only after a Welcome.
 
-    def peer_messages(self, peer: int, messages: list[PeerMessage]) -> None: ...
+    def peer_messages(self, peer: int, messages: list[PeerFrame]) -> None: ...
     def client_requests(self, connection: InboundConnection, requests: list[AnyRequest]) -> None: ...
     def large_requests_arrived(self, size: int) -> None: ...
     def on_writable(self) -> None: ...

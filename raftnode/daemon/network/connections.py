@@ -18,7 +18,7 @@ from raftnode import __version__
 from raftnode.daemon.tls.security import Security
 from raftnode.storage.forks import keep_from_children
 from raftnode.wire.frame import HELLO_BYTES_MAX, FrameDecoder, FrameError, encode_frame
-from raftnode.wire.peer import PeerMessage
+from raftnode.wire.peer import PeerFrame
 from raftnode.wire.tls import TlsError, TlsStream
 
 HELLO_TIMEOUT: Final = 5.0
@@ -36,7 +36,7 @@ class ConnectionHandler(Protocol):
 
     security: Security
 
-    def peer_messages(self, peer: int, messages: list[PeerMessage]) -> None: ...
+    def peer_messages(self, peer: int, messages: list[PeerFrame]) -> None: ...
     def has_output(self, connection: "FramedConnection", /) -> None:
         """The connection has frames to write: call its `flush()` by the end of this turn."""
 

@@ -55,7 +55,7 @@ from raftnode.wire.hello import (
     decode_hello,
 )
 from raftnode.wire.identity import Caller
-from raftnode.wire.peer import decode_message
+from raftnode.wire.peer import ReadIndexRequest, decode_peer_frame
 from raftnode.wire.tls import GREETING_BYTES_MAX, HANDSHAKE_BYTE, TlsError, TlsStream
 
 WRITE_TIMEOUT: Final = 30.0
@@ -340,9 +340,11 @@ class InboundConnection(FramedConnection):
         self.flush()
 
     def _take_peer(self, peer: int, bodies: list[bytes]) -> None:
-        messages = [decode_message(body) for body in bodies]
+        messages = [decode_peer_frame(body) for body in bodies]
         for message in messages:
             if type(message) not in _TO_FOLLOWER:
+                if type(message) is ReadIndexRequest:
+                    continue
                 raise FrameError(f"{type(message).__name__} on a connection for requests")
             sender = getattr(message, "leader_id", None) or getattr(message, "candidate_id", None)
             if sender != peer:

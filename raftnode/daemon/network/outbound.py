@@ -15,7 +15,7 @@ from raftnode.core.messages import (
 from raftnode.daemon.network.connections import HELLO_TIMEOUT, ConnectionHandler, FramedConnection
 from raftnode.wire.frame import FRAME_BYTES_MAX, HELLO_BYTES_MAX, FrameError
 from raftnode.wire.hello import RECEIVING, Hello, Rejected, Welcome, decode_hello_answer
-from raftnode.wire.peer import PeerMessage, PeerRequest, decode_message
+from raftnode.wire.peer import PeerFrame, PeerRequest, ReadIndexRequest, ReadIndexResponse, decode_peer_frame
 from raftnode.wire.tls import Credentials, TlsError, TlsStream
 
 _LAST_DATA_SENT_MS: Final = 44
@@ -57,7 +57,7 @@ PEER_OUTGOING_BYTES_MAX: Final = 16 * 1024 * 1024
 """If more bytes wait, requests to a peer are dropped. Raft sends important messages again."""
 
 _FROM_FOLLOWER: Final = frozenset(
-    {AppendEntriesResponse, RequestVoteResponse, PreVoteResponse, InstallSnapshotResponse}
+    {AppendEntriesResponse, RequestVoteResponse, PreVoteResponse, InstallSnapshotResponse, ReadIndexResponse}
 )
 
 
@@ -136,17 +136,17 @@ class OutboundConnection(FramedConnection):
             self.handler.dialed_answered(self, answer)
         if not bodies or not self.is_open:
             return
-        messages: list[PeerMessage] = []
+        messages: list[PeerFrame] = []
         for body in bodies:
             if body == RECEIVING:
                 self.handler.dialed_receiving(self)
-            elif type(message := decode_message(body)) in _FROM_FOLLOWER or self._is_heartbeat(message):
+            elif type(message := decode_peer_frame(body)) in _FROM_FOLLOWER or self._is_heartbeat(message):
                 messages.append(message)
             else:
                 raise FrameError(f"{type(message).__name__} on a connection for responses")
         self.handler.peer_messages(self.peer, messages)
 
-    def _is_heartbeat(self, message: PeerMessage) -> bool:
+    def _is_heartbeat(self, message: PeerFrame) -> bool:
         """Whether this is the peer's heartbeat, which overtakes its data on a slow link: see `wire/peer.py`."""
         return isinstance(message, AppendEntriesRequest) and message.leader_id == self.peer and not message.entries
 
@@ -154,7 +154,7 @@ class OutboundConnection(FramedConnection):
         """Return the round trip to the peer in microseconds; None: unknown, for example if nothing was sent lately."""
         return round_trip_us(self._transport.get_extra_info("socket")) if self.ready and self.is_open else None
 
-    def request(self, request: PeerRequest) -> bool:
+    def request(self, request: PeerRequest | ReadIndexRequest) -> bool:
         """Send at once. Returns False, and sends nothing, if the peer is not ready or does not keep up."""
         if not self.ready or not self.is_open or self.unsent_bytes > PEER_OUTGOING_BYTES_MAX:
             return False

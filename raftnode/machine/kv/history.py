@@ -82,6 +82,7 @@ class ChangeHistory:
         self._replaced: dict[tuple[int, bytes], _Replaced] = {}
         """An LRU cache for the next pages of lists, by their revision and the end of their range."""
         self._bytes = self._former_bytes = 0
+        self._forgotten = self._forgotten_bytes = 0
         self.lost_before = self.readable_from = 0
         self.leases_from = 0
         """Records from before this revision may lack their leases, which were separate keys then."""
@@ -128,6 +129,8 @@ class ChangeHistory:
 
     def restart(self, revision: int) -> None:
         """Forget everything: the state was replaced by that of `revision`."""
+        self._forgotten += len(self._records)
+        self._forgotten_bytes += self._bytes
         self._records, self._former, self._former_ttls, self._replaced = [], [], {}, {}
         self._bytes = self._former_bytes = self.leases_from = 0
         self.lost_before = self.readable_from = revision
@@ -137,6 +140,12 @@ class ChangeHistory:
     def revision(self) -> int:
         """The revision of the newest change, 0 for none."""
         return mod_revision(self._records[-1]) if self._records else self.lost_before
+
+    @property
+    def turnover(self) -> float:
+        """How often all changes so far would fill the history: by their number, plus by their size. It never falls."""
+        count, size = self._forgotten + len(self._records), self._forgotten_bytes + self._bytes
+        return count / (self._changes_max or 1) + size / (self._row_bytes or 1)
 
     def changes(self, query: Changes) -> ChangesResult:
         """Answer a query."""
@@ -264,7 +273,10 @@ class ChangeHistory:
         del former[:count]
 
         count = self._position_after(self.lost_before)
-        self._bytes -= _size(records[:count])
+        size = _size(records[:count])
+        self._bytes -= size
+        self._forgotten += count
+        self._forgotten_bytes += size
         del records[:count]
 
 

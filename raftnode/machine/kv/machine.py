@@ -438,6 +438,11 @@ class KvMachine:
             raise CommandRefused(f"only Changes and Replay can be watched, not {type(parsed).__name__}")
         return KvWatch(self._history, parsed, wake, self._answer)
 
+    @property
+    def history_turnover(self) -> float:
+        """Grows by at least 1 while the history is replaced once."""
+        return self._history.turnover
+
     def command_keys(self, command: bytes, by: str = "") -> tuple[bytes, ...]:
         """See `KeyedMachine`. Raises CommandRefused."""
         return command_scope(_decoded(command), by)

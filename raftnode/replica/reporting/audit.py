@@ -13,7 +13,7 @@ from raftnode.wire import client as wire
 from raftnode.wire.client import UNKNOWN, Answer, AnyRequest, ErrorCode, Failed, MemberOperation
 from raftnode.wire.hello import Rejected, Welcome
 from raftnode.wire.identity import Right
-from raftnode.wire.peer import PeerMessage
+from raftnode.wire.peer import PeerFrame
 
 K = TypeVar("K", bound=Hashable)
 
@@ -88,7 +88,7 @@ class Refusals(Component):
             wanted = {"wanted_id": answer.wanted_id} if answer.wanted_id else {}
             self._note("node.refused", peer, answer.code, answer.reason, code=answer.code, address=address, **wanted)
 
-    def note_message(self, peer: NodeId, message: PeerMessage, error: Exception) -> None:
+    def note_message(self, peer: NodeId, message: PeerFrame, error: Exception) -> None:
         """Note that a peer sent a message that it may not send."""
         kind = type(message).__name__
         self._note("peer.refused", peer, kind, str(error), message=kind)

@@ -11,6 +11,7 @@ from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
+from raftnode.replica.freshness import Freshness
 from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.leadership.failure_detector import HealthByMember, MemberHealth
 from raftnode.replica.membership.conf_change import NEVER_MS, member_statuses
@@ -46,6 +47,7 @@ class StatusReport(Component):
         quota: Quota,
         write_gate: WriteGate,
         connectivity: Connectivity,
+        freshness: Freshness,
         heard: Mapping[NodeId, float],
         instances: Mapping[NodeId, str],
         started_wall: float,
@@ -61,6 +63,7 @@ class StatusReport(Component):
         self._quota = quota
         self._write_gate = write_gate
         self._connectivity = connectivity
+        self._freshness = freshness
         self._heard = heard
         self._instances = instances
         self._started = context.clock()
@@ -129,6 +132,7 @@ class StatusReport(Component):
             restored_index=restored_index,
             dialing=self._connectivity.dialing,
             tasks=tuple(self._tasks()),
+            is_behind=self._freshness.is_behind,
         )
 
     def _tasks(self) -> Iterator[Task]:

@@ -4,11 +4,12 @@ writes.py        proposals, and their flow control with inflight.py
 quota.py         refuses writes that add data once the quota is reached
 retries.py       the retry of a write that is not yet committed
 reads.py         linearizable reads with the read index
-polls.py         watches and other long polls
+polls.py         watches and other long polls; reports.py sends the progress reports to watchers
 lock_queues.py   the waiters of locks
 expiry.py        keys with a TTL, by the time of cluster_clock.py
 members.py       membership changes; leadership.py has leadership transfer
 statuses.py      the node's status; digests.py and snapshots.py serve the operator's other requests
+searches.py      status requests that wait for a leader
 pending.py       the base class of requests that wait; queued.py has those that cannot begin yet
 replies.py       sends the answers
 """

@@ -1,21 +1,33 @@
-"""Long polls: requests for the log, events and changes of keys that wait until there is something to return."""
+"""Long polls: requests for the log, events and changes of keys that wait until there is something to return.
+
+A watch with `hold_ms` gets reports (`reports.py`), and is *held* beyond its `wait_ms`. The hold ends early if:
+
+- This node is no longer current, so that the client looks for a better node.
+- A part of the history was replaced, or a snapshot was taken, at which the history begins after a restart. The answer
+  gives the client a recent revision, from which it can continue without a gap if this node crashes.
+- The connection must close.
+"""
 
 import math
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass
 from functools import partial
+from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
 
 from raftnode.core.errors import LogCompacted
 from raftnode.core.types import EntryKind
+from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import ReplicaContext
+from raftnode.replica.freshness import Freshness
 from raftnode.replica.requests.pending import PendingRequest, PendingRequests
 from raftnode.replica.requests.replies import Replies, compacted, refusal
+from raftnode.replica.requests.reports import Reports
 from raftnode.wire import client as wire
 from raftnode.wire.client import Answer, ErrorCode, EventRecord, Failed, LogEntryView
 from raftnode.wire.describe import describe_entries
@@ -31,6 +43,10 @@ POLL_SLICE_SECONDS: Final = 0.002
 """How long each turn tries polls. This is short because writes wait; a hundred thousand polls take many turns."""
 TRIED_AT_ONCE: Final = 64
 """After this many polls without an answer, a turn checks the time."""
+RELEASED_PER_TURN: Final = 128
+"""How many holds one turn ends."""
+HOLD_TURNOVER: Final = 1 / 8
+"""The holds end each time that new changes have filled this part of the history."""
 
 
 @dataclass(slots=True, eq=False)
@@ -42,6 +58,10 @@ class Poll(PendingRequest):
     deadline: float
     end: Callable[[], None] | None = None
     """Ends the notifications that wake this poll. A poll without it is tried whenever anything has happened."""
+    hold_until: float | None = None
+    """The end of `hold_ms`, or None if the request has none."""
+    epoch: int = 0
+    """The watch may be held only while this is the epoch of `Polls`."""
 
 
 class Polls(PendingRequests[Poll]):
@@ -53,6 +73,7 @@ class Polls(PendingRequests[Poll]):
         *,
         machine: SessionMachine,
         log: CommittedLog,
+        freshness: Freshness,
         replies: Replies,
         shown: Callable[[Hashable, list[EventRecord]], list[EventRecord]],
     ) -> None:
@@ -69,10 +90,24 @@ class Polls(PendingRequests[Poll]):
         self._woken: list[Poll] = []
         """The watches whose keys have changed, the oldest change first."""
         self._closed = False
+        self._freshness = freshness
+        self._reports = Reports(context, freshness=freshness)
+        self._store = machine.inner if isinstance(machine.inner, KvMachine) else None
+        self._held: dict[Poll, None] = {}
+        """The watches whose timers are set to `hold_until`."""
+        self._released: dict[Poll, None] = {}
+        """The watches that were held, and whose timers must still be set back to `deadline`."""
+        self._epoch = 0
+        """Counts the calls of `end_holds()`."""
+        self._turnover = 0.0
+        """The history's turnover when it last ended the holds."""
+        self._retired: set[Hashable] = set()
 
     @property
     def has_work(self) -> bool:
-        """Whether there are polls to try now."""
+        """Whether there are polls to try, holds to end or reports to send now."""
+        if self._released or self._reports.due:
+            return True
         return bool(self) and (bool(self._untried) or self._seen != self._newest())
 
     def _newest(self) -> tuple[int, str]:
@@ -95,7 +130,58 @@ class Polls(PendingRequests[Poll]):
             return wire.ReadResult(request.id, node.last_applied, found.give_up())
 
         poll = Poll(client, request.id, attempt, at_deadline, self._deadline(request.wait_ms), found.end)
+        if request.hold_ms and client not in self._retired:
+            self._check_turnover()
+            poll.hold_until, poll.epoch = self._deadline(request.hold_ms), self._epoch
+            self._reports.watch_arrived(client)
         self._try(poll)
+
+    def serve_holds(self) -> None:
+        """Send some reports, and end some of the holds that must end. Called in each turn while there are watchers."""
+        self._reports.send_some()
+        self._check_turnover()
+        if self._held and not self._freshness.is_current:
+            self._release()
+        if self._released:
+            for poll in list(islice(self._released, RELEASED_PER_TURN)):
+                del self._released[poll]
+                self.timer_of[poll].set(poll.deadline)
+
+    def end_holds(self) -> None:
+        """Let the present watches wait only for their `wait_ms`, because their clients need a newer revision."""
+        self._epoch += 1
+        self._release()
+
+    def _check_turnover(self) -> None:
+        if self._store is not None and self._store.history_turnover >= self._turnover + HOLD_TURNOVER:
+            self._turnover = self._store.history_turnover
+            self.end_holds()
+
+    def _release(self) -> None:
+        self._released.update(self._held)
+        self._held.clear()
+
+    def retire(self, client: Hashable) -> None:
+        """Answer a client's watches with `hold_ms` in the next turn, so that its connection can close."""
+        self._retired.add(client)
+        for poll in self._of_client.get(client, ()):
+            if poll.hold_until is not None:
+                poll.deadline = self._clock()
+                self._held.pop(poll, None)
+                self._released[poll] = None
+
+    def forget(self, client: Hashable) -> None:
+        super().forget(client)
+        self._reports.forget(client)
+        self._retired.discard(client)
+
+    def _due_at(self, poll: Poll) -> float:
+        """Return when to answer a poll if nothing changes: at its deadline, or later if it may be held."""
+        if self._closed:
+            return -math.inf
+        if poll.hold_until is None or poll.epoch != self._epoch or poll.client in self._retired:
+            return poll.deadline
+        return max(poll.deadline, poll.hold_until) if self._freshness.is_current else poll.deadline
 
     def log(self, client: Hashable, request: wire.GetLog) -> None:
         """Answer when an entry of the range is committed."""
@@ -160,14 +246,26 @@ class Polls(PendingRequests[Poll]):
         """Answer every poll as if its deadline had passed, because the node is stopping."""
         self._closed = True
         for poll in self.waiting:
-            self._expired(poll)
+            self._give_up(poll)
 
     def _expired(self, pending: Poll) -> None:
+        due_at = self._due_at(pending)
+        if due_at > max(pending.deadline, self._clock()):
+            self._held[pending] = None
+            self.timer_of[pending].set(due_at)
+        else:
+            self._give_up(pending)
+
+    def _give_up(self, pending: Poll) -> None:
         self._remove(pending)
         self._replies.answer_when_writable(pending.client, pending.request_id, pending.at_deadline)
 
     def _removed(self, pending: Poll) -> None:
         self._polled.pop(pending, None)
+        if pending.hold_until is not None:
+            self._held.pop(pending, None)
+            self._released.pop(pending, None)
+            self._reports.watch_ended(pending.client)
         if pending.end is not None:
             pending.end()
         if not self:
@@ -192,13 +290,19 @@ class Polls(PendingRequests[Poll]):
 
         def make() -> Answer | None:
             answer = poll.attempt()
-            if answer is None and (self._closed or self._clock() >= poll.deadline):
+            if answer is not None:
+                return answer
+            due_at = self._due_at(poll)
+            if self._clock() >= due_at:
                 return poll.at_deadline()
-            if answer is None:
-                self._wait(poll, poll.deadline)
-                if poll.end is None:
-                    self._polled[poll] = None
-            return answer
+            self._wait(poll, due_at)
+            if poll.end is None:
+                self._polled[poll] = None
+            if poll.hold_until is not None:
+                self._reports.watch_waits(poll.client)
+            if due_at > poll.deadline:
+                self._held[poll] = None
+            return None
 
         self._replies.answer_when_writable(poll.client, poll.request_id, make)
 

@@ -3,16 +3,17 @@
 Every request is answered exactly once, unless its client disconnects.
 """
 
-from collections.abc import Callable, Hashable, Sized
+from collections.abc import Callable, Hashable, Mapping, Sized
 from typing import Any, Final
 
 from raftnode.config.values import rfc3339
-from raftnode.core.types import NodeRole
+from raftnode.core.types import NodeId, NodeRole
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.access import Access
 from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
+from raftnode.replica.freshness import Freshness
 from raftnode.replica.leadership.failure_detector import FailureDetector
 from raftnode.replica.leadership.leadership_transfer import TransfereePicker, Transfers
 from raftnode.replica.levels import Levels
@@ -30,6 +31,7 @@ from raftnode.replica.requests.queued import PendingAdminRequests, QueuedRequest
 from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.reads import Reads
 from raftnode.replica.requests.replies import Replies
+from raftnode.replica.requests.searches import Searches
 from raftnode.replica.requests.snapshots import SnapshotFiles, SnapshotRequests
 from raftnode.replica.requests.statuses import Statuses
 from raftnode.replica.requests.writes import Writes
@@ -68,14 +70,18 @@ class Router(Component):
         failure_detector: FailureDetector,
         transferees: TransfereePicker,
         transfers: Transfers,
+        freshness: Freshness,
+        heard: Mapping[NodeId, float],
     ) -> None:
         super().__init__(context)
         self.replies = replies = Replies(context, healer.read_failed)
         self._caller = context.transport.caller
+        self._freshness = freshness
         self._process = process
         self._audit = audit = Audit(context)
         self._access = Access(context, machine=machine, replies=replies, audit=audit)
         self.statuses = Statuses(context, failure_detector=failure_detector, status=status, replies=replies)
+        self.searches = Searches(context, statuses=self.statuses, heard=heard, replies=replies)
         self.writes = Writes(
             context,
             machine=machine,
@@ -87,7 +93,9 @@ class Router(Component):
         )
         self.expiry = Expiry(context, machine=machine, durability=durability)
         self.reads = Reads(context, machine=machine, expiry=self.expiry, replies=replies)
-        self.polls = Polls(context, machine=machine, log=log, replies=replies, shown=self._access.shown)
+        self.polls = Polls(
+            context, machine=machine, log=log, freshness=freshness, replies=replies, shown=self._access.shown
+        )
         self.locks = LockQueues(context, machine=machine, replies=replies)
         self._admin_requests = admin_requests = PendingAdminRequests(
             context, failure_detector=failure_detector, replies=replies
@@ -121,7 +129,15 @@ class Router(Component):
         """Whether all entries are applied that were known to be committed when this node started."""
         self._complete_at = 0
         self._closed = False
-        self._dropped = self.polls, self.locks, self.statuses, self.snapshots, self._admin_requests, self.digests
+        self._dropped = (
+            self.polls,
+            self.locks,
+            self.statuses,
+            self.searches,
+            self.snapshots,
+            self._admin_requests,
+            self.digests,
+        )
         """Requests that are dropped when their client disconnects. Writes and proposed changes go on."""
         self._unanswered: tuple[Sized, ...] = (
             self.writes,
@@ -143,7 +159,7 @@ class Router(Component):
             wire.OpenSession: self._open_session,
             wire.Watch: self.polls.watch,
             wire.AwaitLock: self.locks.wait,
-            wire.GetStatus: self.statuses.get,
+            wire.GetStatus: self.searches.get,
             wire.GetLog: self.polls.log,
             wire.GetEvents: self.polls.events,
             wire.GetCaller: self._get_caller,
@@ -168,7 +184,7 @@ class Router(Component):
             "read_barrier": len(self.reads),
             "change": len(self.polls) + len(self.locks) + len(self.digests),
             "members": len(self._admin_requests) + len(self.members),
-            "leader": len(self._awaiting_leader),
+            "leader": len(self._awaiting_leader) + len(self.searches),
             "restart": len(self._early),
             "client": len(self.replies),
         }
@@ -185,7 +201,7 @@ class Router(Component):
             return True
         wait_for_leader = self.reads.wait_for_leader
         if any(self._pending):
-            if self.polls.has_work or self.digests.has_work:
+            if self.polls.has_work or self.digests.has_work or self.searches.has_work:
                 return True
             if self._early and self._node.last_applied >= self._complete_at:
                 return True
@@ -348,6 +364,11 @@ class Router(Component):
         """Answer the polls that this turn made possible."""
         if self.polls.timer_of:
             self.polls.retry()
+        if self._freshness.is_active:
+            self._freshness.update()
+            self.polls.serve_holds()
+        if self.searches.timer_of:
+            self.searches.answer_some()
         if self.locks.changed:
             self.locks.serve_changed()
 

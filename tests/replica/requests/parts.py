@@ -1,5 +1,6 @@
 """What a part of the replica is built from, without a replica: a core, a clock, a desk, and the answers on it."""
 
+import random
 from collections.abc import Callable, Hashable
 from dataclasses import dataclass, field
 from typing import Any, cast
@@ -14,6 +15,7 @@ from raftnode.machine.sessions.machine import Applied, SessionMachine
 from raftnode.replica.committed_log import CommittedLog
 from raftnode.replica.component import ReplicaContext
 from raftnode.replica.durability import Durability
+from raftnode.replica.freshness import Freshness
 from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.leadership.failure_detector import FailureDetector
 from raftnode.replica.leadership.leadership_transfer import TransfereePicker, Transfers
@@ -138,6 +140,7 @@ class Parts:
         admission = Admission(self.address_book.identity, {}, lambda node, instance: None)
         self.expiry = Expiry(**self.handed_in("machine", "durability"))
         self.levels = Levels(admission=admission, has_snapshot=lambda: False, **self.handed_in("machine", "durability"))
+        self.freshness = Freshness(rng=random.Random(0), **self.handed_in("durability"))
         self.gate = WriteGate(self.context, process=Process())
         quotas = MemberQuotas(self.context, process=Process(), own_bytes=0)
         self.quota = Quota(self.context, machine=self.machine, members=quotas, budget=memory_budget(SETTINGS, 0))
@@ -166,6 +169,7 @@ class Parts:
             "levels",
             "quota",
             "gate",
+            "freshness",
             "expiry",
             "replies",
             "failure_detector",

@@ -10,7 +10,7 @@ from raftnode.wire.client import ErrorCode
 from raftnode.wire.kv import Changes, Put, encode
 from tests.replica.requests.parts import Parts
 
-HANDED_IN = ("machine", "log", "replies", "shown")
+HANDED_IN = ("machine", "log", "freshness", "replies", "shown")
 
 
 def setup() -> tuple[Parts, Polls]:

@@ -94,7 +94,7 @@ def test_a_watch_that_is_due_waits_until_its_client_reads() -> None:
     """Then it has the changes up to that moment."""
     parts = Parts()
     parts.lead()
-    polls = Polls(**parts.handed_in("machine", "log", "replies", "shown"))
+    polls = Polls(**parts.handed_in("machine", "log", "freshness", "replies", "shown"))
     polls.watch("c", wire.Watch(1, encode(Changes(b"", 0)), 5000))
     polls.retry()
     parts.desk.slow.add("c")
@@ -113,7 +113,7 @@ def test_many_polls_are_tried_in_several_turns() -> None:
     """Each once, before any is tried again; and none is forgotten when more happens meanwhile."""
     parts = Parts()
     parts.lead()
-    polls = Polls(**parts.handed_in("machine", "log", "replies", "shown"))
+    polls = Polls(**parts.handed_in("machine", "log", "freshness", "replies", "shown"))
     tried: list[int] = []
     for number in range(TRIED_AT_ONCE + 5):
 
@@ -136,7 +136,7 @@ def test_polls_that_end_before_all_were_tried_leave_no_work() -> None:
     """If their client hangs up in between, the node would be busy, turn after turn, until somebody polls again."""
     parts = Parts()
     parts.lead()
-    polls = Polls(**parts.handed_in("machine", "log", "replies", "shown"))
+    polls = Polls(**parts.handed_in("machine", "log", "freshness", "replies", "shown"))
 
     def attempt() -> None:
         parts.now += 2 * SLICE_SECONDS
