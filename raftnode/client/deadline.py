@@ -1,12 +1,30 @@
-"""The time limits of calls and of their tries.
+"""The time limits of calls and of their tries, and how the client's timers fit together.
+
+A call:
 
     |<------------------------ the call's timeout: TIMEOUT_S ------------------------->|
     | permit | dial <= 1 s | try: until ATTEMPT_S of silence | backoff | next try ...  |
 
 Each time a write meets silence, its limit doubles, because every retry adds load. Near the deadline, a try gets half of
-the remaining time. A long poll is silent by design, so the client probes its node three times per SILENCE_S.
+the remaining time. A handshake outlasts its try, and the next try takes it up. The node's `limits.request_timeout` is
+independent of these limits: a call that has timed out here can still commit.
 
-The node's `limits.request_timeout` is independent of these limits: a call that has timed out here can still commit.
+An outage, across all calls and watches of a client (backoff.py). Each | is a round that asks the nodes for a leader:
+
+    |<-- ORDINARY_ELECTION_S -->|
+    | | | | | | | | | | | | | | |  |    |        |<- PAUSE_S_MAX ->|        a survivor names a leader: try it at once
+
+The first part is skipped if half of the voters refuse connections. A lease that ends soon shortens the pauses.
+
+A watch, in seconds after its node's last progress report. Each report begins this again:
+
+                       0          1 PROGRESS_S    2 CURRENT_S           3                        4
+    the node           reports    is due          answers held watches
+    watches/lag.py                                compares the nodes    moves, or sets `failure`
+    HeldDeadline                                                        leaves a silent node
+    failure detector                              probes                probes                   closes the connection
+
+The last row is for the default SILENCE_S. Without reports, the comparisons and the probes come once a second.
 """
 
 from __future__ import annotations
@@ -103,3 +121,17 @@ class IdleDeadline(Deadline):
     def _move(self, at: float) -> None:
         self.seconds += at - self.at
         self.at = at
+
+
+class HeldDeadline(IdleDeadline):
+    """The deadline of a watch that its node may hold for `extra_s` longer. Only it is extended by progress reports."""
+
+    __slots__ = ("_reports_count_until",)
+
+    def __init__(self, silence_s: float, limit: Deadline, extra_s: float) -> None:
+        super().__init__(silence_s, limit)
+        self._reports_count_until = time.monotonic() + extra_s
+
+    def hold(self, reported_at: float) -> bool:
+        """Note the node's last report, and return whether time is left."""
+        return self.extend(min(reported_at, self._reports_count_until))

@@ -7,8 +7,10 @@ The owner of the connection reports what it sends and receives. These are signs 
 - Any other bytes arrive, unless the node's last answer was to a later request. So a request waits while the answers
   before it come in, but a node cannot hold it by answering only other requests.
 
-A sign of life extends the `IdleDeadline`. A long poll is silent by design, so the detector asks the node for its
-status while long polls wait.
+A sign of life extends the `IdleDeadline`. A progress report is none: it extends only a watch's `HeldDeadline`.
+
+A long poll is silent by design. So unless reports arrive, the detector probes: it asks the node for its status. That
+also shows a node that gets no changes. Behind a balancer only this check can, because each connection has its own node.
 """
 
 from __future__ import annotations
@@ -17,11 +19,13 @@ import math
 import time
 from typing import Final
 
-from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.long_poll import NO_LEADER, LongPoll
+from raftnode.client.connections.membership import gets_entries, trouble_of
 from raftnode.client.connections.protocol import ClientProtocol
-from raftnode.client.deadline import Deadline
+from raftnode.client.deadline import Deadline, HeldDeadline
 from raftnode.client.errors import ConnectionFailed
-from raftnode.wire.client import Answer, GetStatus, StatusResult
+from raftnode.wire.client import Answer, GetStatus, NodeStatus
+from raftnode.wire.progress import CURRENT_S, PROGRESS_S, Progress
 
 PROBES: Final = 3
 """How many probes in a row may bring no sign of life. They are counted because this process may have been paused."""
@@ -50,12 +54,15 @@ class FailureDetector:
         """The id of the last answer."""
         self._poll_silence_s = math.inf
         """The shortest silence that any of the long polls allows."""
-        self._probed_at = 0.0
+        self._reported_at = -math.inf
+        self._probed_at = -math.inf
         self._probes = 0
         """How many probes were due since the last sign of life."""
+        self._skips_probe = False
         self._probe_id = 0
-        """The id of the unanswered probe; 0: there is none."""
-        self._is_cut_off = False
+        """The id of the last probe."""
+        self._stale: NodeStatus | None = None
+        """The node's last status, if it shows that the node gets no changes."""
 
     def on_request(self) -> None:
         """Note that a request was queued."""
@@ -69,20 +76,23 @@ class FailureDetector:
     def on_received(self, answers: list[Answer]) -> None:
         """Note that the protocol has received bytes, which completed these answers."""
         protocol = self._protocol
-        self._silent_since, self._is_idle = time.monotonic(), not protocol.in_flight
+        now, self._is_idle = time.monotonic(), not protocol.in_flight
+        if (news := protocol.news) is not None:
+            self._on_news(news, now)
+        if self._stale is None:
+            self._probes = 0
+        # Between reports, a few bytes may be a part of the next one.
+        if answers or protocol.is_transferring or now - self._reported_at > CURRENT_S:
+            self._silent_since = now
         if protocol.is_transferring:
-            self._moved_at = self._silent_since
+            self._moved_at = now
         if answers:
             self._answered = answers[-1].id
-        if self._probe_id:
-            for answer in answers:
-                if answer.id == self._probe_id:
-                    self._on_status(answer)
-        if not self._is_cut_off:
-            self._probes = 0
 
     def extend(self, number: int, deadline: Deadline) -> bool:
         """Extend the passed deadline of a request by its last sign of life. Return whether it has time again."""
+        if isinstance(deadline, HeldDeadline) and deadline.hold(self._reported_at):
+            return True
         return deadline.extend(self._moved_at if self._answered > number else self._silent_since)
 
     @property
@@ -104,15 +114,19 @@ class FailureDetector:
 
         After a short silence it stays open: a call with a short timeout must not end other calls.
         """
-        return time.monotonic() - self._silent_since >= wait_s + REUSE_SILENCE_S_MAX
+        return time.monotonic() - max(self._silent_since, self._reported_at) >= wait_s + REUSE_SILENCE_S_MAX
 
     # While long polls wait.
 
     def add_poll(self, poll: LongPoll) -> bool:
         """Add a long poll, and return whether the next probe is earlier because of it."""
         if not self.polls:
-            self._poll_silence_s, self._probed_at = math.inf, time.monotonic()
-            self._probes, self._is_cut_off = 0, False
+            self._poll_silence_s = math.inf
+            # Short polls that follow each other count as one, or none of them would last until a verdict.
+            if time.monotonic() - self._probed_at > poll.silence_s:
+                self._probed_at, self._probes, self._stale = time.monotonic(), 0, None
+        if self._stale is not None:
+            poll.trouble = self._trouble()
         self.polls.add(poll)
         is_earlier = poll.silence_s < self._poll_silence_s
         self._poll_silence_s = min(self._poll_silence_s, poll.silence_s)
@@ -126,20 +140,53 @@ class FailureDetector:
     def probe(self) -> None:
         """If it is time, queue a request for the status. Raises ConnectionFailed if the node has failed.
 
-        A node that knows no leader has failed too, because it is cut off from the others and receives no changes.
+        A node that gets no changes has failed too.
         """
         if self.probe_in_s > 0.0:
             return
+        is_unanswered = self._protocol.is_open(self._probe_id)
         if self._probes == PROBES:
-            reason = "no sign of life" if self._probe_id else "it has had no leader"
+            if is_unanswered or self._stale is None:
+                reason = "no sign of life"
+            else:
+                reason = "it has been behind" if self._stale.leader_address else "it has had no leader"
             raise self._protocol.failure(f"{reason} for {self._poll_silence_s:g} s")
         self._probes += 1
         self._probed_at = time.monotonic()
-        if not self._probe_id:
+        if not is_unanswered and not self._skips_probe:
             self._probe_id = self._protocol.send(GetStatus(0))
+        self._skips_probe = False
 
-    def _on_status(self, answer: Answer) -> None:
-        self._probe_id = 0
-        self._is_cut_off = isinstance(answer, StatusResult) and not answer.status.leader_address
+    def _on_news(self, news: Progress | NodeStatus, now: float) -> None:
+        if isinstance(news, Progress):
+            self._stale, self._reported_at = None, now
+            self._skip_probe(now)
+            for poll in self.polls:
+                poll.trouble, poll.current_at = "", now - news.age_ms / 1000
+            return
+        self._stale = news if self._is_stale(news) else None
+        if not news.leader_address and self._protocol.outage.is_on:
+            # No other node is better, and a new connection would only cost this one a handshake.
+            self._skip_probe(now)
+        trouble = self._trouble()
         for poll in self.polls:
-            poll.is_cut_off = self._is_cut_off
+            poll.trouble = trouble
+
+    def _skip_probe(self, now: float) -> None:
+        """Let the next report stand for the first probe, unless a poll needs its probes sooner than that."""
+        self._probes = 0
+        if self._poll_silence_s >= PROBES * PROGRESS_S:
+            self._probed_at, self._skips_probe = now, True
+
+    def _is_stale(self, status: NodeStatus) -> bool:
+        if status.address == self._protocol.address:
+            # Another connection would reach the same node, which the `LagMonitor` compares with the others.
+            return not status.leader_address
+        return not gets_entries(status) or status.is_behind
+
+    def _trouble(self) -> str:
+        if self._stale is None:
+            return ""
+        if not self._stale.leader_address:
+            return NO_LEADER
+        return f"{self._stale.node_name} at {self._protocol.address} {trouble_of(self._stale)}"

@@ -25,6 +25,7 @@ from raftnode.wire.hello import (
     Welcome,
     decode_hello_answer,
 )
+from raftnode.wire.progress import CURRENT_S
 
 if TYPE_CHECKING:
     from raftnode.client.connections.tls import NodeStream, TlsConfig
@@ -89,9 +90,17 @@ class ClusterGuard:
         if self._any_cluster:
             return
         self.membership = self.membership.updated(status)
-        self._refresh_at = min(self._refresh_at, time.monotonic() + MEMBERS_REFRESH_S)
+        if self._refresh_at == math.inf:
+            self._refresh_at = time.monotonic() + MEMBERS_REFRESH_S
         if self.trust is not None:
             self.trust.learn(status.members, status.configuration_index)
+
+    def confirm_members(self, configuration_index: int) -> bool:
+        """Return whether the configuration of a current node is known. Its report then takes the place of a refresh."""
+        if configuration_index != self.membership.configuration_index:
+            return False
+        self._refresh_at = time.monotonic() + CURRENT_S
+        return True
 
     def claim_refresh(self) -> bool:
         """Return whether the caller should ask for the members now. That is true once in MEMBERS_REFRESH_S.

@@ -1,5 +1,6 @@
 """Requests that wait at a node until it has something to answer, and how to stop them."""
 
+import math
 from collections.abc import Callable
 from typing import Final
 
@@ -9,6 +10,8 @@ from raftnode.client.forks import forks
 
 SILENCE_S_MIN: Final = 0.1
 """The shortest silence that counts, which limits how often a node is asked."""
+
+NO_LEADER: Final = "no node that answers knows a leader"
 
 
 class LongPoll:
@@ -22,8 +25,10 @@ class LongPoll:
         self.until: Deadline | None = None
         """When the caller stops waiting; None: never."""
         self.is_stopped = False
-        self.is_cut_off = False
-        """Whether the node where it waits knows no leader."""
+        self.trouble = ""
+        """Why the node on its connection gets no changes, according to that node; "": it has named no reason."""
+        self.current_at = -math.inf
+        """When that node was last current, according to its reports."""
         self._interrupt: Callable[[], object] = _nothing
         """Ends the wait for the present answer."""
         self._forks = forks()

@@ -42,6 +42,13 @@ def gets_entries(status: NodeStatus) -> bool:
     return status.role == "leader" or (status.leader_address != "" and status.storage_state != "full")
 
 
+def trouble_of(status: NodeStatus) -> str:
+    """Return what is wrong with a node that lacks entries, as the rest of a sentence about it."""
+    if not status.leader_address:
+        return "knows no leader"
+    return "has a full disk" if status.storage_state == "full" else "has fallen behind"
+
+
 def find_leader(statuses: Collection[NodeStatus]) -> NodeStatus | None:
     """Return the status of the node that says it leads, unless a node that it has not removed has a higher term."""
     leader = max((status for status in statuses if status.role == "leader"), key=lambda s: s.term, default=None)

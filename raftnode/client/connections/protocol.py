@@ -35,6 +35,7 @@ from raftnode.wire.client import (
     ErrorCode,
     Failed,
     GetStatus,
+    NodeStatus,
     Read,
     Request,
     StatusResult,
@@ -45,6 +46,7 @@ from raftnode.wire.codes import Refusal
 from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
 from raftnode.wire.hello import RECEIVING, Welcome
 from raftnode.wire.leases import LEASE_LEVEL
+from raftnode.wire.progress import PROGRESS_TAG, Progress, decode_progress
 
 LARGE_BYTES: Final = 8 * 1024
 """An incomplete answer counts as a transfer from this size on. A status may arrive in pieces too, but is smaller."""
@@ -58,6 +60,9 @@ class ClientProtocol:
         self.welcome: Welcome | None = None
         self.is_transferring = False
         """Whether the last data was part of a large answer, or the node's report that it is receiving a request."""
+        self.news: Progress | NodeStatus | None = None
+        """A report in the last data, or else a status, even if its request was forgotten."""
+        self.outage = guard.outage
         self._guard = guard
         self._decoder = FrameDecoder()
         self._tls = guard.stream(address)
@@ -148,6 +153,10 @@ class ClientProtocol:
         self._tls = self._guard.stream(self.address)
         self._outgoing = [self._hello()]
 
+    def is_open(self, number: int) -> bool:
+        """Return whether the node still owes the answer to a request, even to a forgotten one."""
+        return number in self._in_flight or number in self._forgotten
+
     def forget(self, number: int) -> None:
         """Drop the answer to a request when it comes: its caller has given up."""
         if self._in_flight.pop(number, None) is not None:
@@ -182,6 +191,7 @@ class ClientProtocol:
         if self._tls is not None:
             data = self._tls.receive(data)
         answers: list[Answer] = []
+        self.news = None
         try:
             bodies = self._decoder.feed(data)
             self.is_transferring = self._decoder.pending_bytes >= LARGE_BYTES
@@ -196,6 +206,9 @@ class ClientProtocol:
                 if body == RECEIVING:
                     self.is_transferring = True
                     continue
+                if body[1:2] == PROGRESS_TAG:
+                    self._take_progress(decode_progress(body))
+                    continue
                 try:
                     answer = decode_answer(body)
                 except FrameError as error:
@@ -205,6 +218,7 @@ class ClientProtocol:
                 elif type(answer) is Failed and self.welcome.level < LEASE_LEVEL:
                     answer = of_older_leader(answer, self.welcome.node_name)
                 elif type(answer) is StatusResult:
+                    self.news = self.news or answer.status
                     self._guard.learn(answer.status)
                 request = self._in_flight.pop(answer.id, None)
                 if request is not None and (type(answer) is ANSWERED_BY[request] or type(answer) is Failed):
@@ -217,6 +231,12 @@ class ClientProtocol:
         except FrameError as error:
             raise self.failure(f"does not speak this protocol: {error}") from error
         return answers
+
+    def _take_progress(self, progress: Progress) -> None:
+        self.news = progress
+        self.outage.end()
+        if not self._guard.confirm_members(progress.configuration_index):
+            self.forget(self.send(GetStatus(0)))
 
     def _take_unreadable(self, body: bytes, error: FrameError) -> Answer:
         """Return a failure if the node runs another version, which explains the error. Otherwise raise the error."""

@@ -22,11 +22,11 @@ import msgspec
 from raftnode.client.backoff import Backoff
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.failure_detector import SlowTransfer
-from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.long_poll import NO_LEADER, LongPoll
 from raftnode.client.connections.member_address import MemberAddress, OtherNode
 from raftnode.client.connections.membership import gets_entries
 from raftnode.client.connections.protocol import is_for_leader
-from raftnode.client.deadline import Deadline, IdleDeadline
+from raftnode.client.deadline import Deadline, HeldDeadline, IdleDeadline
 from raftnode.client.dispatch.discovery import KnownNodes, StatusAnswers, reported_leader
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.dispatch.network import ClientNetwork
@@ -55,6 +55,7 @@ from raftnode.wire.client import (
     OpenSession,
     Request,
     StatusResult,
+    Watch,
     Write,
     Written,
 )
@@ -454,7 +455,8 @@ class Dispatcher:
         elif poll is None:
             limit = IdleDeadline(wait_s + ATTEMPT_S, deadline)
         else:
-            limit = IdleDeadline(wait_s + ATTEMPT_S, poll.until or Deadline(math.inf))
+            extra_s = max(request.hold_ms / 1000 - wait_s, 0.0) if isinstance(request, Watch) else 0.0
+            limit = HeldDeadline(wait_s + ATTEMPT_S, poll.until or Deadline(math.inf), extra_s)
         return await self.network.call(address, request, limit, DIAL_S, poll)
 
     async def _find_any(self, deadline: Deadline, poll: LongPoll | None, tried: Mapping[str, int]) -> tuple[str, bool]:
@@ -492,7 +494,7 @@ class Dispatcher:
             is_first = False
             able = fit(found)
             if poll is not None:
-                poll.is_cut_off = not able
+                poll.trouble = "" if able else NO_LEADER
             if able or found.answers:
                 address = min(able or found.answers, key=lambda address: tried.get(address, 0))
                 return address, gets_entries(found.answers[address].status)

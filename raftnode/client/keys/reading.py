@@ -68,19 +68,20 @@ class ChangeReader:
         If `after` is None, the result has only the current revision. Returns None if there is no answer by the
         deadline, and raises NotDone if no node answers for `timeout` seconds.
         """
-        return await self._wait(after, deadline, self._poll, LONG_POLL_S)
+        return await self._wait(after, deadline, self._poll, LONG_POLL_S, LONG_POLL_S)
 
     async def _wait(
-        self, after: int | None, deadline: Deadline | None, poll: LongPoll, wait_s: float
+        self, after: int | None, deadline: Deadline | None, poll: LongPoll, wait_s: float, hold_s: float
     ) -> kv.ChangesResult | None:
-        """Do what `next()` does, with a `poll` that waits at its node for at most `wait_s` seconds."""
+        """Do what `next()` does, with a `poll` that waits for `wait_s`, or for `hold_s` at a current node."""
         limit = Deadline(self._timeout if deadline is None else deadline.remaining() + ANSWER_SLACK_S)
         try:
             if after is None:
                 revision = await self.now(limit)
                 return kv.ChangesResult([], revision)
-            wait_s = wait_s if deadline is None else min(wait_s, deadline.remaining())
-            request = Watch(0, kv.encode(kv.Changes(self.prefix, after)), round(wait_s * 1000))
+            hold_s = hold_s if deadline is None else min(hold_s, deadline.remaining())
+            query = kv.encode(kv.Changes(self.prefix, after))
+            request = Watch(0, query, round(min(wait_s, hold_s) * 1000), round(hold_s * 1000))
             limit = poll.deadline(limit.remaining())
             poll.until = None if deadline is None else limit
             answer = await self._dispatcher.call_any(request, limit, poll)

@@ -7,23 +7,29 @@ counts time, not entries, so it holds for any cause, and a node that keeps up wi
 There is no thread or task for the checks. One watch at a time waits at its node for only LAG_CHECK_S, and the
 first watch that finds a check due does it for all. If that watch is no longer read, another takes over when
 its long poll ends.
+
+A node that reports that it is current has made this comparison for all its clients, and holds that watch for longer.
+Then a check is due only at the start and after TRUST_S. When the reports end, the node answers the watch.
 """
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
-from raftnode.client.connections.long_poll import LongPoll
-from raftnode.client.connections.membership import gets_entries
+from raftnode.client.backoff import jittered
+from raftnode.client.connections.long_poll import NO_LEADER, LongPoll
+from raftnode.client.connections.membership import gets_entries, trouble_of
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.discovery import StatusAnswers, has_leader_and_majority
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import NotDone
 from raftnode.client.keys.reading import LONG_POLL_S
 from raftnode.wire.client import GetStatus, NodeStatus
+from raftnode.wire.progress import CURRENT_S
 
 LAG_CHECK_S: Final = 1.0
 """How often the node is compared with the others."""
@@ -31,7 +37,11 @@ LAG_CHECK_S: Final = 1.0
 LAG_S: Final = 2.0
 """How long after another node it may apply an entry, and how long it may be without a leader."""
 
-NO_LEADER: Final = "no node that answers knows a leader"
+TRUST_S: Final = 60.0
+"""How long reports replace the checks, before jitter. A check also opens the connections that a failover needs."""
+
+FRESH_S: Final = 0.9 * CURRENT_S
+"""How long a report counts. That ends a little before the node answers its watch, so that a check follows at once."""
 
 
 class LagMonitor:
@@ -43,6 +53,7 @@ class LagMonitor:
         self.is_cut_off = False
         """Whether no node that answered the last check knows a leader."""
         self._dispatcher = dispatcher
+        self._outage = dispatcher.network.guard.outage
         self._warn = warn
         self._polls: set[LongPoll] = set()
         self._check_at: float | None = None
@@ -54,6 +65,11 @@ class LagMonitor:
         """The index that the node must apply next."""
         self._current_at: float | None = None
         """When the node was last known to be current; None: it was never checked."""
+        self._compared_at = -math.inf
+        self._reported_at = -math.inf
+        """When the node was last current according to a report that counts."""
+        self._trust: Deadline | None = None
+        """Until when reports replace the checks; None: the node has not passed a comparison of indexes."""
 
     @property
     def behind_s(self) -> float:
@@ -62,17 +78,34 @@ class LagMonitor:
             return 0.0
         return time.monotonic() - self._current_at
 
+    def lag_of(self, poll: LongPoll) -> NotDone | None:
+        """Return why a poll may miss changes although a node answers; None: its node is current."""
+        self._take_report(poll)
+        reason = NO_LEADER if self.is_cut_off else poll.trouble
+        return self.failure or (NotDone(reason) if reason else None)
+
+    def _take_report(self, poll: LongPoll) -> None:
+        """Let a report replace the verdict of an earlier check."""
+        if self._trust is not None and poll.current_at > self._reported_at:
+            self._reported_at = poll.current_at
+            if self._reported_at > self._compared_at:
+                self.failure, self.is_cut_off = None, False
+
     @contextmanager
-    def waiting(self, poll: LongPoll) -> Iterator[float]:
-        """Give the seconds that a long poll may wait. It is stopped if its node turns out to be stale."""
+    def waiting(self, poll: LongPoll) -> Iterator[tuple[float, float]]:
+        """Give the seconds that a long poll may wait, and be held. It is stopped if its node turns out to be stale."""
         now = time.monotonic()
         is_short = now >= self._short_poll_ends_at
+        wait_s = hold_s = LONG_POLL_S
         if is_short:
-            self._short_poll_ends_at = now + LAG_CHECK_S
+            wait_s = max(LAG_CHECK_S, self._outage.pause_s())
+            hold_s = wait_s if self._trust is None else max(wait_s, min(self._trust.remaining(), LONG_POLL_S))
+            self._short_poll_ends_at = now + hold_s
         try:
             self._polls.add(poll)
-            yield LAG_CHECK_S if is_short else LONG_POLL_S
+            yield wait_s, hold_s
         finally:
+            self._take_report(poll)
             self._polls.discard(poll)
             if is_short:
                 self._short_poll_ends_at = 0.0
@@ -87,7 +120,8 @@ class LagMonitor:
             self._address = address
         if self._check_at is None:
             self._check_at = now + LAG_CHECK_S
-        if now < self._check_at or not address:
+        is_vouched = self._trust is not None and not self._trust.passed and now - self._reported_at < FRESH_S
+        if now < self._check_at or not address or is_vouched:
             return
         self._check_at = now + LAG_CHECK_S
         own = await self._dispatcher.status_of(address, deadline, poll)
@@ -103,7 +137,12 @@ class LagMonitor:
             current = await self._dispatcher.redial_if_stale(address, own, deadline)
         if current.node_id != own.node_id:
             self._stop_polls()
-        self._judge(address, current, {other: answer.status for other, answer in found.answers.items()}, now)
+        others = {other: answer.status for other, answer in found.answers.items()}
+        self._judge(address, current, others, now)
+        if self.is_cut_off:
+            self._outage.note({address: current, **others}, found.failures.values())
+        else:
+            self._outage.end()
 
     def _judge(self, address: str, own: NodeStatus, others: dict[str, NodeStatus], asked_at: float) -> None:
         """Act on the statuses of one check."""
@@ -114,6 +153,11 @@ class LagMonitor:
         statuses = [own, *others.values()]
         newest = max(status.commit_index for status in statuses)
         self.is_cut_off = not any(status.leader_address for status in statuses)
+        follows_reports, self._compared_at = self._reported_at > self._compared_at, asked_at
+        if follows_reports:
+            # The goal is old. The node gets at least until the next check to meet a new one.
+            self._goal, self._current_at = newest, max(self._reported_at, asked_at - LAG_CHECK_S)
+        self._trust = Deadline(jittered(TRUST_S)) if own.applied_index >= self._goal else None
         if self._current_at is None or all(rank(own)):
             self._goal, self._current_at, self.failure = newest, asked_at, None
             return
@@ -122,12 +166,12 @@ class LagMonitor:
         best = max(others, key=lambda other: (rank(others[other]), others[other].applied_index), default="")
         if best and rank(others[best]) > rank(own):
             self._current_at, self.failure = asked_at, None
-            self._dispatcher.network.guard.stats.repeats(f"{address} {_trouble(own)}; watching at {best} now")
+            self._dispatcher.network.guard.stats.repeats(f"{address} {trouble_of(own)}; watching at {best} now")
             self._dispatcher.start_at(best)
             self._address = best
             self._stop_polls()
             return
-        reason = NO_LEADER if self.is_cut_off else f"{address} {_trouble(own)}, and no better node answers"
+        reason = NO_LEADER if self.is_cut_off else f"{address} {trouble_of(own)}, and no better node answers"
         is_new = self.failure is None
         self._goal, self.failure = newest, NotDone(reason)
         if is_new:
@@ -138,9 +182,3 @@ class LagMonitor:
     def _stop_polls(self) -> None:
         for poll in self._polls.copy():
             poll.stop()
-
-
-def _trouble(status: NodeStatus) -> str:
-    if not status.leader_address:
-        return "knows no leader"
-    return "has a full disk" if status.storage_state == "full" else "has fallen behind"

@@ -11,7 +11,7 @@ from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ClientClosed, NotDone
 from raftnode.client.keys.reading import ANSWER_SLACK_S, ChangeReader, expect
-from raftnode.client.watches.lag import NO_LEADER, LagMonitor
+from raftnode.client.watches.lag import LagMonitor
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, ReadResult
 
@@ -33,12 +33,12 @@ class WatchReader(ChangeReader):
         self._node_poll = LongPoll(silence)
         """The poll at the present node. The monitor stops it to move the watch."""
         self._has_begun = False
+        self._was_answered = True
 
     @property
     def lag(self) -> NotDone | None:
         """Why changes may be missing although a node answers; None: that node is current."""
-        is_cut_off = self._monitor.is_cut_off or self._node_poll.is_cut_off
-        return self._monitor.failure or (NotDone(NO_LEADER) if is_cut_off else None)
+        return self._monitor.lag_of(self._node_poll)
 
     @property
     def is_waiting(self) -> bool:
@@ -79,11 +79,17 @@ class WatchReader(ChangeReader):
             poll = self._node_poll
             try:
                 await self._monitor.check(self._limit(deadline), poll)
-                poll.is_cut_off = False
-                with self._monitor.waiting(poll) as wait_s:
+                poll.trouble = ""
+                with self._monitor.waiting(poll) as (wait_s, hold_s):
                     # A node that stays behind must be reported after the timeout.
                     most_s = self._timeout if self._monitor.behind_s else math.inf
-                    return await self._wait(after, deadline, poll, min(wait_s, most_s))
+                    if not self._was_answered:
+                        # The caller shows its last error until a poll has ended.
+                        hold_s = wait_s
+                    self._was_answered = False
+                    result = await self._wait(after, deadline, poll, wait_s, min(hold_s, most_s))
+                    self._was_answered = True
+                    return result
             except ClientClosed:
                 if not poll.is_stopped:
                     raise
