@@ -5,6 +5,7 @@ both systems are measured by the same program, and pay the same for the language
 """
 
 import contextlib
+import os
 import socket
 import struct
 import subprocess
@@ -193,41 +194,93 @@ class EtcdNodes(Nodes):
         return cast(Connection, EtcdConnection(self.address))
 
 
-@contextlib.contextmanager
-def running_etcd(program: str, path: Path, size: int = 3) -> Iterator[EtcdNodes]:
-    """Start a cluster with its data in `path`, and give its leader; kill it at the end."""
-    ports = free_ports(2 * size)
-    clients, peers = ([f"http://127.0.0.1:{port}" for port in some] for some in (ports[:size], ports[size:]))
-    members = ",".join(f"n{number}={peer}" for number, peer in enumerate(peers))
-    processes = []
-    try:
-        for number, (client, peer) in enumerate(zip(clients, peers, strict=True)):
+class EtcdCluster:
+    """The members' processes, with the methods of `ProcessCluster`. With `credentials`, clients need mutual TLS."""
+
+    def __init__(self, program: str, path: Path, size: int = 3, credentials: Path | None = None) -> None:
+        self.names = [f"etcd{number}" for number in range(size)]
+        self.addresses, self._peers, self._metrics = self._reserve(), self._reserve(), self._reserve()
+        self.endpoints = list(self.addresses.values())
+        self._program, self._path, self._credentials = program, path, credentials
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+
+    def _reserve(self) -> dict[str, str]:
+        return {name: f"127.0.0.1:{free_ports(1)[0]}" for name in self.names}
+
+    @property
+    def running(self) -> list[str]:
+        return [name for name, process in self._processes.items() if process.poll() is None]
+
+    def pid(self, name: str) -> int:
+        return self._processes[name].pid
+
+    def log_file(self, name: str) -> Path:
+        return self._path / f"{name}.log"
+
+    def start(self, *names: str) -> None:
+        """Start these members, or all."""
+        scheme = "https" if self._credentials else "http"
+        for name in names or self.names:
+            client, peer = f"{scheme}://{self.addresses[name]}", f"http://{self._peers[name]}"
             options = {
-                "name": f"n{number}",
-                "data-dir": str(path / f"etcd{number}"),
-                "initial-cluster": members,
+                "name": name,
+                "data-dir": self._path / name,
+                "initial-cluster": ",".join(f"{member}=http://{address}" for member, address in self._peers.items()),
                 "listen-client-urls": client,
                 "advertise-client-urls": client,
                 "listen-peer-urls": peer,
                 "initial-advertise-peer-urls": peer,
+                "listen-metrics-urls": f"http://{self._metrics[name]}",
+                "log-level": "error",
             }
-            with (path / f"etcd{number}.log").open("wb") as log:
-                words = [word for name, value in options.items() for word in (f"--{name}", value)]
-                processes.append(subprocess.Popen([program, *words], stdout=log, stderr=log))
-        yield EtcdNodes(_leader(clients).removeprefix("http://"), [process.pid for process in processes])
+            if self._credentials:
+                options["cert-file"] = self._credentials / "client.crt"
+                options["key-file"] = self._credentials / "client.key"
+                options["trusted-ca-file"] = self._credentials / "ca.crt"
+            command = [self._program, *(f"--{option}={value}" for option, value in options.items())]
+            with self.log_file(name).open("ab") as log:
+                self._processes[name] = subprocess.Popen(command, stdout=log, stderr=log)
+
+    def kill(self, *names: str) -> None:
+        """Send SIGKILL to these members, or to all, and wait until they have exited."""
+        for name in names or list(self._processes):
+            self._processes[name].kill()
+            self._processes.pop(name).wait()
+
+    def wait_leader(self) -> str:
+        """Wait for a leader and return its name."""
+        return self._wait_metric("etcd_server_is_leader 1", self.names)
+
+    def wait_follows(self, name: str) -> None:
+        """Wait until a member answers and has a leader."""
+        self._wait_metric("etcd_server_has_leader 1", [name])
+
+    def _wait_metric(self, line: str, names: list[str]) -> str:
+        until = time.monotonic() + READY_SECONDS
+        while time.monotonic() < until:
+            for name in names:
+                url = f"http://{self._metrics[name]}/metrics"
+                with contextlib.suppress(OSError), urllib.request.urlopen(url, timeout=1.0) as answer:
+                    if line.encode() in answer.read().splitlines():
+                        return name
+            time.sleep(0.1)
+        raise AssertionError(f"none of {names} reports {line}")
+
+
+@contextlib.contextmanager
+def running_etcd(program: str, path: Path, size: int = 3) -> Iterator[EtcdNodes]:
+    """Start a cluster with its data in `path`, and give its leader; kill it at the end."""
+    cluster = EtcdCluster(program, path, size)
+    try:
+        cluster.start()
+        yield EtcdNodes(cluster.addresses[cluster.wait_leader()], [cluster.pid(name) for name in cluster.names])
     finally:
-        for process in processes:
-            process.kill()
-            process.wait()
+        cluster.kill()
 
 
-def _leader(clients: list[str]) -> str:
-    """Wait for a leader and return its address."""
-    until = time.monotonic() + READY_SECONDS
-    while time.monotonic() < until:
-        for client in clients:
-            with contextlib.suppress(OSError), urllib.request.urlopen(f"{client}/metrics", timeout=1.0) as answer:
-                if b"\netcd_server_is_leader 1" in answer.read():
-                    return client
-        time.sleep(0.1)
-    raise AssertionError("etcd has elected no leader")
+def build_load(name: str, directory: Path) -> Path:
+    """Compile a file of this folder that uses etcd's Go client, and return the program."""
+    environment = {"GOPATH": "/usr/share/gocode", **os.environ, "GO111MODULE": "off", "CGO_ENABLED": "0"}
+    source = Path(__file__).with_name(name)
+    subprocess.run(["go", "build", "-o", directory / "load", source], check=True, env=environment)
+    return directory / "load"

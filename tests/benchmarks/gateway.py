@@ -25,7 +25,7 @@ import msgspec
 from raftnode.gateway.as_json import to_json
 from raftnode.gateway.messages import PutRequest, RangeRequest
 from tests.benchmarks.costs import cluster_of, processor_time
-from tests.benchmarks.etcd import running_etcd
+from tests.benchmarks.etcd import build_load, running_etcd
 from tests.gateway.processes import Gateway, running_gateway, wait_until
 
 ROUNDS, CALLERS, CALLS_EACH, WATCHERS, LEASES = 5, 32, 100, 1000, 10_000
@@ -64,13 +64,6 @@ def by_json(method: str, port: int) -> None:
 
     with ThreadPoolExecutor(CALLERS) as pool:
         list(pool.map(call, range(CALLERS)))
-
-
-def build_load(directory: Path) -> Path:
-    environment = {"GOPATH": "/usr/share/gocode", **os.environ, "GO111MODULE": "off", "CGO_ENABLED": "0"}
-    source = Path(__file__).with_name("gateway_load.go")
-    subprocess.run(["go", "build", "-o", directory / "load", source], check=True, env=environment)
-    return directory / "load"
 
 
 @contextlib.contextmanager
@@ -119,7 +112,7 @@ def cost_beside(watchers: int, gateway: Gateway, servers: Servers) -> float:
 def main(program: str = "etcd") -> None:
     with contextlib.ExitStack() as stack:
         path = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        load = build_load(path)
+        load = build_load("gateway_load.go", path)
         cluster, etcd = stack.enter_context(cluster_of()), stack.enter_context(running_etcd(program, path))
         gateways = {name: stack.enter_context(running_gateway(path, node)) for name, node in cluster.addresses.items()}
         gateway = gateways[cluster.wait_leader()]
