@@ -1,11 +1,14 @@
 """The delays between retries."""
 
+from types import SimpleNamespace
+
 import pytest
 
-from raftnode.client import Client, NotDone
-from raftnode.client.backoff import Backoff
+from raftnode.client import Client, ConnectionFailed, NotDone
+from raftnode.client.backoff import Backoff, Outage
+from raftnode.client.deadline import Deadline
 from raftnode.wire import client as wire
-from tests.support.fake_node import FakeCluster
+from tests.support.fake_node import FakeCluster, make_status
 
 
 def test_delays_double_up_to_the_cap_and_begin_again_after_a_reset() -> None:
@@ -30,3 +33,73 @@ def test_redirects_in_a_circle_are_followed_with_backoff(nodes: FakeCluster) -> 
         with pytest.raises(NotDone):
             client.put("k", "v", timeout=0.2)
         assert sum(isinstance(request, wire.Write) for request in node.requests) < 15
+
+
+class Rounds:
+    """The outage of a client of four voters, on a clock of its own and without jitter."""
+
+    def __init__(self):
+        self.now = 0.0
+        self.outage = Outage()
+        self.outage.slows_retries = True
+        self.status = make_status(1, [wire.MemberStatus(n, f"n{n}", f"n{n}:1", "voter") for n in (1, 2, 3, 4)])
+
+    def fail(self, at, *refusing, survivor="n1:1"):
+        """Note a round in which these nodes refuse, and return whether it has dialed them."""
+        self.now = at
+        skipped = self.outage.skipped(Deadline(5))
+        failures = skipped or [ConnectionFailed(f"n{n}:1", "refused", refused=True) for n in refusing]
+        self.outage.note({survivor: self.status} if survivor else {}, failures)
+        return not skipped
+
+
+@pytest.fixture
+def rounds(monkeypatch):
+    found = Rounds()
+    monkeypatch.setattr("raftnode.client.backoff.jittered", lambda seconds: seconds)
+    for module in ("backoff", "deadline"):
+        monkeypatch.setattr(f"raftnode.client.{module}.time", SimpleNamespace(monotonic=lambda: found.now))
+    return found
+
+
+@pytest.mark.parametrize(
+    ("refusing", "survivor", "pauses", "first_wait"),
+    [
+        ((2,), "n1:1", [0, 0, 0, 1.5, 2.5], 0.25),
+        ((2, 3), "balancer:1", [0, 0, 0, 1.5, 2.5], 0.25),
+        ((2, 3), "n1:1", [0, 1, 2, 2.5, 2.5], 2.5),
+        ((1, 2, 3, 4), "", [0, 1, 2, 2.5, 2.5], 2.5),
+    ],
+)
+def test_pauses_grow_after_an_election_or_at_once_if_there_can_be_none(rounds, refusing, survivor, pauses, first_wait):
+    for at, pause in zip((0, 1, 2, 4, 8), pauses, strict=True):
+        rounds.fail(at, *refusing, survivor=survivor)
+        assert (rounds.outage.pause_s(), rounds.outage.wait_s()) == (pause, max(pause, first_wait))
+
+
+@pytest.mark.parametrize("end", ["success", "time"])
+def test_the_next_outage_begins_with_short_pauses(rounds, end):
+    rounds.fail(0, 2)
+    rounds.fail(8, 2)
+    assert rounds.outage.pause() is rounds.outage.pause()
+    if end == "success":
+        rounds.outage.end()
+    assert rounds.fail(8 if end == "success" else 18, 2)
+    assert rounds.outage.pause().passed
+
+
+def test_a_refusing_address_is_dialed_again_after_three_seconds_or_for_a_short_call(rounds):
+    assert [at for at in range(8) if rounds.fail(at, 2, 3)] == [0, 3, 6]
+    assert not rounds.outage.skipped(Deadline(0.5))
+
+
+def test_a_pause_and_a_skipped_address_together_cost_a_third_of_a_lease(rounds):
+    rounds.outage.lease_clocks = {lambda: 3.0, lambda: 60.0}
+    assert [at for at in (0, 5, 5.4, 5.5) if rounds.fail(at, 2, 3)] == [0, 5, 5.5]
+    assert rounds.outage.pause_s() == rounds.outage.wait_s() == 0.5
+
+
+def test_only_a_client_that_asks_for_it_slows_down(rounds):
+    rounds.outage = Outage()
+    assert all(rounds.fail(at, 2, 3) for at in range(8))
+    assert rounds.outage.pause().passed

@@ -40,6 +40,7 @@ from raftnode.wire.hello import (
     decode_hello,
 )
 from raftnode.wire.leases import NEEDS_LOG, lease_named
+from raftnode.wire.progress import PROGRESS_S, Progress
 from raftnode.wire.tls import HANDSHAKE_BYTE, Credentials, TlsError, TlsStream
 from tests.support.shared_machine import SharedMachine
 
@@ -53,6 +54,8 @@ class Later(NamedTuple):
     """A reply that is there once `look` has one. Until then the connection is free for other requests."""
 
     look: Callable[[], wire.Answer | None]
+    report: Callable[[], Progress | None] = lambda: None
+    """Gives the progress report that is due, if any."""
 
 
 Reply = wire.Answer | Later | str
@@ -190,6 +193,9 @@ class FakeNode:
 
     def _wait(self, sock: socket.socket, stream: TlsStream | None, number: int, reply: Later) -> None:
         while sock in self._sockets:
+            if (progress := reply.report()) is not None:
+                with contextlib.suppress(OSError):
+                    self._send(sock, stream, progress)
             if (answer := reply.look()) is not None:
                 with contextlib.suppress(OSError):
                     self._send(sock, stream, msgspec.structs.replace(answer, id=number))
@@ -294,6 +300,9 @@ class FakeCluster:
         self.sessions = 0
         self.caller = wire.CallerResult(0)
         self.stopped: set[int] = set()
+        self.reporting: set[int] = set()
+        """The nodes that report progress and hold watches while there is a leader, and else let a status wait."""
+        self.configuration_index = 0
         self._reserved: list[socket.socket] = []
         self.nodes = {
             i: FakeNode(
@@ -334,6 +343,13 @@ class FakeCluster:
         self._reserved.append(reserved)
         if self.leader == node_id:
             self.leader = 0
+
+    def restart(self, node_id: int) -> None:
+        """Start a stopped node again at its address, without TLS."""
+        host, port = self.nodes[node_id].address.split(":")
+        handler = self._handler(node_id)
+        self.nodes[node_id] = FakeNode(handler, node_id=node_id, cluster_id=self.cluster_id, listen=(host, int(port)))
+        self.stopped.remove(node_id)
 
     def format_wrongly(self, node_id: int, cluster_id: str = "beef", name: str = "demo") -> FakeNode:
         """Replace a node by one that was formatted with another cluster id and the same members. Nobody leads there."""
@@ -385,6 +401,7 @@ class FakeCluster:
             applied_index=len(self.log),
             last_log_index=len(self.log),
             first_log_index=self.first_log_index,
+            configuration_index=self.configuration_index,
             leader_contact_ms=50 if self.leader and not leads else None,
         )
 
@@ -409,6 +426,10 @@ class FakeCluster:
 
     def _answer(self, node_id: int, request: wire.AnyRequest) -> Reply:
         match request:
+            case wire.GetStatus() if node_id in self.reporting:
+                return long_poll(
+                    request, lambda: wire.StatusResult(0, self.status(node_id)), lambda now: not now.status.leader_id
+                )
             case wire.GetStatus():
                 return wire.StatusResult(0, self.status(node_id))
             case wire.GetCaller():
@@ -428,7 +449,7 @@ class FakeCluster:
             case wire.TriggerSnapshot():
                 return self._snapshot(node_id)
             case wire.Watch():
-                return self._watch(request)
+                return self._watch(node_id, request)
             case wire.Read(consistency=wire.Consistency.LOCAL):
                 return wire.ReadResult(0, len(self.log), self.machine.query(request.query))
         if node_id != self.leader:
@@ -521,17 +542,28 @@ class FakeCluster:
             return msgspec.structs.replace(answer, index=len(self.log))
         return answer
 
-    def _watch(self, request: wire.Watch) -> Reply:
+    def _watch(self, node_id: int, request: wire.Watch) -> Reply:
         """Answer when there is a change, or when the time is up."""
         deadline = Deadline(request.wait_ms / 1000)
         watch = self.machine.watch(request.query, lambda: None)
+        hold, next_report = Deadline(request.hold_ms / 1000), Deadline(0)
+
+        def is_held() -> bool:
+            return node_id in self.reporting and bool(self.leader) and not hold.passed
 
         def look() -> wire.Answer | None:
             with self.machine.lock:
-                found = watch.give_up() if deadline.passed else watch.look()
+                found = watch.give_up() if deadline.passed and not is_held() else watch.look()
             return None if found is None else wire.ReadResult(0, len(self.log), found)
 
-        return Later(look)
+        def report() -> Progress | None:
+            nonlocal next_report
+            if not is_held() or not next_report.passed:
+                return None
+            next_report = Deadline(PROGRESS_S)
+            return Progress(0, self.configuration_index)
+
+        return Later(look, report)
 
     def _read_log(self, request: wire.GetLog) -> Reply:
         if request.first < self.first_log_index:

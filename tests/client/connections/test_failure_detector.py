@@ -9,10 +9,11 @@ from raftnode.client.connections.failure_detector import PROBES, FailureDetector
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.connections.protocol import ClientProtocol
-from raftnode.client.deadline import Deadline
+from raftnode.client.deadline import Deadline, HeldDeadline
 from raftnode.wire.client import Read, ReadResult, StatusResult
 from raftnode.wire.frame import encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Receiving, Welcome
+from raftnode.wire.progress import Progress
 from tests.support.fake_node import make_status
 
 
@@ -122,4 +123,59 @@ def test_a_status_that_arrives_in_pieces_does_not_keep_a_poll_at_a_node_without_
         talk.receive(status[:10], after=0.5)
         talk.receive(status[10:], after=0.5)
     with pytest.raises(ConnectionFailed, match="had no leader"):
+        talk.detector.probe()
+
+
+REPORT = encode_frame(Progress(0, 0))
+
+
+@pytest.mark.parametrize(("silence", "probes"), [(2.9, True), (3.0, False), (60.0, False)])
+def test_reports_replace_the_probes_unless_the_silence_is_short(talk, silence, probes):
+    talk.detector.add_poll(LongPoll(silence))
+    for _ in range(30):
+        talk.receive(REPORT, after=0.0)
+        talk.now += 1.2
+        talk.detector.probe()
+    assert bool(talk.protocol.in_flight) == probes
+
+
+def test_the_silence_counts_from_the_first_missing_report(talk):
+    talk.detector.add_poll(poll := LongPoll(3.0))
+    talk.receive(encode_frame(Progress(250, 0)), after=0.5)
+    assert poll.current_at == 0.25
+    for probes in (0, 1, 1):
+        talk.now += 1.0
+        talk.detector.probe()
+        assert talk.protocol.in_flight == probes
+    talk.now += 1.0
+    with pytest.raises(ConnectionFailed, match="no sign of life"):
+        talk.detector.probe()
+
+
+def test_reports_extend_only_a_watch_and_only_for_its_hold(talk):
+    read, watch = talk.ask(), talk.ask()
+    talk.deadlines[watch] = HeldDeadline(3.0, Deadline(60), 9.0)
+    talk.receive(REPORT, after=0.0)
+    for second in range(1, 14):
+        talk.receive(REPORT[:3], after=1.0)
+        talk.receive(REPORT[3:], after=0.0)
+        assert (talk.waits(read), talk.waits(watch)) == (second < 2, second < 12)
+    assert not talk.detector.is_dead(0.0)
+
+
+@pytest.mark.parametrize(
+    ("fault", "words"), [({"storage_state": "full"}, "has a full disk"), ({"is_behind": True}, "has fallen behind")]
+)
+def test_short_polls_behind_a_balancer_report_a_stale_node_and_leave_it(talk, fault, words):
+    status = make_status(1, [], address="inner1:7001", leader_address="inner2:7001", **fault)
+    for probe in range(1, PROBES + 1):
+        talk.detector.add_poll(poll := LongPoll(3.0))
+        assert bool(poll.trouble) == (probe > 1)
+        talk.now += 1.0
+        talk.detector.probe()
+        talk.receive(encode_frame(StatusResult(probe, status)), after=0.0)
+        assert poll.trouble == f"n1 at n1:7001 {words}"
+        talk.detector.polls.clear()
+    talk.now += 1.0
+    with pytest.raises(ConnectionFailed, match="it has been behind"):
         talk.detector.probe()

@@ -1,0 +1,110 @@
+"""Without a quorum, a client asks and dials rarely. That delays neither its return, a short call, nor a renewal."""
+
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from raftnode.client import Client, ClientClosed
+from raftnode.wire import client as wire
+from tests.client.helpers import put, until
+from tests.support.fake_node import FakeCluster
+from tests.support.service import KINDS, service, traffic
+
+
+@pytest.fixture
+def nodes():
+    with FakeCluster(level=2) as found:
+        found.reporting = {1, 2, 3}
+        yield found
+
+
+@pytest.fixture
+def background():
+    with ThreadPoolExecutor(1) as pool:
+        yield pool.submit
+
+
+def stop(nodes, *ids):
+    for node in ids:
+        nodes.stop(node)
+
+
+def come_back(nodes):
+    for node in sorted(nodes.stopped):
+        nodes.restart(node)
+    nodes.term += 1
+    nodes.leader = 1
+    return time.monotonic()
+
+
+def until_a_long_pause(client):
+    until(lambda: client._store.dispatcher._search._pause.remaining() > 1.2)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_service_without_a_quorum_asks_and_dials_rarely(nodes, kind, monkeypatch):
+    monkeypatch.setattr("raftnode.client.backoff.jittered", lambda seconds: 0.75 * seconds)
+    with service(kind, nodes.endpoints) as (flags, kept):
+        stop(nodes, 1, 2)
+        # Its renewal is due after 10 s.
+        requests, dials = traffic(14)
+        assert flags.failure is not None
+        come_back(nodes)
+        put(nodes, b"flags/a", b"on")
+        until(lambda: flags.get("flags/a") and flags.failure is None and nodes.count(wire.KeepAlive))
+        assert kept.failure is None
+    assert requests.total() <= 3.5 * 14
+    assert dials <= 1.5 * 14
+
+
+@pytest.mark.parametrize(("stopped", "reporting"), [((1, 2), {3}), ((1, 2), set()), ((1, 2, 3), set())])
+def test_a_waiting_call_slows_down_and_a_survivor_ends_its_pause(nodes, background, client, stopped, reporting):
+    nodes.reporting = reporting
+    client.put("k", "v")
+    stop(nodes, *stopped)
+    call = background(client.get, "k", timeout=60)
+    until_a_long_pause(client)
+    requests, dials = traffic(3)
+    assert requests.total() <= 6
+    assert dials <= 3 * len(stopped)
+    until_a_long_pause(client)
+    back_at = come_back(nodes)
+    assert call.result().value == b"v"
+    assert time.monotonic() - back_at < (0.5 if reporting else 3.0)
+    assert not client._network.guard.outage.is_on
+
+
+@pytest.mark.parametrize("stopped", [(1, 2), (1, 2, 3)])
+def test_a_short_call_makes_a_try_during_the_pause_of_another_and_ends_it(nodes, background, client, stopped):
+    nodes.reporting.clear()
+    client.put("k", "v")
+    stop(nodes, *stopped)
+    call = background(client.get, "k", timeout=60)
+    until_a_long_pause(client)
+    back_at = come_back(nodes)
+    assert client.get("k", timeout=0.4).value == call.result().value == b"v"
+    assert time.monotonic() - back_at < 0.8
+
+
+def test_closing_the_client_ends_a_pause(nodes, background, client):
+    client.put("k", "v")
+    stop(nodes, 1, 2, 3)
+    call = background(client.get, "k", timeout=60)
+    until_a_long_pause(client)
+    client.close()
+    closed_at = time.monotonic()
+    assert isinstance(call.exception(), ClientClosed)
+    assert time.monotonic() - closed_at < 0.5
+
+
+def test_a_lock_survives_an_outage_that_ends_just_in_time_behind_another_search(nodes, background):
+    with Client(nodes.endpoints) as client, client.lock("job", ttl=6):
+        stop(nodes, 1, 2, 3)
+        call = background(client.get, "k", timeout=60)
+        time.sleep(5)
+        assert client._network.guard.outage.pause_s() < 0.7 / 3
+        come_back(nodes)
+        until(lambda: nodes.count(wire.KeepAlive))
+        assert call.result() is None
+    until(lambda: not client._network.guard.outage.lease_clocks)

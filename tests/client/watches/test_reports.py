@@ -1,0 +1,80 @@
+"""While its node reports that it is current, a client asks next to nothing. It still notices when the reports end."""
+
+import time
+
+import pytest
+from msgspec.structs import replace
+
+from raftnode.client import Client
+from raftnode.wire import client as wire
+from tests.client.helpers import until
+from tests.support.fake_node import SILENCE, FakeCluster
+from tests.support.service import KINDS, service, traffic
+
+
+@pytest.fixture
+def nodes():
+    with FakeCluster(leader=2, level=2) as found:
+        found.reporting = {1, 2, 3}
+        yield found
+
+
+def watches(nodes, *ids):
+    return [each for node in ids for each in nodes.nodes[node].requests if isinstance(each, wire.Watch)]
+
+
+def until_held(nodes):
+    until(lambda: any(watch.hold_ms > watch.wait_ms for watch in watches(nodes, 1, 2, 3)))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_an_idle_client_only_renews_its_key_and_its_watches(nodes, kind):
+    with service(kind, nodes.endpoints) as (flags, _):
+        until_held(nodes)
+        requests, dials = traffic(11)
+        assert flags.failure is None
+    assert requests == {"Watch": 2, "KeepAlive": 1}
+    assert dials == 0
+
+
+@pytest.mark.parametrize("fault", ["behind", "frozen"])
+def test_a_held_watch_leaves_its_node_as_soon_as_one_that_polls(nodes, fault):
+    with Client(nodes.nodes[1].address) as client, client.mirror(silence=60):
+        until_held(nodes)
+        old = wire.StatusResult(0, nodes.status(1)) if fault == "behind" else SILENCE
+        nodes.interfere = lambda node, request: old if node == 1 and isinstance(request, wire.GetStatus) else None
+        nodes.append(b"", "n1 lacks this")
+        nodes.reporting.remove(1)
+        began = time.monotonic()
+        until(lambda: watches(nodes, 2, 3))
+        assert 1.5 < time.monotonic() - began < (3.5 if fault == "behind" else 5)
+
+
+def test_the_rare_comparison_finds_a_node_that_is_wrong_about_itself(nodes, monkeypatch):
+    monkeypatch.setattr("raftnode.client.watches.lag.TRUST_S", 3.0)
+    with Client(nodes.nodes[1].address) as client, client.mirror():
+        until_held(nodes)
+        old = wire.StatusResult(0, nodes.status(1))
+        nodes.interfere = lambda node, request: old if node == 1 and isinstance(request, wire.GetStatus) else None
+        nodes.append(b"", "n1 lacks this")
+        until(lambda: watches(nodes, 2, 3))
+
+
+def test_a_report_shows_new_members(nodes):
+    with Client(nodes.nodes[1].address) as client, client.mirror():
+        until_held(nodes)
+        nodes.members[2] = replace(nodes.members[2], address=nodes.nodes[3].address.replace("127.0.0.1", "localhost"))
+        nodes.configuration_index = 5
+        until(lambda: nodes.members[2].address in client._store.dispatcher.endpoints)
+        assert len(watches(nodes, 1)) == 2
+
+
+def test_a_report_clears_the_failure_without_a_comparison(nodes, caplog):
+    with Client(nodes.nodes[1].address) as client, client.mirror() as copy:
+        until_held(nodes)
+        nodes.leader = 0
+        until(lambda: "may be stale" in caplog.text and isinstance(nodes.nodes[1].requests[-1], wire.Watch))
+        assert "leader" in str(copy.failure)
+        asked, nodes.leader = len(nodes.nodes[2].requests), 2
+        until(lambda: copy.failure is None)
+        assert len(nodes.nodes[2].requests) == asked
