@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftctl.output.output import note
 from raftnode.cli_common.errors import CommandError
-from raftnode.client.connections.connection import ConnectionPool
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.pool import ConnectionPool
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, pause, run
 from raftnode.client.dispatch.discovery import CONTACT_MS

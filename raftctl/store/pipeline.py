@@ -57,10 +57,7 @@ class Pipeline(BlockingNetwork):
         if not isinstance(request, Write):
             return await super().call(address, request, deadline, dial_s, poll)
         kept = self.scope().pool
-        connection = kept.take(address)
-        if connection is None:
-            connection = Connection(address, self.guard)
-            connection.open(deadline.capped(dial_s))
+        connection = self._connect(kept, address, deadline.capped(dial_s))
         try:
             answer = self._exchange(connection, deadline)
         except BaseException:

@@ -1,11 +1,12 @@
 """One connection to one node. Begin with protocol.py, which has no I/O.
 
 protocol.py           bytes in, answers out; also with nodes of other versions
-connection.py         the protocol over a socket, and the connection pool
+connection.py         the protocol over a socket; pool.py keeps such connections between calls
 async_connection.py   the protocol in an event loop; timeouts.py has its time limits
 dialer.py             looks up a host, and connects; async_dialer.py does so in an event loop
 sockets.py            socket options, and the reasons why sockets fail
 failure_detector.py   decides when a silent node has failed
+liveness.py           decides whether a silent connection may be used again
 long_poll.py          requests that wait at their node
 guard.py              admits only the nodes of one cluster; membership.py has its members
 member_address.py     an address that admits only one member

@@ -6,18 +6,20 @@ import asyncio
 import contextlib
 import os
 import socket
+import time
 from collections import OrderedDict
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, Protocol, TypeVar, cast
 
 from raftnode.client.connections.async_dialer import dial
 from raftnode.client.connections.dialer import WELCOME_S, Dialer
 from raftnode.client.connections.failure_detector import FailureDetector
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.liveness import Liveness
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.connections.protocol import ClientProtocol
-from raftnode.client.connections.sockets import host_and_port, os_reason, send_promptly
+from raftnode.client.connections.sockets import host_and_port, is_readable, os_reason, send_promptly
 from raftnode.client.connections.timeouts import Timeouts
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientClosed, ConnectionFailed
@@ -38,13 +40,20 @@ POLLS_WOKEN_MAX: Final = 10
 T = TypeVar("T")
 
 
-async def connect(address: str, guard: ClusterGuard, deadline: Deadline) -> AsyncConnection:
-    """Connect to any address of a node's name, and wait for its Welcome. Raises ConnectionFailed."""
+async def connect(address: str, guard: ClusterGuard, deadline: Deadline, patience_s: float = 0.0) -> AsyncConnection:
+    """Connect to any address of a node's name, and wait for its Welcome. Raises ConnectionFailed.
+
+    A handshake that has begun by the deadline gets at least `patience_s` seconds.
+    """
     try:
         with contextlib.closing(Dialer(*host_and_port(address))) as dialer:
             while True:
                 connected = await dial(dialer, deadline.remaining())
-                welcome_deadline = deadline.capped(WELCOME_S) if dialer.has_more else deadline
+                welcome_deadline = deadline
+                if dialer.has_more:
+                    welcome_deadline = deadline.capped(WELCOME_S)
+                elif deadline.remaining() < patience_s:
+                    welcome_deadline = Deadline(patience_s)
                 try:
                     return await _greet(connected, address, guard, welcome_deadline)
                 except ConnectionFailed as error:
@@ -76,16 +85,37 @@ async def _greet(connected: socket.socket, address: str, guard: ClusterGuard, de
     return connection
 
 
+class ConnectionOwner(Protocol):
+    """Keeps connections for later calls. See liveness.py for what is suspect."""
+
+    def on_suspect(self, connection: AsyncConnection, since: float) -> None:
+        """Called if a connection has failed or been silent `since` then, which may also affect others."""
+        ...
+
+    def on_failed_poll(self, connection: AsyncConnection) -> None:
+        """Called if the failure detector finds the node silent or stale during a long poll."""
+        ...
+
+    def on_recovered(self, connection: AsyncConnection) -> None:
+        """Called if a connection is no longer suspect."""
+        ...
+
+    def on_closed(self, connection: AsyncConnection) -> None:
+        """Called once, as the last of these methods."""
+        ...
+
+
 class AsyncConnection(asyncio.Protocol):
     """One connection, and the futures that wait for its answers."""
 
     def __init__(self, address: str, guard: ClusterGuard, connected: socket.socket) -> None:
-        self.on_close: Callable[[], object] = lambda: None
+        self.owner: ConnectionOwner | None = None
         self._loop = asyncio.get_running_loop()
         self.welcomed: asyncio.Future[None] = self._loop.create_future()
         self.has_ended = False
         self._is_retired = False
         self._protocol = ClientProtocol(guard, address)
+        self.liveness = Liveness(self._protocol)
         self._socket = connected
         self._transport: asyncio.Transport | None = None
         self._waiting: dict[int, asyncio.Future[Answer]] = {}
@@ -149,10 +179,15 @@ class AsyncConnection(asyncio.Protocol):
             return cast("T | Failed", await answer)
         except TimeoutError as error:
             failure = self._detector.failure(deadline)
-            if self._detector.is_dead(request.wait_s() or 0.0):
-                # The node may be gone. A new connection will show it.
-                self._fail(failure)
+            self.liveness.on_given_up(request, deadline)
+            if not self.check() and self._detector.is_dead(request.wait_s() or 0.0):
+                # The node may be gone, so the other calls should look for another one too.
+                self._fail_calls(failure)
             raise failure from error
+        except asyncio.CancelledError:
+            if answer.cancelled() and number in self._waiting:
+                self.liveness.on_given_up(request, deadline)
+            raise
         finally:
             self._timeouts.discard(answer)
             if poll is not None:
@@ -162,6 +197,32 @@ class AsyncConnection(asyncio.Protocol):
             self._protocol.forget(number)
             if self._is_retired and not self._waiting:
                 self.close()
+
+    def check(self) -> bool:
+        """Return whether the connection may take a request. If it has just become suspect, ping the node."""
+        liveness = self.liveness
+        if self.has_ended:
+            return False
+        # A busy event loop may not have read the answer yet.
+        if liveness.due_at is None or not liveness.is_suspect or is_readable(self._socket):
+            return True
+        if liveness.pinged_at is None:
+            self._report_suspect(liveness.due_at)
+            self.ping()
+        return False
+
+    def ping(self) -> None:
+        """See `Liveness.ping`. A failure closes the connection."""
+        try:
+            self.liveness.ping()
+        except ConnectionFailed as error:
+            self._fail(error)
+        else:
+            self._write()
+
+    def _report_suspect(self, since: float) -> None:
+        if self.owner is not None:
+            self.owner.on_suspect(self, since)
 
     def retire(self) -> None:
         """Close the connection as soon as no call waits for an answer on it."""
@@ -212,6 +273,9 @@ class AsyncConnection(asyncio.Protocol):
         except ConnectionFailed as error:
             self._fail(error)
             return
+        if self.liveness.pinged_at is not None and self.owner is not None:
+            self.owner.on_recovered(self)
+        self.liveness.on_received()
         self._detector.on_received(answers)
         if not self.welcomed.done():
             # The TLS handshake may have more to send, even without a request.
@@ -241,6 +305,7 @@ class AsyncConnection(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         reason = os_reason(exc)[0] if isinstance(exc, OSError) else "the node closed the connection"
+        self._report_suspect(time.monotonic())
         self._fail(self._protocol.failure(reason))
 
     # Waking many callers.
@@ -273,6 +338,9 @@ class AsyncConnection(asyncio.Protocol):
         try:
             self._detector.probe()
         except ConnectionFailed as error:
+            if self.owner is not None:
+                self.owner.on_failed_poll(self)
+            self._report_suspect(time.monotonic())
             self._fail(error)
             return
         self._flush()
@@ -318,7 +386,9 @@ class AsyncConnection(asyncio.Protocol):
         if self.has_ended:
             return
         self.has_ended = True
-        self.on_close()
+        if self.owner is not None:
+            self.owner.on_closed(self)
+            self.owner = None
         if self._next_probe is not None:
             self._next_probe.cancel()
         if self._transport is not None:
@@ -330,13 +400,15 @@ class AsyncConnection(asyncio.Protocol):
             self.welcomed.set_exception(error)
             # If dialing was given up, nothing else retrieves the exception.
             self.welcomed.exception()
+        self._fail_calls(error)
+        if not self._outcomes:
+            self._timeouts.expire_all()
+
+    def _fail_calls(self, error: ConnectionFailed) -> None:
         for number in list(self._waiting)[self._woken_max() :]:
             self._wake_later(number, error)
         for waiting in self._waiting.values():
-            if not waiting.done():
-                waiting.set_exception(error)
-        if not self._outcomes:
-            self._timeouts.expire_all()
+            _wake(waiting, error)
 
 
 def _wake(waiting: asyncio.Future[Answer], outcome: Answer | ConnectionFailed) -> None:

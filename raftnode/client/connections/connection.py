@@ -1,22 +1,23 @@
-"""A connection to one node over a non-blocking socket, and the connection pool."""
+"""A connection to one node over a non-blocking socket."""
 
 from __future__ import annotations
 
 import contextlib
 import errno
+import math
 import select
 import socket
 import time
-from collections.abc import Iterator
 from typing import Any, Final, TypeVar, cast
 
-from raftnode.client.connections.dialer import WELCOME_S, Dialer
+from raftnode.client.connections.dialer import DIAL_S, WELCOME_S, Dialer
 from raftnode.client.connections.failure_detector import FailureDetector
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.liveness import Liveness, may_be_balancer
 from raftnode.client.connections.long_poll import LongPoll
-from raftnode.client.connections.member_address import is_expected
+from raftnode.client.connections.member_address import MemberAddress, is_expected
 from raftnode.client.connections.protocol import ClientProtocol
-from raftnode.client.connections.sockets import RECEIVE_BYTES, host_and_port, os_reason, send_promptly
+from raftnode.client.connections.sockets import RECEIVE_BYTES, host_and_port, is_readable, os_reason, send_promptly
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionFailed
 from raftnode.wire.client import Answer, Failed, Request
@@ -30,8 +31,8 @@ T = TypeVar("T")
 class Connection:
     """A connection to one node. The owner calls `start()`, then `advance()` whenever the socket is ready.
 
-    `call()` does both for one request. Close the connection after a ConnectionFailed. It can be reused while
-    `is_idle()`.
+    `call()` does both for one request. Close the connection after a ConnectionFailed, unless it only
+    `has_timed_out`.
     """
 
     def __init__(self, address: str, guard: ClusterGuard) -> None:
@@ -40,6 +41,14 @@ class Connection:
         self.socket: socket.socket | None = None
         self._protocol = ClientProtocol(guard, address)
         self._detector = FailureDetector(self._protocol)
+        self._guard = guard
+        self.liveness = Liveness(self._protocol)
+        self.used_at = -math.inf
+        """When the pool last took it back with an answer."""
+        self.has_timed_out = False
+        """Whether the last wait ended at its deadline, which leaves the connection intact."""
+        self.has_failed_poll = False
+        """Whether the failure detector has found the node silent or stale during a long poll."""
         self._pending: bytes | memoryview = b""
         """The bytes that the socket has not taken yet."""
         self._dialer: Dialer | None = None
@@ -131,11 +140,15 @@ class Connection:
         """Connect, and wait for the node's Welcome. Raises as `call` does."""
         try:
             self.start()
-            while not self.is_welcomed:
-                self.receive(0, deadline, pipe)
+            self.wait_for_welcome(deadline, pipe)
         except BaseException:
             self.close()
             raise
+
+    def wait_for_welcome(self, deadline: Deadline, pipe: int | None = None) -> None:
+        """Continue the handshake to its end. Raises as `receive` does."""
+        while not self.is_welcomed:
+            self.receive(0, deadline, pipe)
 
     def send(self, request: Request[Any]) -> int:
         """Queue a request and return its id; `advance()` sends it. Raises as `ClientProtocol.send` does."""
@@ -179,6 +192,7 @@ class Connection:
         except OSError as error:
             raise self._failure(error) from error
         answers = self._protocol.receive_data(data)
+        self.liveness.on_received()
         self._detector.on_received(answers)
         self.flush()
         return answers
@@ -203,51 +217,62 @@ class Connection:
                 self._detector.on_progress()
             self._pending = memoryview(data)[count:] if count < len(data) else b""
 
-    def call(
-        self, request: Request[T], deadline: Deadline, pipe: int | None = None, poll: LongPoll | None = None
-    ) -> T | Failed:
-        """Send a request and return its answer. Connects first if necessary.
-
-        During a long `poll`, the node must show signs of life. A wait ends with BrokenPipeError once the reader of
-        `pipe` has closed it. Any exception closes the connection. Raises ConnectionFailed, Refused.
-        """
+    def call(self, request: Request[T], deadline: Deadline) -> T | Failed:
+        """Connect if necessary, and `ask()`. Any exception closes the connection."""
         try:
-            number = self.send(request)
             if self.socket is None and self._dialer is None:
                 self.start()
-            else:
-                self.flush()
+            return self.ask(request, deadline)
         except BaseException:
             self.close()
             raise
-        return cast("T | Failed", self.wait_for(number, deadline, pipe, poll))
 
-    def wait_for(
-        self, number: int, deadline: Deadline, pipe: int | None = None, poll: LongPoll | None = None
-    ) -> Answer:
-        """Return the answer to the request with this id; others are dropped. Raises as `call` does."""
+    def ask(
+        self, request: Request[T], deadline: Deadline, pipe: int | None = None, poll: LongPoll | None = None
+    ) -> T | Failed:
+        """Send a request and return its answer.
+
+        During a long `poll`, the node must show signs of life. A wait ends with BrokenPipeError once the reader of
+        `pipe` has closed it. Raises ConnectionFailed, Refused.
+        """
+        self.has_timed_out = False
+        number = self.send(request)
+        self.flush()
         if poll is not None:
             self._detector.add_poll(poll)
         try:
-            while True:
-                for answer in self.receive(number, deadline, pipe):
-                    if answer.id == number:
-                        return answer
-        except BaseException:
-            self.close()
+            return cast("T | Failed", self.wait_for(number, deadline, pipe))
+        except ConnectionFailed:
+            self.give_up(number, request, deadline)
             raise
         finally:
             self._detector.polls.clear()
+
+    def wait_for(self, number: int, deadline: Deadline, pipe: int | None = None) -> Answer:
+        """Return the answer to the request with this id; others are dropped. Raises as `receive` does."""
+        while True:
+            for answer in self.receive(number, deadline, pipe):
+                if answer.id == number:
+                    return answer
+
+    def give_up(self, number: int, request: Request[Any], deadline: Deadline) -> None:
+        """Drop the answer to the request with this id when it comes."""
+        self._protocol.forget(number)
+        self.liveness.on_given_up(request, deadline)
 
     def receive(self, number: int, deadline: Deadline, pipe: int | None = None) -> list[Answer]:
         """Wait until `advance()` has work, and return its result. `deadline` is that of the request with this id.
 
         Raises ConnectionFailed, also at the deadline, and BrokenPipeError.
         """
-        detector = self._detector
+        detector, self.has_timed_out = self._detector, False
         wait_s = deadline.remaining() if self.wait_s is None else min(self.wait_s, deadline.remaining())
         if detector.polls:
-            detector.probe()
+            try:
+                detector.probe()
+            except ConnectionFailed:
+                self.has_failed_poll = True
+                raise
             self.flush()
             wait_s = min(wait_s, detector.probe_in_s)
         poll = select.poll()
@@ -258,17 +283,55 @@ class Connection:
         if any(found == pipe for found, _ in ready):
             raise BrokenPipeError(errno.EPIPE, "the output pipe was closed")
         if not ready and deadline.passed and not detector.extend(number, deadline):
+            self.has_timed_out = True
             raise self.silence(deadline)
         return self.advance()
 
+    # Between calls.
+
     def is_idle(self) -> bool:
-        """Return whether the connection can be used for another request: it is open, and no request is unanswered."""
-        if self.socket is None or self.in_flight or not self.is_welcomed:
+        """Return whether the connection is open, and no request is unanswered."""
+        return self.is_welcomed and not self.in_flight and self.catch_up()
+
+    @property
+    def can_be_kept(self) -> bool:
+        """Whether it is open, and no lookup or large transfer is under way, which would delay the next request."""
+        if self.socket is None:
+            return self._dialer is not None and self._dialer.wants_to_write
+        return not self._pending and not self._protocol.is_transferring
+
+    def catch_up(self) -> bool:
+        """Handle what has arrived while no caller waited. Return whether the connection is still worth keeping."""
+        try:
+            if self.socket is None and self._dialer is not None:
+                self.advance()
+            while self.socket is not None and self.can_be_kept and is_readable(self.socket):
+                self.advance()
+        except ConnectionFailed:
+            # The reason may be outdated. A new connection shows the present one.
             return False
-        poll = select.poll()
-        poll.register(self.socket, select.POLLIN)
-        # Unrequested input means that the connection was closed, or that the node breaks the protocol.
-        return not poll.poll(0)
+        if self.socket is None and time.monotonic() - self.liveness.opened_at >= DIAL_S:
+            # The system repeats an unanswered SYN ever more rarely.
+            return False
+        return self.can_be_kept and not self.liveness.has_expired
+
+    def is_worth_continuing(self, address: str) -> bool:
+        """Return whether a caller that needs `address` should wait for this handshake instead of a new one."""
+        if _expected_id(address) != _expected_id(self._protocol.address):
+            return False
+        # A balancer may have chosen a frozen node.
+        is_moving = time.monotonic() - self.liveness.heard_at < DIAL_S
+        return is_moving or not may_be_balancer(address, self._guard)
+
+    def ping(self) -> None:
+        """See `Liveness.ping`. A failure closes the connection."""
+        try:
+            self.liveness.ping()
+            self.flush()
+        except ConnectionFailed:
+            self.close()
+
+    # Closing.
 
     def interrupt(self) -> None:
         """End the connection from another thread or a signal handler, so that a wait for an answer fails at once."""
@@ -279,6 +342,7 @@ class Connection:
 
     def close_after_fork(self) -> None:
         """Close this process's copy of its parent's connection, without sending anything."""
+        self._end_dialing()
         if self.socket is not None:
             self.socket.close()
             self.socket = None
@@ -295,70 +359,5 @@ class Connection:
             self.socket = None
 
 
-UNCHECKED_REUSE_S: Final = 0.01
-"""For this time after an answer, a connection is reused without a check that it is still open."""
-
-
-class ConnectionPool:
-    """The connection pool of one process. Threads may share it: each takes out the connection that it uses."""
-
-    def __init__(self) -> None:
-        # Each step is one call of a list or a dictionary, which no other thread can interrupt.
-        self._idle: dict[str, list[tuple[Connection, float]]] = {}
-        self.is_closed = False
-
-    def take(self, address: str) -> Connection | None:
-        """Return a usable connection to a node, if there is one. The caller owns it."""
-        idle = self._idle.get(address)
-        while idle:
-            try:
-                connection, kept_at = idle.pop()
-            except IndexError:
-                # Another thread took the last one.
-                return None
-            if (time.monotonic() - kept_at < UNCHECKED_REUSE_S or connection.is_idle()) and connection.serves(address):
-                return connection
-            connection.close()
-        return None
-
-    def keep(self, connection: Connection) -> None:
-        """Take a connection back after its request was answered."""
-        idle = self._idle.get(connection.address)
-        if idle is None:
-            idle = self._idle.setdefault(connection.address, [])
-        idle.append((connection, time.monotonic()))
-        if self.is_closed:
-            self.close()
-
-    def retire(self, address: str, node_id: int | None) -> None:
-        """Close the idle connections to an address. With `node_id`, keep those that lead to other nodes."""
-        idle = self._idle.get(address, [])
-        for entry in idle.copy():
-            connection, _ = entry
-            if node_id in (None, connection.node_id):
-                try:
-                    idle.remove(entry)
-                except ValueError:
-                    # Another thread took it.
-                    continue
-                connection.close()
-
-    def close(self) -> None:
-        """Close all connections. A connection that is returned later is closed as well."""
-        self.is_closed = True
-        for connection in self._remove_all():
-            connection.close()
-
-    def close_after_fork(self) -> None:
-        """Close this process's copies of its parent's connections."""
-        for connection in self._remove_all():
-            connection.close_after_fork()
-
-    def _remove_all(self) -> Iterator[Connection]:
-        for idle in list(self._idle.values()):
-            while idle:
-                try:
-                    yield idle.pop()[0]
-                except IndexError:
-                    # Another thread took the last one.
-                    break
+def _expected_id(address: str) -> int | None:
+    return address.node_id if isinstance(address, MemberAddress) else None

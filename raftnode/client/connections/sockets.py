@@ -2,6 +2,7 @@
 
 import contextlib
 import errno
+import select
 import socket
 from typing import Final
 
@@ -22,6 +23,13 @@ def send_promptly(connected: socket.socket) -> None:
         # Some kernels lack the option. The node's reports still show the progress.
         with contextlib.suppress(OSError):
             connected.setsockopt(socket.IPPROTO_TCP, option, UNSENT_BYTES_MAX)
+
+
+def is_readable(connected: socket.socket) -> bool:
+    """Return whether a socket has unread bytes, or has ended."""
+    poll = select.poll()
+    poll.register(connected, select.POLLIN)
+    return bool(poll.poll(0))
 
 
 def host_and_port(address: str) -> tuple[str, int]:

@@ -12,14 +12,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import time
 from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable
+from functools import partial
 from itertools import count
 from typing import Final, TypeAlias, TypeVar
 
 from raftnode.client.connections.async_connection import AsyncConnection, connect
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.liveness import OVERDUE_S, PATIENCE_S, may_be_balancer
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.connections.member_address import MemberAddress, is_expected
 from raftnode.client.deadline import TIMEOUT_S, Deadline
@@ -64,7 +67,10 @@ class AsyncioNetwork:
         main = scope.usable((address, MAIN))
         if main is not None and not main.delays(request):
             return main.call(request, deadline)
-        return self._call(scope, (address, MAIN if main is None else URGENT), request, deadline, dial_s)
+        # A suspect connection may recover, and would then delay the request as well.
+        main = scope.connections.get((address, MAIN))
+        is_urgent = main is not None and main.delays(request)
+        return self._call(scope, (address, URGENT if is_urgent else MAIN), request, deadline, dial_s)
 
     def _call(
         self,
@@ -79,7 +85,7 @@ class AsyncioNetwork:
             return connection.call(request, deadline, poll)
 
         async def connect_and_call() -> T | Failed:
-            connection = await scope.connect(lane, self.guard, deadline.capped(dial_s))
+            connection = await scope.connect(lane, deadline.capped(dial_s))
             return await connection.call(request, deadline, poll)
 
         return connect_and_call()
@@ -144,10 +150,7 @@ class AsyncioNetwork:
 
     def retire(self, address: str, node_id: int | None = None) -> None:
         """See `ClientNetwork`."""
-        scope = self.scope()
-        for lane, connection in list(scope.connections.items()):
-            if lane[0] == address and node_id in (None, connection.node_id):
-                scope.retire(lane)
+        self.scope().retire_all(address, node_id)
 
     async def sleep(self, seconds: float) -> None:
         """Sleep for some seconds."""
@@ -161,7 +164,7 @@ class AsyncioNetwork:
         scope = self._scopes.get(id(loop))
         if scope is None or scope.loop is not loop or scope.forks != forks():
             self._forget_others()
-            scope = self._scopes[id(loop)] = LoopScope(loop)
+            scope = self._scopes[id(loop)] = LoopScope(loop, self.guard)
         return scope
 
     def _forget_others(self) -> None:
@@ -195,18 +198,35 @@ class AsyncioNetwork:
                 scope.loop.call_soon_threadsafe(scope.close)
 
 
-class LoopScope(Scope):
-    """The connections in one event loop."""
+class _Opening:
+    """The wait for a usable connection in one lane, which its callers share."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.outcome: asyncio.Future[AsyncConnection | ClientError] = loop.create_future()
+        """An error is a result too, because asyncio complains about an exception if no caller is left."""
+        self.dials: set[asyncio.Task[None]] = set()
+        self.limit: Deadline | None = None
+        """When the newest dial should have ended, or None before the first."""
+
+    def cancel_dials(self) -> None:
+        """Cancel the dials, except the one that calls this."""
+        for dial in self.dials - {asyncio.current_task(self.outcome.get_loop())}:
+            dial.cancel()
+
+
+class LoopScope(Scope):
+    """The connections in one event loop. It is their `ConnectionOwner`."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop, guard: ClusterGuard) -> None:
         super().__init__(CALLS_MAX, LoopEvent)
         self.loop = loop
+        self._guard = guard
         self.connections: dict[Lane, AsyncConnection] = {}
-        self._open: set[AsyncConnection] = set()
+        self._open: dict[AsyncConnection, Lane] = {}
         """These connections, and the retired ones that still have calls."""
         self.waiting: Counter[Lane] = Counter()
         """How many callers wait in each lane, including those whose connection is not open yet."""
-        self._dials: dict[Lane, asyncio.Task[AsyncConnection | ClientError]] = {}
+        self._openings: dict[Lane, _Opening] = {}
         # `asyncio.run()` ends all asynchronous generators before it closes its loop. This one closes the connections.
         self._end = self._until_the_end()
         with contextlib.suppress(StopIteration):
@@ -219,20 +239,32 @@ class LoopScope(Scope):
             self.close()
 
     def usable(self, lane: Lane) -> AsyncConnection | None:
-        """Return a lane's connection, if it has one. It is retired instead if the address expects another node."""
+        """Return a lane's connection, unless it is suspect. It is retired if the address expects another node."""
         connection = self.connections.get(lane)
-        if connection is None or is_expected(lane[0], connection.node_id):
-            return connection
-        self.retire(lane)
-        return None
+        if connection is None:
+            return None
+        if not is_expected(lane[0], connection.node_id):
+            self.retire(lane)
+            return None
+        return connection if connection.liveness.due_at is None or connection.check() else None
+
+    def retire_all(self, address: str, node_id: int | None) -> None:
+        """Retire the connections to an address, or only those that lead to one node."""
+        for lane, connection in list(self.connections.items()):
+            if lane[0] == address and node_id in (None, connection.node_id):
+                self.retire(lane)
 
     def retire(self, lane: Lane) -> None:
         """Free a lane for a new connection. The present one closes after its last call."""
         self.connections.pop(lane).retire()
 
     def is_connected(self, address: str) -> bool:
-        """Return whether a node has sent its Welcome in a lane for requests that do not wait."""
-        return (address, MAIN) in self.connections or (address, URGENT) in self.connections
+        """Return whether a node has sent its Welcome in a lane for requests that do not wait, and is not suspect."""
+        for number in (MAIN, URGENT):
+            connection = self.connections.get((address, number))
+            if connection is not None and not connection.liveness.is_suspect:
+                return True
+        return False
 
     def waiting_lane(self, address: str) -> Lane:
         """Return the first lane that has room for another waiting request."""
@@ -243,23 +275,20 @@ class LoopScope(Scope):
         connection = self.connections.get(lane)
         return self.waiting[lane] + (0 if connection is None else connection.forgotten)
 
-    async def connect(self, lane: Lane, guard: ClusterGuard, deadline: Deadline) -> AsyncConnection:
+    async def connect(self, lane: Lane, deadline: Deadline) -> AsyncConnection:
         """Return the connection of a lane, made once for all callers that need it. Raises ConnectionFailed.
 
         Connecting goes on if a caller gives up, so that calls with a short timeout find an open connection later.
         """
-        dial = self._dials.get(lane)
-        if dial is None:
-            dial_deadline = Deadline(min(max(DIAL_S, deadline.remaining()), TIMEOUT_S))
-            dial = self._dials[lane] = asyncio.create_task(self._dial(lane, guard, dial_deadline))
-            # Not in `_dial()`: an eager task may end before it is stored here.
-            dial.add_done_callback(lambda _: self._dials.pop(lane, None))
-        done, _ = await asyncio.wait({dial}, timeout=deadline.remaining())
-        if not done:
-            raise ConnectionFailed(lane[0], deadline.silence())
-        if dial.cancelled():
-            raise ClientClosed
-        connection = dial.result()
+        opening = self._openings.get(lane)
+        if opening is None:
+            opening = self._openings[lane] = _Opening(self.loop)
+        while not opening.outcome.done():
+            wait_s = self._dial_if_due(lane, opening, deadline)
+            await asyncio.wait({opening.outcome}, timeout=min(wait_s, deadline.remaining()))
+            if deadline.passed and not opening.outcome.done():
+                raise ConnectionFailed(lane[0], deadline.silence())
+        connection = opening.outcome.result()
         if isinstance(connection, ClientError):
             raise connection.copy()
         # Another caller may have begun the dial for another node, or have retired the connection already.
@@ -270,26 +299,82 @@ class LoopScope(Scope):
             raise ConnectionFailed(address, "the connection is closed")
         return connection
 
-    async def _dial(self, lane: Lane, guard: ClusterGuard, deadline: Deadline) -> AsyncConnection | ClientError:
-        """Connect. The error is returned, because asyncio complains if an exception is raised and no caller is left."""
-        try:
-            connection = await connect(lane[0], guard, deadline)
-        except ClientError as error:
-            return error
-        connection.on_close = lambda: self._forget(lane, connection)
-        self.connections[lane] = connection
-        self._open.add(connection)
-        return connection
+    def _dial_if_due(self, lane: Lane, opening: _Opening, deadline: Deadline) -> float:
+        """Begin a dial if the lane needs one now. Return after how many seconds to call this again."""
+        suspect = self.connections.get(lane)
+        if suspect is not None and suspect.liveness.pinged_at is not None:
+            # An answer to the ping saves the handshake.
+            ping_wait_s = suspect.liveness.pinged_at + OVERDUE_S - time.monotonic()
+            if ping_wait_s > 0:
+                return ping_wait_s
+        # A balancer may have chosen a frozen node. The earlier handshake goes on, because its node may only be slow.
+        has_alternative = may_be_balancer(lane[0], self._guard)
+        if opening.limit is None or (has_alternative and opening.limit.passed):
+            opening.limit = Deadline(min(max(DIAL_S, deadline.remaining()), TIMEOUT_S))
+            dial = asyncio.create_task(self._dial(lane, opening, opening.limit))
+            opening.dials.add(dial)
+            dial.add_done_callback(partial(self._on_dial_done, lane, opening))
+        return opening.limit.remaining() if has_alternative else deadline.remaining()
 
-    def _forget(self, lane: Lane, connection: AsyncConnection) -> None:
-        self._open.discard(connection)
+    async def _dial(self, lane: Lane, opening: _Opening, limit: Deadline) -> None:
+        try:
+            connection = await connect(lane[0], self._guard, limit, PATIENCE_S)
+        except ClientError as error:
+            if limit is opening.limit:
+                self._end_opening(lane, error.copy())
+            return
+        if lane in self.connections:
+            self.retire(lane)
+        connection.owner = self
+        self.connections[lane] = connection
+        self._open[connection] = lane
+        self._end_opening(lane, connection)
+
+    def _on_dial_done(self, lane: Lane, opening: _Opening, dial: asyncio.Task[None]) -> None:
+        opening.dials.discard(dial)
+        if opening.outcome.done():
+            return
+        if dial.cancelled():
+            self._end_opening(lane, ClientClosed())
+        elif (error := dial.exception()) is not None:
+            # For example, the program's handler of a warning has raised it.
+            self._openings.pop(lane).cancel_dials()
+            opening.outcome.set_exception(error)
+
+    def _end_opening(self, lane: Lane, outcome: AsyncConnection | ClientError) -> None:
+        if (opening := self._openings.pop(lane, None)) is not None:
+            opening.outcome.set_result(outcome)
+            opening.cancel_dials()
+
+    def on_suspect(self, connection: AsyncConnection, since: float) -> None:
+        """Ping the other connections to the same address that have been silent `since` then."""
+        address, _ = self._open[connection]
+        for lane, other in list(self.connections.items()):
+            if lane[0] == address and other is not connection and other.liveness.heard_at <= since:
+                other.ping()
+
+    def on_failed_poll(self, connection: AsyncConnection) -> None:
+        """Let a balancer choose another node for the next try."""
+        address, _ = self._open[connection]
+        if may_be_balancer(address, self._guard):
+            self.retire_all(address, connection.node_id)
+
+    def on_recovered(self, connection: AsyncConnection) -> None:
+        """Give the connection to the callers that wait for its replacement."""
+        lane = self._open[connection]
+        if self.connections.get(lane) is connection:
+            self._end_opening(lane, connection)
+
+    def on_closed(self, connection: AsyncConnection) -> None:
+        """Forget the connection."""
+        lane = self._open.pop(connection)
         if self.connections.get(lane) is connection:
             del self.connections[lane]
 
     def close(self) -> None:
         """Close every connection. Calls under way fail."""
-        for dial in self._dials.values():
-            dial.cancel()
+        for lane in list(self._openings):
+            self._end_opening(lane, ClientClosed())
         for connection in list(self._open):
             connection.close()
 

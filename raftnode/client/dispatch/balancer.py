@@ -8,6 +8,7 @@ leader has answered, the dispatcher uses a `MemberAddress`, so that every furthe
 from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
+from raftnode.client.connections.liveness import may_be_balancer
 from raftnode.client.connections.membership import find_leader
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import Answers, Round
@@ -57,7 +58,7 @@ class BalancedRound(Round[StatusResult]):
             self._plan(failure.address, failure.reason)
 
     def _may_be_balancer(self, address: str) -> bool:
-        return address in self._endpoints and address not in self._network.guard.membership.addresses
+        return address in self._endpoints and may_be_balancer(address, self._network.guard)
 
     def _plan(self, address: str, outcome: int | str) -> None:
         redial = self._redials[address]
@@ -100,11 +101,3 @@ class BalancedRound(Round[StatusResult]):
             if (earlier := self.answers.answers.get(address)) is not None:
                 self._network.retire(address, earlier.status.node_id)
         return due
-
-    def end(self) -> Answers[StatusResult]:
-        found = super().end()
-        if self.deadline.passed and not found.answers:
-            # The node behind the kept connections may hang.
-            for address in filter(self._may_be_balancer, found.failures):
-                self._network.retire(address)
-        return found

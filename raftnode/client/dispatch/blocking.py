@@ -10,14 +10,15 @@ from collections.abc import Callable, Coroutine
 from threading import TIMEOUT_MAX, Lock, get_ident
 from typing import Any, Final, TypeVar
 
-from raftnode.client.connections.connection import POLL_MS_MAX, Connection, ConnectionPool
+from raftnode.client.connections.connection import POLL_MS_MAX, Connection
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.pool import ConnectionPool
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch import fanout
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.dispatch.network import Scope
-from raftnode.client.errors import ClientClosed
+from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.client.forks import forks
 from raftnode.wire.client import Failed, Request
 
@@ -54,10 +55,7 @@ class BlockingNetwork:
     ) -> T | Failed:
         """Send a request to one node. Connecting may take `dial_s` seconds. Raises ConnectionFailed, ClientClosed."""
         scope = self.scope()
-        connection = scope.pool.take(address)
-        if connection is None:
-            connection = Connection(address, self.guard)
-            connection.open(deadline.capped(dial_s), self.pipe)
+        connection = scope.pool.take(address) or self._connect(scope.pool, address, deadline.capped(dial_s))
         scope.busy.add(connection)
         try:
             # A thread that closes the network either finds this connection in `busy`, or this line notices it.
@@ -65,19 +63,48 @@ class BlockingNetwork:
                 raise ClientClosed
             if poll is not None:
                 poll.begin(connection.interrupt)
-            answer = connection.call(request, deadline, self.pipe, poll)
+            answer = connection.ask(request, deadline, self.pipe, poll)
             if poll is not None and poll.is_stopped:
                 # `stop()` may be about to interrupt the connection, so no other call may use it.
                 raise ClientClosed
+        except ConnectionFailed:
+            scope.busy.discard(connection)
+            self._on_failure(scope.pool, connection, poll)
+            raise
+        except BaseException:
+            connection.close()
+            scope.busy.discard(connection)
+            raise
+        finally:
+            if poll is not None:
+                poll.end()
+        scope.busy.discard(connection)
+        scope.pool.keep(connection)
+        return answer
+
+    def _connect(self, pool: ConnectionPool, address: str, deadline: Deadline) -> Connection:
+        """Return a connection that has its Welcome. At the deadline, the pool keeps the handshake for the next try."""
+        connection = pool.take_or_dial(address, self.guard)
+        try:
+            connection.wait_for_welcome(deadline, self.pipe)
+        except ConnectionFailed:
+            self._on_failure(pool, connection, None)
+            raise
         except BaseException:
             connection.close()
             raise
-        finally:
-            scope.busy.discard(connection)
-            if poll is not None:
-                poll.end()
-        scope.pool.keep(connection)
-        return answer
+        return connection
+
+    def _on_failure(self, pool: ConnectionPool, connection: Connection, poll: LongPoll | None) -> None:
+        if poll is not None:
+            # From here on, `stop()` cannot interrupt a connection that serves another call.
+            poll.end()
+        if poll is not None and poll.is_stopped:
+            connection.close()
+        elif connection.has_timed_out:
+            pool.keep_unanswered(connection)
+        else:
+            pool.discard(connection, self.guard)
 
     async def ask_all(
         self, round_: Round[T], request: Request[T] | Callable[[str], Request[T]], *, any_cluster: bool = False

@@ -10,9 +10,10 @@ import select
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, Generic, TypeVar, cast
 
-from raftnode.client.connections.connection import Connection, ConnectionPool
+from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.member_address import MemberAddress
+from raftnode.client.connections.pool import ConnectionPool
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.redial import Redial, is_miss
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
@@ -295,23 +296,30 @@ def run_round(
     reusable. Without a `guard`, nodes of any cluster are asked. Raises BrokenPipeError once the reader of `pipe` has
     closed it.
     """
-    driver = _Driver(round_, guard or ClusterGuard(any_cluster=True), pool, pipe)
+    used_pool = pool or ConnectionPool()
+    driver = _Driver(round_, guard or ClusterGuard(any_cluster=True), used_pool, pipe)
     try:
         driver.run(request)
+        driver.end(keeps_stragglers=pool is not None)
     finally:
         driver.close()
+        if pool is None:
+            used_pool.close()
     return round_.end()
 
 
 class _Driver(Generic[T]):
     """The connections of one round."""
 
-    def __init__(self, round_: Round[T], guard: ClusterGuard, pool: ConnectionPool | None, pipe: int | None) -> None:
+    def __init__(self, round_: Round[T], guard: ClusterGuard, pool: ConnectionPool, pipe: int | None) -> None:
         self._round = round_
         self._guard = guard
         self._pool = pool
         self._pipe = pipe
         self._open: dict[str, Connection] = {}
+        self._requests: dict[str, Request[T]] = {}
+        self._sent: dict[str, int] = {}
+        """The requests' ids. None is queued before the Welcome, or a kept handshake would send it after the round."""
         self._poll = select.poll()
         self._watched: dict[int, Connection] = {}
         if pipe is not None:
@@ -320,7 +328,7 @@ class _Driver(Generic[T]):
     def run(self, request: Request[T] | Callable[[str], Request[T]]) -> None:
         """Ask until the round is over."""
         round_ = self._round
-        while not round_.is_over and not (self._pool is not None and self._pool.is_closed):
+        while not round_.is_over and not self._pool.is_closed:
             due = round_.due()
             for address in due:
                 self._ask(address, request(address) if callable(request) else request)
@@ -336,47 +344,56 @@ class _Driver(Generic[T]):
                     self._advance(connection)
             for connection in [c for c in self._watched.values() if c.wait_s == 0]:
                 self._advance(connection)
-        for connection in self._open.values():
-            round_.on_failure(connection.silence(round_.deadline))
+
+    def end(self, *, keeps_stragglers: bool) -> None:
+        """Report the nodes that have not answered."""
+        deadline = self._round.deadline
+        for address, connection in list(self._open.items()):
+            self._round.on_failure(connection.silence(deadline))
+            if keeps_stragglers:
+                if address in self._sent:
+                    connection.give_up(self._sent[address], self._requests[address], deadline)
+                self._pool.keep_unanswered(self._open.pop(address))
 
     def _ask(self, address: str, request: Request[T]) -> None:
-        connection = None if self._pool is None else self._pool.take(address)
+        self._requests[address] = request
+        self._sent.pop(address, None)
         try:
-            if connection is None:
-                connection = Connection(address, self._guard)
-                self._open[address] = connection
-                connection.send(request)
-                connection.start()
-            else:
-                self._open[address] = connection
-                connection.send(request)
-                connection.flush()
+            connection = self._open[address] = self._pool.take_or_dial(address, self._guard)
+            self._send_once(connection)
         except ConnectionFailed as error:
             self._fail(error)
         else:
             self._watch(connection)
 
+    def _send_once(self, connection: Connection) -> None:
+        address = connection.address
+        if connection.is_welcomed and address not in self._sent:
+            self._sent[address] = connection.send(self._requests[address])
+            connection.flush()
+
     def _advance(self, connection: Connection) -> None:
+        address = connection.address
         self._forget(connection)
         try:
             answers = connection.advance()
+            self._send_once(connection)
         except ConnectionFailed as error:
             self._fail(error)
             return
         if connection.is_welcomed:
-            self._round.welcomed.add(connection.address)
-        if not answers:
-            self._watch(connection)
-            return
-        del self._open[connection.address]
-        if self._pool is not None:
-            self._pool.keep(connection)
-        else:
-            connection.close()
-        self._round.on_answer(connection.address, cast("T | Failed", answers[0]))
+            self._round.welcomed.add(address)
+        for answer in answers:
+            # The probe of an earlier long poll may be answered too.
+            if answer.id == self._sent[address]:
+                self._pool.keep(self._open.pop(address))
+                self._round.on_answer(address, cast("T | Failed", answer))
+                return
+        self._watch(connection)
 
     def _fail(self, error: ConnectionFailed) -> None:
-        self._open.pop(error.address).close()
+        if (connection := self._open.pop(error.address, None)) is not None:
+            self._pool.discard(connection, self._guard)
         self._round.on_failure(error)
 
     def _watch(self, connection: Connection) -> None:
@@ -389,6 +406,6 @@ class _Driver(Generic[T]):
         self._poll.unregister(connection)
 
     def close(self) -> None:
-        """Close the connections to nodes that have not answered."""
+        """Close the connections that did not go back to the pool."""
         for connection in self._open.values():
             connection.close()

@@ -1,0 +1,246 @@
+"""Both networks keep slow connections and handshakes, and a dead connection costs them one try."""
+
+import asyncio
+import contextlib
+import os
+import socket
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from raftnode.client import AsyncClient
+from raftnode.client.connections.dialer import DIAL_S
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.async_network import FIRST_WAITING, MAIN, URGENT, AsyncioNetwork
+from raftnode.client.dispatch.blocking import BlockingNetwork
+from raftnode.client.dispatch.fanout import Round
+from raftnode.client.errors import ClientClosed, ConnectionFailed
+from raftnode.wire import client as wire
+from tests.client.helpers import until
+from tests.client.relay import Relay
+from tests.support.fake_node import SILENCE, FakeCluster, Later
+
+SHORT_S = 0.15
+LONG_S = 10.0
+STATUS = wire.GetStatus(0)
+WATCH = wire.Watch(0, b"", 60_000)
+
+
+class Link:
+    """A network of either kind, whose requests go through a relay."""
+
+    def __init__(self, network: Any, runner: asyncio.Runner, relay: Relay) -> None:
+        self.network, self.runner, self.relay = network, runner, relay
+
+    def run(self, work: Callable[[], Awaitable[Any]]) -> Any:
+        async def main() -> Any:
+            return await work()
+
+        return self.runner.run(main())
+
+    def call(self, seconds: float, request: Any = STATUS, poll: LongPoll | None = None) -> Any:
+        """Return the answer of one try, or None."""
+        try:
+            return self.run(lambda: self.network.call(self.relay.address, request, Deadline(seconds), seconds, poll))
+        except ConnectionFailed:
+            return None
+
+    def round(self, seconds: float, request: Any = STATUS, *others: str) -> Any:
+        """Return the relay's answer in a round that ends with the first answer, or None."""
+        round_ = Round([self.relay.address, *others], Deadline(seconds), enough=lambda found: bool(found.answers))
+        return self.run(lambda: self.network.ask_all(round_, request)).answers.get(self.relay.address)
+
+    def open_three(self) -> None:
+        address, network = self.relay.address, self.network
+        if isinstance(network, AsyncioNetwork):
+            for number in (MAIN, URGENT, FIRST_WAITING):
+                self.run(
+                    lambda number=number: network._call(network.scope(), (address, number), STATUS, Deadline(9), 9)
+                )
+            return
+        pool, taken = network.scope().pool, []
+        for _ in range(3):
+            assert self.call(LONG_S)
+            taken.append(pool.take(address))
+        for connection in taken:
+            pool.keep(connection)
+
+    def idle(self, seconds: float = SHORT_S) -> None:
+        """Let the tests' clock advance, which it does only when all threads have nothing left to do."""
+        self.run(lambda: asyncio.sleep(seconds))
+
+
+@pytest.fixture(params=[BlockingNetwork, AsyncioNetwork])
+def link_to(request: pytest.FixtureRequest, nodes: FakeCluster) -> Iterator[Callable[..., Link]]:
+    """Give a function that makes a link to these nodes in turn. A relay to only n1 is that member's own address."""
+    with contextlib.ExitStack() as stack:
+
+        def link_to(*turns: int) -> Link:
+            relay = stack.enter_context(contextlib.closing(Relay([nodes.nodes[n].address for n in turns])))
+            if turns == (1,):
+                nodes.members[0] = replace(nodes.members[0], address=relay.address)
+            guard = ClusterGuard()
+            guard.learn(nodes.status(1))
+            runner = stack.enter_context(asyncio.Runner())
+            return Link(stack.enter_context(contextlib.closing(request.param(guard))), runner, relay)
+
+        nodes.interfere = lambda _, asked: SILENCE if isinstance(asked, wire.Watch) else None
+        yield link_to
+
+
+@pytest.fixture
+def link(link_to: Callable[..., Link]) -> Link:
+    return link_to(1)
+
+
+calls_and_rounds = pytest.mark.parametrize("ask", [Link.call, Link.round])
+
+
+def test_a_round_keeps_the_connection_of_a_straggler(link: Link, nodes: FakeCluster) -> None:
+    for _ in range(3):
+        link.relay.holds_all = True
+        assert not link.round(LONG_S, STATUS, nodes.nodes[2].address)
+        link.relay.holds_all = False
+        assert isinstance(link.round(LONG_S, wire.OpenSession(0)), wire.SessionOpened)
+    assert link.relay.connections == 1
+
+
+def test_a_straggler_that_stays_silent_is_replaced(link: Link, nodes: FakeCluster, clock: Any) -> None:
+    link.open_three()
+    link.relay.forget()
+    assert not link.round(LONG_S, STATUS, nodes.nodes[2].address)
+    clock.advance(2)
+    assert link.call(LONG_S)
+
+
+@calls_and_rounds
+def test_the_answer_to_a_probe_may_follow_that_of_its_long_poll(link: Link, nodes: FakeCluster, ask: Any) -> None:
+    def interfere(_: int, request: Any) -> Any:
+        if isinstance(request, wire.Watch):
+            return Later(lambda: wire.ReadResult(0, 1, b"") if nodes.count(wire.GetStatus) else None)
+        if isinstance(request, wire.GetStatus):
+            until(lambda: answered)
+        return None
+
+    answered: list[Any] = []
+    nodes.interfere = interfere
+    answered.append(link.call(LONG_S, WATCH, LongPoll(0.3)))
+    link.idle()
+    assert isinstance(ask(link, LONG_S, wire.OpenSession(0)), wire.SessionOpened)
+    lanes = 2 if isinstance(link.network, AsyncioNetwork) else 1
+    assert link.relay.connections == lanes
+
+
+@calls_and_rounds
+def test_the_next_try_continues_a_handshake(link: Link, nodes: FakeCluster, clock: Any, ask: Any) -> None:
+    link.relay.holds_all = True
+    for _ in range(2):
+        assert not ask(link, SHORT_S, wire.OpenSession(0))
+        clock.advance(DIAL_S)
+    link.relay.holds_all = False
+    assert ask(link, LONG_S)
+    assert link.relay.connections == 1
+    assert nodes.count(wire.OpenSession) == 0, "a request that was reported as unsent is never sent"
+
+
+def test_a_silent_handshake_is_not_continued_for_ever(link: Link, clock: Any) -> None:
+    link.relay.held = {0}
+    assert not link.call(SHORT_S)
+    clock.advance(6)
+    link.idle()
+    assert link.call(LONG_S)
+
+
+@calls_and_rounds
+@pytest.mark.parametrize("frozen", [0, 1])
+def test_the_first_of_two_handshakes_at_a_balancer_serves(link_to: Any, clock: Any, ask: Any, frozen: int) -> None:
+    link = link_to(1, 2)
+    link.relay.held = {frozen, *range(2, 10)}
+    link.relay.holds_all = True
+    assert not ask(link, SHORT_S)
+    clock.advance(DIAL_S)
+    assert not ask(link, SHORT_S)
+    link.relay.holds_all = False
+    link.idle()
+    assert ask(link, SHORT_S).status.node_id == 2 - frozen
+
+
+def test_short_tries_at_a_frozen_balancer_keep_few_descriptors(link_to: Any) -> None:
+    link = link_to(1, 2)
+    with socket.create_server(("127.0.0.1", 0)) as frozen:
+        link.relay.address = f"127.0.0.1:{frozen.getsockname()[1]}"
+        before = len(os.listdir("/dev/fd"))
+        for _ in range(60):
+            assert not link.call(0.002)
+        assert len(os.listdir("/dev/fd")) <= before + 20
+        link.network.close()
+        link.idle()
+        assert len(os.listdir("/dev/fd")) <= before
+
+
+@calls_and_rounds
+def test_dead_connections_cost_one_short_try(link: Link, nodes: FakeCluster, ask: Any) -> None:
+    link.open_three()
+    link.relay.forget()
+    assert not ask(link, SHORT_S)
+    assert ask(link, SHORT_S)
+    nodes.interfere = lambda _, asked: wire.ReadResult(0, 1, b"") if isinstance(asked, wire.Watch) else None
+    assert link.call(SHORT_S, WATCH)
+
+
+def test_dead_connections_cost_one_long_poll(link: Link) -> None:
+    link.open_three()
+    link.relay.forget()
+    assert not link.call(LONG_S, WATCH, LongPoll(0.1))
+    assert link.call(SHORT_S)
+
+
+@calls_and_rounds
+def test_a_slow_node_keeps_its_connections(link: Link, nodes: FakeCluster, ask: Any) -> None:
+    link.open_three()
+    link.relay.holds_all = True
+    assert not ask(link, SHORT_S)
+    link.relay.holds_all = False
+    link.idle()
+    link.open_three()
+    assert link.relay.connections == nodes.nodes[1].open_connections == 3
+
+
+def test_a_stopped_long_poll_leaves_the_other_connections_usable(link: Link, nodes: FakeCluster) -> None:
+    link.open_three()
+    poll = LongPoll(LONG_S)
+    nodes.interfere = lambda _, asked: poll.stop() or SILENCE if isinstance(asked, wire.Watch) else None
+    with pytest.raises((ClientClosed, ConnectionFailed)):
+        link.run(lambda: link.network.call(link.relay.address, WATCH, Deadline(LONG_S), LONG_S, poll))
+    assert link.call(LONG_S)
+    assert link.relay.connections == 3
+
+
+def test_a_long_poll_leaves_a_stale_node_behind_a_balancer(link_to: Any, nodes: FakeCluster) -> None:
+    link = link_to(1, 1, 1, 2)
+    link.open_three()
+    nodes.leader = 0
+    assert not link.call(LONG_S, WATCH, LongPoll(0.1))
+    link.idle()
+    assert link.call(LONG_S).status.node_id == 2
+
+
+def test_closing_an_asyncio_client_closes_its_retired_connections(nodes: FakeCluster) -> None:
+    async def story() -> None:
+        node = nodes.nodes[1]
+        async with AsyncClient(node.address) as client:
+            network = client._network
+            waiting = asyncio.ensure_future(network.call(node.address, WATCH, Deadline(600), LONG_S))
+            await asyncio.to_thread(until, lambda: node.requests)
+            network.retire(node.address)
+            assert node.open_connections == 1
+        with pytest.raises(ConnectionFailed):
+            await asyncio.wait_for(waiting, LONG_S)
+        await asyncio.to_thread(until, lambda: not node.open_connections)
+
+    nodes.interfere = lambda *_: SILENCE
+    asyncio.run(story())
