@@ -24,7 +24,7 @@ ELECTION_WAIT_S: Final = 0.25
 """How long a search waits at one node during an election. It is short because that node may be cut off."""
 
 REFUSAL_S_MAX: Final = 3.0
-"""How long an address that has refused a connection is skipped, while another node answers and would name a leader."""
+"""How long an address that has refused a connection is skipped, while another node may answer and name a leader."""
 
 FORGET_S: Final = 10.0
 """If a client has not looked for a leader for this long, it no longer knows of an outage."""
@@ -125,7 +125,8 @@ class Outage:
     def wait_s(self) -> float:
         """Return how long to wait at a survivor, which answers early if it gets a leader."""
         if self._lacks_quorum:
-            return jittered(self._capped(PAUSE_S_MAX))
+            # Another round would skip the others, and ask only the survivors again.
+            return self._capped(REFUSAL_S_MAX - jittered(ELECTION_WAIT_S))
         return max(self.pause_s(), jittered(self._capped(ELECTION_WAIT_S)))
 
     def skipped(self, deadline: Deadline, *, is_first: bool = False) -> list[ConnectionFailed]:
@@ -133,7 +134,7 @@ class Outage:
         if not self.is_on:
             return []
         now = time.monotonic()
-        if self.survivors:
+        if self.survivors or not (is_first or self._lacks_quorum):
             recent_s = min(ELECTION_WAIT_S + now - self._began_at, REFUSAL_S_MAX)
         else:
             # Only a dial shows that the nodes are back: one for each new call, and one in each pause.

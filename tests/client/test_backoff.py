@@ -67,8 +67,8 @@ def rounds(monkeypatch):
     [
         ((2,), "n1:1", [0, 0, 0, 1.5, 2.5], 0.25),
         ((2, 3), "balancer:1", [0, 0, 0, 1.5, 2.5], 0.25),
-        ((2, 3), "n1:1", [0, 1, 2, 2.5, 2.5], 2.5),
-        ((1, 2, 3, 4), "", [0, 1, 2, 2.5, 2.5], 2.5),
+        ((2, 3), "n1:1", [0, 1, 2, 2.5, 2.5], 2.75),
+        ((1, 2, 3, 4), "", [0, 1, 2, 2.5, 2.5], 2.75),
     ],
 )
 def test_pauses_grow_after_an_election_or_at_once_if_there_can_be_none(rounds, refusing, survivor, pauses, first_wait):
