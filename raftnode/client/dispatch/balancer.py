@@ -5,7 +5,7 @@ leader's own address does not work, a round retires its connection to the endpoi
 leader has answered, the dispatcher uses a `MemberAddress`, so that every further connection checks its node.
 """
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Container, Iterable
 from typing import Final
 
 from raftnode.client.connections.liveness import may_be_balancer
@@ -22,7 +22,10 @@ OWN_ADDRESS_WAIT_S: Final = 0.2
 
 
 class BalancedRound(Round[StatusResult]):
-    """Asks for statuses, and dials `endpoints` again until the leader answers. An endpoint's last answer counts."""
+    """Asks for statuses, and dials `endpoints` again until the leader answers. An endpoint's last answer counts.
+
+    The `silent` addresses have had their chance in an earlier round. They are asked, but do not delay a redial.
+    """
 
     def __init__(
         self,
@@ -33,22 +36,22 @@ class BalancedRound(Round[StatusResult]):
         *,
         enough: Callable[[Answers[StatusResult]], bool],
         head_start: float = 0.0,
+        silent: Container[str] = (),
     ) -> None:
         super().__init__(addresses, deadline, enough=enough, head_start=head_start)
-        self.has_met_balancer = False
-        """Whether two nodes have answered at one endpoint."""
+        self.left: set[str] = set()
+        """The endpoints whose connection this round has given up, without an answer on a new one."""
+        self._silent = silent
         self._network = network
         self._endpoints = endpoints
         self._others_wait: Deadline | None = None
         """Until when silent addresses delay a redial, or None before the first one is planned."""
 
     def on_answer(self, address: str, answer: StatusResult | Failed) -> None:
-        earlier = self.answers.answers.get(address)
         super().on_answer(address, answer)
+        self.left.discard(address)
         if isinstance(answer, Failed) or address not in self._endpoints:
             return
-        if earlier is not None and earlier.status.node_id != answer.status.node_id:
-            self.has_met_balancer = True
         if answer.status.address != address:
             self._plan(address, answer.status.node_id)
 
@@ -64,14 +67,15 @@ class BalancedRound(Round[StatusResult]):
         redial = self._redials[address]
         redial.plan(outcome)
         if self._others_wait is None:
-            self._others_wait = self.deadline.capped(OWN_ADDRESS_WAIT_S + 2 * redial.try_s)
+            self._others_wait = self.deadline.capped(OWN_ADDRESS_WAIT_S + redial.try_s)
 
     def planned(self) -> list[Redial]:
         planned = super().planned()
         if not planned or not self._is_leader_hidden():
             return []
         unsettled = [address for address in self.active if not self.answers.is_settled(address)]
-        if (unsettled or self._waiting) and self._others_wait is not None and not self._others_wait.passed:
+        may_answer = any(address not in self._silent for address in [*unsettled, *self._waiting])
+        if may_answer and self._others_wait is not None and not self._others_wait.passed:
             return []
         if self.welcomed.intersection(unsettled):
             return []
@@ -100,4 +104,5 @@ class BalancedRound(Round[StatusResult]):
         for address in due:
             if (earlier := self.answers.answers.get(address)) is not None:
                 self._network.retire(address, earlier.status.node_id)
+                self.left.add(address)
         return due

@@ -112,8 +112,8 @@ class KnownNodes:
         """The leader, if the last search showed that it runs, and that no endpoint leads to it."""
         self._skipped: dict[str, Deadline] = {}
         """The silent addresses, each with the time at which `ask_others()` tries it again."""
-        self._has_met_balancer = False
-        """Whether two nodes answered at one endpoint in the last survey."""
+        self._has_left_node = False
+        """Whether the last survey with an answer ended while it dialed a balancer again."""
         self._own_address_pause = Deadline(0)
         """When `answers_directly()` may try again."""
         self._has_answered = False
@@ -295,14 +295,20 @@ class KnownNodes:
 
         left = deadline.remaining()
         limit = deadline.capped(left - min(UNPROBED_SURVEY_S, left / 4)) if probe else deadline
+        silent = self._failures.keys() - self._reached - set(self.endpoints)
         round_ = _SurveyRound(
-            self._network, self.endpoints, self._known, limit, enough=is_enough, head_start=head_start
+            self._network, self.endpoints, self._known, limit, enough=is_enough, head_start=head_start, silent=silent
         )
         round_.skip(skipped)
         found = await self._network.ask_all(round_, GetStatus(0, probe))
-        self._has_met_balancer = round_.has_met_balancer
         if probe and not _suffices(found) and not is_enough(found):
             await self._ask_again(found, deadline)
+        if found.answers:
+            self._has_left_node = bool(round_.left)
+        elif self._has_left_node and enough is None and self._explain_s:
+            # A command must not report that no node answers only because it has given up a working connection.
+            self._has_left_node = False
+            return await self._ask(Deadline(PROBED_SURVEY_S), lambda late: bool(late.answers), 0.0, (), probe=probe)
         return found
 
     def _is_unclear(self, found: StatusAnswers) -> bool:
@@ -431,8 +437,9 @@ class KnownNodes:
         if has_time or not deadline.passed:
             self._unforwarded_leader = self._find_unforwarded_leader(found)
         reported = reported_leader(found)
-        # A leader that has answered only at a forwarded port will not answer at its own address now.
-        if is_clear(found) or (reported and reported not in self.forwarded and not self._has_met_balancer):
+        # Behind forwarded ports or a balancer, a try at the leader's own address would only delay the next round.
+        is_hidden = reported in self.forwarded or (bool(self.forwarded) and reported not in self._reached)
+        if is_clear(found) or (reported and not is_hidden):
             self._network.guard.stay()
             return found, True
         return found, False

@@ -188,7 +188,7 @@ class Round(Generic[T]):
             self._grace = self.deadline.capped(STRAGGLER_WAIT_S)
         for address in due:
             del self._waiting[address]
-            self._redials[address] = Redial(address, self.deadline)
+            self._redials[address] = Redial(address)
         due += again
         for address in due:
             self._redials[address].begin()

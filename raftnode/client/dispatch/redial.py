@@ -17,15 +17,14 @@ TRIES_MAX: Final = 40
 
 
 class Redial:
-    """The tries of one address in a round that ends at `deadline`."""
+    """The tries of one address in a round. If the round ends during a try, the next round continues its handshake."""
 
-    def __init__(self, address: str, deadline: Deadline) -> None:
+    def __init__(self, address: str) -> None:
         self.address = address
         self.pause: Deadline | None = None
         """When the next try is due, or None if no further try is planned."""
         self.try_s = 0.0
         """How long the last try took."""
-        self._deadline = deadline
         self._backoff = Backoff(FIRST_PAUSE_S)
         self._outcomes: set[int | str] = set()
         self._began = 0.0
@@ -40,8 +39,7 @@ class Redial:
         self.try_s = time.monotonic() - self._began
         delay = self._backoff.next_delay()
         tries_max = TRIES_MAX if len(self._outcomes) > 1 else SAME_TRIES_MAX
-        # With round robin, a try that is cut short could use up the wanted node's turn in every round.
-        if self._backoff.retries < tries_max and delay + 2 * self.try_s < self._deadline.remaining():
+        if self._backoff.retries < tries_max:
             self.pause = Deadline(delay)
         return self.pause is not None
 

@@ -20,7 +20,10 @@ from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.async_network import AsyncioNetwork
+from raftnode.client.dispatch.blocking import BlockingNetwork, run
+from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.wire import client as wire
+from tests.client.relay import Relay
 from tests.support.fake_node import FakeCluster, FakeNode, Later
 
 Call = Callable[..., Any]
@@ -224,3 +227,22 @@ def test_a_call_in_flight_keeps_its_connection_to_the_former_leader(nodes: FakeC
 
     with FakeBalancer(nodes, 1, 2) as balancer:
         asyncio.run(story(balancer.address))
+
+
+@pytest.fixture
+def distant_balancer(nodes: FakeCluster) -> Iterator[Relay]:
+    """A try takes 0.6 s, as with TLS and a round trip of 150 ms. The leader has the last turn."""
+    with contextlib.closing(Relay([nodes.nodes[n].address for n in (2, 3, 1)])) as relay:
+        relay.connect_s, relay.answer_s = 0.3, 0.15
+        yield relay
+
+
+def test_a_distant_balancer_leads_to_the_leader(distant_balancer: Relay, connect: Callable[[str], Call]) -> None:
+    connect(distant_balancer.address)("put", "key", "value", timeout=4)
+
+
+def test_a_survey_that_ends_during_a_redial_does_not_leave_the_next_without_answers(distant_balancer: Relay) -> None:
+    with contextlib.closing(BlockingNetwork(ClusterGuard())) as network:
+        dispatcher = Dispatcher([distant_balancer.address], network)
+        for seconds in (1.0, 0.25, 0.25):
+            assert run(dispatcher.survey(Deadline(seconds))).answers
