@@ -8,6 +8,7 @@ import math
 import select
 import socket
 import time
+from collections.abc import Callable
 from typing import Any, Final, TypeVar, cast
 
 from raftnode.client.connections.dialer import DIAL_S, WELCOME_S, Dialer
@@ -228,12 +229,17 @@ class Connection:
             raise
 
     def ask(
-        self, request: Request[T], deadline: Deadline, pipe: int | None = None, poll: LongPoll | None = None
+        self,
+        request: Request[T],
+        deadline: Deadline,
+        pipe: int | None = None,
+        poll: LongPoll | None = None,
+        on_wake: Callable[[], None] | None = None,
     ) -> T | Failed:
         """Send a request and return its answer.
 
         During a long `poll`, the node must show signs of life. A wait ends with BrokenPipeError once the reader of
-        `pipe` has closed it. Raises ConnectionFailed, Refused.
+        `pipe` has closed it. `on_wake` is called after each wait. Raises ConnectionFailed, Refused.
         """
         self.has_timed_out = False
         number = self.send(request)
@@ -241,17 +247,22 @@ class Connection:
         if poll is not None:
             self._detector.add_poll(poll)
         try:
-            return cast("T | Failed", self.wait_for(number, deadline, pipe))
+            return cast("T | Failed", self.wait_for(number, deadline, pipe, on_wake))
         except ConnectionFailed:
             self.give_up(number, request, deadline)
             raise
         finally:
             self._detector.polls.clear()
 
-    def wait_for(self, number: int, deadline: Deadline, pipe: int | None = None) -> Answer:
+    def wait_for(
+        self, number: int, deadline: Deadline, pipe: int | None = None, on_wake: Callable[[], None] | None = None
+    ) -> Answer:
         """Return the answer to the request with this id; others are dropped. Raises as `receive` does."""
         while True:
-            for answer in self.receive(number, deadline, pipe):
+            answers = self.receive(number, deadline, pipe)
+            if on_wake is not None:
+                on_wake()
+            for answer in answers:
                 if answer.id == number:
                     return answer
 

@@ -1,6 +1,7 @@
 """The blocking connections that no call uses: idle ones, suspect ones (see liveness.py), and unfinished handshakes.
 
 No thread reads them. They catch up with their input when a caller needs a connection to their address.
+Handshakes also advance during other calls.
 
 There is no lock, which a fork or a signal could leave locked. Each step is one call of a list or a dictionary, which no
 other thread can interrupt, and a thread owns a connection once it has removed it from its list.
@@ -78,6 +79,17 @@ class ConnectionPool:
             else:
                 self._put_back(connection)
         return None
+
+    def advance_handshakes(self) -> None:
+        """Continue the handshakes without waiting. With TLS, their nodes wait for this client's next message."""
+        if not any(self._handshakes.values()):
+            return
+        for handshakes in list(self._handshakes.values()):
+            for connection in _claim_each(handshakes):
+                if connection.catch_up():
+                    self._put_back(connection)
+                else:
+                    connection.close()
 
     def keep(self, connection: Connection) -> None:
         """Take a connection back after its request was answered."""

@@ -63,7 +63,7 @@ class BlockingNetwork:
                 raise ClientClosed
             if poll is not None:
                 poll.begin(connection.interrupt)
-            answer = connection.ask(request, deadline, self.pipe, poll)
+            answer = connection.ask(request, deadline, self.pipe, poll, scope.pool.advance_handshakes)
             if poll is not None and poll.is_stopped:
                 # `stop()` may be about to interrupt the connection, so no other call may use it.
                 raise ClientClosed

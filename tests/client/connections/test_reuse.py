@@ -147,6 +147,14 @@ def test_the_next_try_continues_a_handshake(link: Link, nodes: FakeCluster, cloc
     assert nodes.count(wire.OpenSession) == 0, "a request that was reported as unsent is never sent"
 
 
+def test_a_handshake_advances_during_calls_to_other_nodes(link: Link, nodes: FakeCluster) -> None:
+    """Otherwise its node would wait in vain for the Hello, and warn of that."""
+    round_ = Round([link.relay.address], Deadline(LONG_S), enough=lambda _: bool(round_.active))
+    link.run(lambda: link.network.ask_all(round_, STATUS))
+    link.run(lambda: link.network.call(nodes.nodes[2].address, STATUS, Deadline(LONG_S), LONG_S))
+    until(lambda: nodes.nodes[1].hellos)
+
+
 def test_a_silent_handshake_is_not_continued_for_ever(link: Link, clock: Any) -> None:
     link.relay.held = {0}
     assert not link.call(SHORT_S)
