@@ -37,6 +37,9 @@ WOKEN_MAX: Final = 100
 POLLS_WOKEN_MAX: Final = 10
 """The same for long polls. It is lower because one change may wake the polls of many connections."""
 
+STATUSES_AHEAD_MAX: Final = 4
+"""How many requests for the status may be ahead of a renewal. They take less time than another handshake."""
+
 T = TypeVar("T")
 
 
@@ -148,7 +151,9 @@ class AsyncConnection(asyncio.Protocol):
     def delays(self, request: Request[Any]) -> bool:
         """Return whether an urgent request needs another connection, because it might wait too long on this one."""
         if type(request) is KeepAlive:
-            return bool(self._protocol.in_flight or self._protocol.forgotten)
+            # Any other request may be large, or have a large answer.
+            owed = self._protocol.in_flight + self._protocol.forgotten
+            return owed > STATUSES_AHEAD_MAX or not self._protocol.owes_only_statuses
         if type(request) is not GetStatus:
             return False
         return self._detector.is_transferring or self._protocol.in_flight + len(self._outcomes) > WOKEN_MAX

@@ -75,7 +75,7 @@ class ClientProtocol:
         self._status_id = 0
         """The id of the status request that shows the node's version; 0: none is in flight."""
         self._in_flight: dict[int, type[Request[Any]]] = {}
-        self._forgotten: set[int] = set()
+        self._forgotten: dict[int, type[Request[Any]]] = {}
         self._last_id = 0
         self._first_bytes = b""
 
@@ -91,6 +91,11 @@ class ClientProtocol:
     def forgotten(self) -> int:
         """The number of forgotten requests that the node has not answered yet."""
         return len(self._forgotten)
+
+    @property
+    def owes_only_statuses(self) -> bool:
+        """Whether all unanswered requests, even forgotten ones, ask for the status."""
+        return all(kind is GetStatus for kind in [*self._in_flight.values(), *self._forgotten.values()])
 
     def send(self, request: Request[Any]) -> int:
         """Queue a request and return its id. A request with id 0 gets the next free id.
@@ -142,7 +147,8 @@ class ClientProtocol:
             self._settle_doubts()
             return []
         doubtful, self._doubtful = self._doubtful, {}
-        self._forgotten.difference_update(doubtful)
+        for number in doubtful:
+            self._forgotten.pop(number, None)
         open_ = [number for number in doubtful if self._in_flight.pop(number, None) is not None]
         return [msgspec.structs.replace(failure, id=number) for number in open_]
 
@@ -159,8 +165,8 @@ class ClientProtocol:
 
     def forget(self, number: int) -> None:
         """Drop the answer to a request when it comes: its caller has given up."""
-        if self._in_flight.pop(number, None) is not None:
-            self._forgotten.add(number)
+        if (kind := self._in_flight.pop(number, None)) is not None:
+            self._forgotten[number] = kind
 
     @property
     def has_requests(self) -> bool:
@@ -254,7 +260,7 @@ class ClientProtocol:
             )
         if answer.id not in self._forgotten:
             raise self.failure(f"does not speak this protocol: it answers request {answer.id}, which is not pending")
-        self._forgotten.remove(answer.id)
+        del self._forgotten[answer.id]
 
     def failure(self, reason: str, *, refused: bool = False, unreached: bool = False) -> ConnectionFailed:
         """Return the error for a connection that failed for this reason."""

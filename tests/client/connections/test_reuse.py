@@ -237,6 +237,21 @@ def test_a_long_poll_leaves_a_stale_node_behind_a_balancer(link_to: Any, nodes: 
     assert link.call(LONG_S).status.node_id == 2
 
 
+@pytest.mark.parametrize(("ahead", "connections"), [(STATUS, 1), (wire.OpenSession(0), 2)])
+def test_a_renewal_shares_its_connection_only_with_statuses(nodes: FakeCluster, ahead: Any, connections: int) -> None:
+    async def story() -> None:
+        with contextlib.closing(AsyncioNetwork(ClusterGuard())) as network:
+            waiting = asyncio.ensure_future(network.call(node.address, ahead, Deadline(LONG_S), LONG_S))
+            await asyncio.to_thread(until, lambda: node.requests)
+            await network.call(node.address, wire.KeepAlive(0, []), Deadline(LONG_S), LONG_S)
+            waiting.cancel()
+
+    node = nodes.nodes[1]
+    nodes.interfere = lambda _, asked: wire.KeptAlive(0, []) if isinstance(asked, wire.KeepAlive) else SILENCE
+    asyncio.run(story())
+    assert node.connections == connections
+
+
 def test_closing_an_asyncio_client_closes_its_retired_connections(nodes: FakeCluster) -> None:
     async def story() -> None:
         node = nodes.nodes[1]
