@@ -43,7 +43,10 @@ class ClientError(Exception):
         return _restore, (type(self), self.args, self.__dict__)
 
     def copy(self) -> Self:
-        """Return an equal error, to be raised in another thread or task."""
+        """Return an equal error, to be raised in another thread or task, or to be stored.
+
+        It has no traceback, whose frames would form a reference cycle with the object that stores it.
+        """
         return _restore(type(self), self.args, self.__dict__)
 
 

@@ -172,7 +172,7 @@ class SingleFlight(Generic[T]):
             return outcome.result
         except ClientError as error:
             if not deadline.passed:
-                outcome.error = error
+                outcome.error = error.copy()
             raise
         finally:
             self._last = outcome

@@ -75,7 +75,9 @@ async def _greet(connected: socket.socket, address: str, guard: ClusterGuard, de
     try:
         async with asyncio.timeout(deadline.remaining()):
             await connection.attach()
-            await connection.welcomed
+            failure = await connection.welcomed
+        if failure is not None:
+            raise failure.copy()
         if connection.has_ended:
             raise ConnectionFailed(address, "the node closed the connection")
         welcomed = True
@@ -114,7 +116,8 @@ class AsyncConnection(asyncio.Protocol):
     def __init__(self, address: str, guard: ClusterGuard, connected: socket.socket) -> None:
         self.owner: ConnectionOwner | None = None
         self._loop = asyncio.get_running_loop()
-        self.welcomed: asyncio.Future[None] = self._loop.create_future()
+        self.welcomed: asyncio.Future[ConnectionFailed | None] = self._loop.create_future()
+        """Gets None with the Welcome, or the reason why none will come."""
         self.has_ended = False
         self._is_retired = False
         self._protocol = ClientProtocol(guard, address)
@@ -188,13 +191,15 @@ class AsyncConnection(asyncio.Protocol):
             if not self.check() and self._detector.is_dead(request.wait_s() or 0.0):
                 # The node may be gone, so the other calls should look for another one too.
                 self._fail_calls(failure)
-            raise failure from error
+            raise failure.copy() from error
         except asyncio.CancelledError:
             if answer.cancelled() and number in self._waiting:
                 self.liveness.on_given_up(request, deadline)
             raise
         finally:
             self._timeouts.discard(answer)
+            # The traceback of its exception has this frame, which would close a reference cycle.
+            del answer
             if poll is not None:
                 poll.end()
                 self._detector.polls.discard(poll)
@@ -329,7 +334,7 @@ class AsyncConnection(asyncio.Protocol):
         if self._outcomes:
             self._loop.call_soon(self._wake_more)
         elif self.has_ended:
-            self._timeouts.expire_all()
+            self._timeouts.close()
 
     # While requests wait at the node.
 
@@ -402,12 +407,10 @@ class AsyncConnection(asyncio.Protocol):
             self._transport.abort()
             self._transport = None
         if not self.welcomed.done():
-            self.welcomed.set_exception(error)
-            # If dialing was given up, nothing else retrieves the exception.
-            self.welcomed.exception()
+            self.welcomed.set_result(error.copy())
         self._fail_calls(error)
         if not self._outcomes:
-            self._timeouts.expire_all()
+            self._timeouts.close()
 
     def _fail_calls(self, error: ConnectionFailed) -> None:
         for number in list(self._waiting)[self._woken_max() :]:

@@ -100,7 +100,7 @@ class Dialer:
         while self._targets and (not self._dialing or time.monotonic() >= self._next_at):
             self._dial(*self._targets.pop(0))
         if not self._dialing:
-            raise self._error
+            raise _copy(self._error)
         return None
 
     def _dial(self, family: int, target: tuple[object, ...]) -> None:
@@ -109,7 +109,7 @@ class Dialer:
             dialed = socket.socket(family, socket.SOCK_STREAM)
         except OSError as error:
             # For example, this machine may have no IPv6.
-            self._error = error
+            self._error = _copy(error)
             return
         dialed.setblocking(False)
         code = dialed.connect_ex((target[0], self._port, *target[2:]))
@@ -136,6 +136,11 @@ class Dialer:
         self._end_lookup()
         while self._dialing:
             self._dialing.popitem()[1].close()
+
+
+def _copy(error: OSError) -> OSError:
+    """Return an equal error. The traceback of a stored error would form a reference cycle with its owner."""
+    return OSError(*error.args)
 
 
 def _without_missing_loopback(targets: list[Target]) -> list[Target]:
@@ -206,7 +211,7 @@ class Lookup:
     def result(self) -> list[Target] | None:
         """Return the addresses; None: they are not known yet. Raises OSError if the host has none."""
         if isinstance(self._search.found, OSError):
-            raise self._search.found
+            raise _copy(self._search.found)
         return self._search.found
 
     def close(self) -> None:

@@ -49,6 +49,11 @@ class Timeouts:
         """Fail every future now, and stop the timer."""
         self._expire(math.inf)
 
+    def close(self) -> None:
+        """Fail every future now, and drop `on_late`, which forms a reference cycle with the owner."""
+        self.expire_all()
+        self._on_late = lambda _: None
+
     def _expire(self, until: float) -> None:
         # Not until now: if the loop was blocked, it must first read the answers that arrived in that time.
         late = {future: deadline for future, deadline in self._deadlines.items() if deadline.at <= until}

@@ -112,17 +112,17 @@ class AsyncioNetwork:
         """Ask the nodes of a round. The request may depend on the address. `any_cluster`: accept any cluster."""
         deadline = round_.deadline
         scope = self.scope()
-        tasks: dict[asyncio.Task[T | Failed], str] = {}
+        tasks: dict[asyncio.Task[T | Failed | ConnectionFailed], str] = {}
 
-        async def ask(address: str) -> T | Failed:
+        async def ask(address: str) -> T | Failed | ConnectionFailed:
             wanted = request(address) if callable(request) else request
-            if not any_cluster:
-                return await self.call(address, wanted, deadline, deadline.remaining())
-            connection = await connect(address, self.guard.for_any_cluster(), deadline)
             try:
-                return await connection.call(wanted, deadline)
-            finally:
-                connection.close()
+                if not any_cluster:
+                    return await self.call(address, wanted, deadline, deadline.remaining())
+                with contextlib.closing(await connect(address, self.guard.for_any_cluster(), deadline)) as connection:
+                    return await connection.call(wanted, deadline)
+            except ConnectionFailed as error:
+                return error.copy()
 
         try:
             while not round_.is_over:
@@ -134,11 +134,12 @@ class AsyncioNetwork:
                 done, _ = await asyncio.wait(tasks, timeout=round_.wait_s, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
                     address = tasks.pop(task)
-                    try:
-                        # Also raises ClientClosed.
-                        round_.on_answer(address, task.result())
-                    except ConnectionFailed as error:
-                        round_.on_failure(error)
+                    # Raises ClientClosed.
+                    outcome = task.result()
+                    if isinstance(outcome, ConnectionFailed):
+                        round_.on_failure(outcome)
+                    else:
+                        round_.on_answer(address, outcome)
                 round_.welcomed.update(address for address in round_.active if scope.is_connected(address))
         finally:
             for task in tasks:

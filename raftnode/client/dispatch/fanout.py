@@ -394,7 +394,7 @@ class _Driver(Generic[T]):
     def _fail(self, error: ConnectionFailed) -> None:
         if (connection := self._open.pop(error.address, None)) is not None:
             self._pool.discard(connection, self._guard)
-        self._round.on_failure(error)
+        self._round.on_failure(error.copy())
 
     def _watch(self, connection: Connection) -> None:
         self._watched[connection.fileno()] = connection
