@@ -51,7 +51,8 @@ from raftnode.wire.hello import (
     decode_hello,
     decode_hello_answer,
 )
-from raftnode.wire.peer import decode_message
+from raftnode.wire.peer import ReadIndexRequest, ReadIndexResponse, decode_message
+from raftnode.wire.progress import Progress
 from tests.daemon.loop_helpers import Run, client, echo
 from tests.replica.fakes import CLIENT_HELLO, CLUSTER, Node, Wire, running, until
 
@@ -1157,5 +1158,41 @@ def test_large_requests_of_many_clients_do_not_pile_up_before_a_turn(run: Run) -
             assert max(batches) <= 2
             for wire in wires:
                 await wire.close()
+
+    run(main())
+
+
+def test_a_client_over_the_limit_does_not_wait_for_a_leader(run: Run) -> None:
+    """In an outage, such clients would occupy the slots that are reserved for operators."""
+
+    async def main() -> None:
+        async with running(settings=NodeSettings(connections_max=1)) as node:
+            wires = [await client(node), await client(node)]
+            for number, wire in enumerate(wires):
+                wire.writer.write(encode_frame(GetStatus(number, wait_ms=2000)))
+            await until(lambda: len(node.replica.requests) == 2)
+            assert {request.id: request.wait_ms for _, request in node.replica.requests} == {0: 2000, 1: 0}
+            for wire in wires:
+                await wire.close()
+
+    run(main())
+
+
+def test_the_read_index_travels_between_nodes_and_a_report_to_a_client(run: Run) -> None:
+    async def main() -> None:
+        async with running(1) as one, running(2) as two:
+            one.runtime.set_members({2: two.address})
+            await until(lambda: one.replica.connected)
+            assert one.runtime.send_request(2, ReadIndexRequest(7))
+            await until(lambda: two.replica.messages == [(1, ReadIndexRequest(7))])
+            two.runtime.send_response(1, ReadIndexResponse(7, 42))
+            await until(lambda: one.replica.messages == [(2, ReadIndexResponse(7, 42))])
+            wire = await client(one)
+            wire.writer.write(encode_frame(GetStatus(1)))
+            await until(lambda: one.replica.requests)
+            one.runtime.report(one.replica.requests[0][0], Progress(5, 3))
+            one.runtime.flush()
+            assert await wire.body() == bytes.fromhex("93090503")
+            await wire.close()
 
     run(main())

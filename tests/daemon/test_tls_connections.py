@@ -422,6 +422,7 @@ def test_plain_connections_get_tls_when_both_sides_can_speak_it(run: Run, files:
             await until(lambda: one.replica.requests)
             one_is.mode = REQUIRED
             one.runtime.security_changed()
+            assert len(one.replica.retired) == 2
             assert await idle.body() is None
             echo(one)
             one.runtime._schedule_turn()

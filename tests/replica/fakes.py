@@ -29,6 +29,7 @@ class FakeReplica:
         self.requests: list[tuple[Hashable, AnyRequest]] = []
         self.messages: list[tuple[int, PeerFrame]] = []
         self.gone: list[Hashable] = []
+        self.retired: list[Hashable] = []
         self.connected: list[int] = []
         self.disconnected: list[int] = []
         self.maybe_dead: list[int] = []
@@ -65,7 +66,7 @@ class FakeReplica:
         self.requests.append((client, request))
 
     def client_retired(self, client: Hashable) -> None:
-        """No watch is held here."""
+        self.retired.append(client)
 
     def client_gone(self, client: Hashable) -> None:
         self.gone.append(client)

@@ -6,6 +6,7 @@ It gets the contents of the node's TLS files: `files.py` reads them, and `watch.
 import math
 import time
 from collections.abc import Callable
+from functools import lru_cache
 from typing import Final
 
 from raftnode.config.access_file import AccessList
@@ -33,6 +34,9 @@ EXPIRY_REPORT_S: Final = 8 * 86400.0
 
 ENDING_MAX: Final = 100
 """How many clients with ending certificates or tokens to remember."""
+
+_date = lru_cache(maxsize=2 * ENDING_MAX)(rfc3339)
+"""Every status has the same few dates."""
 
 
 def ends_soon(caller: Caller, certificate: Certificate | None, now: float) -> bool:
@@ -73,12 +77,12 @@ class Security:
     @property
     def until(self) -> str:
         """When this node's certificate or its authority ends, whichever is earlier (RFC 3339); empty: it has none."""
-        return "" if self.credentials is None else rfc3339(self.credentials.certificate.ends)
+        return "" if self.credentials is None else _date(self.credentials.certificate.ends)
 
     @property
     def renew_at(self) -> str:
         """When to renew this node's certificate (RFC 3339); empty: it has none."""
-        return "" if self.credentials is None else rfc3339(self.credentials.certificate.renew_at)
+        return "" if self.credentials is None else _date(self.credentials.certificate.renew_at)
 
     def turn_off(self) -> None:
         """Use no TLS from now on."""
@@ -88,7 +92,7 @@ class Security:
     def authority_until(self) -> str:
         """When the authority of this node's certificate ends (RFC 3339); empty: unknown."""
         ends = math.inf if self.credentials is None else self.credentials.certificate.authority_ends
-        return "" if ends == math.inf else rfc3339(ends)
+        return "" if ends == math.inf else _date(ends)
 
     def identify(self, certificate: Certificate | None, token: str, trust: int | None = None) -> Caller:
         """Return the caller with this certificate or token. Raises TlsError if it is refused.
@@ -159,7 +163,7 @@ class Security:
         since = self._clock() - EXPIRY_REPORT_S
         self._ending = {key: found for key, found in self._ending.items() if found[1] > since}
         found = sorted((ends, name) for (kind, name), (ends, _) in self._ending.items() if kind == by)
-        return {name: rfc3339(ends) for ends, name in found}
+        return {name: _date(ends) for ends, name in found}
 
     def _note_end(self, caller: Caller, certificate: Certificate | None) -> None:
         """Remember a client that needs a new certificate or token, or forget it if it has one."""

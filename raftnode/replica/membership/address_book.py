@@ -107,6 +107,8 @@ class AddressBook:
     @property
     def no_leader_reason(self) -> str:
         """Why no leader is known; empty if one is."""
+        if self.leader_id is not None:
+            return ""
         return self.shut_out or self._node.status().no_leader_reason
 
     @property

@@ -1,6 +1,7 @@
 """Builds the status of one node: one value with everything that an operator may need to know."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import cache
 
 from msgspec.structs import replace
 
@@ -67,7 +68,8 @@ class StatusReport(Component):
         self._heard = heard
         self._instances = instances
         self._started = context.clock()
-        self._started_wall = started_wall
+        self._started_at = rfc3339(started_wall)
+        self._public_instance = cache(public_instance)
         self.digest_tasks: Callable[[], Iterable[Task]] = tuple
         """Returns the progress of the digests that are being calculated."""
 
@@ -90,7 +92,7 @@ class StatusReport(Component):
             node_id=identity.node_id,
             node_name=identity.node_name,
             address=self._address_book.address_of(identity.node_id),
-            instance_id=public_instance(identity.instance_id),
+            instance_id=self._public_instance(identity.instance_id),
             version=self._settings.version,
             role=core.role.value,
             term=core.current_term,
@@ -105,7 +107,7 @@ class StatusReport(Component):
             configuration_index=core.configuration_index,
             joint=core.configuration.joint,
             members=members,
-            started_at=rfc3339(self._started_wall),
+            started_at=self._started_at,
             uptime_ms=round((self._clock() - self._started) * 1000),
             storage_state="full" if self._durability.cannot_store else "ok",
             no_leader_reason=self._address_book.no_leader_reason,
@@ -153,7 +155,7 @@ class StatusReport(Component):
 
     def _with_instance(self, member: MemberStatus) -> MemberStatus:
         instance = self._instances.get(member.id)
-        return member if instance is None else replace(member, instance_id=public_instance(instance))
+        return member if instance is None else replace(member, instance_id=self._public_instance(instance))
 
     def _with_contact(self, member: MemberStatus) -> MemberStatus:
         """Fill in a contact from an earlier term if the core has not heard from the member in this one."""

@@ -40,6 +40,8 @@ class Replies(Component):
         self._followed: dict[tuple[Hashable, int], OnAnswer] = {}
         self._on_unreadable = on_unreadable
         self._slice_end = NEVER
+        self.slice_count = 0
+        """How many slices have begun. No request arrives during a slice, because each turn begins a new one."""
         self.has_work = False
         """Whether some answers wait only for the next slice of time."""
 
@@ -54,6 +56,7 @@ class Replies(Component):
     def begin_slice(self, seconds: float = SLICE_SECONDS) -> None:
         """Begin a slice of time, in which answers may be made."""
         self._slice_end = self._clock() + seconds
+        self.slice_count += 1
 
     @property
     def slice_is_over(self) -> bool:

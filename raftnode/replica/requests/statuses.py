@@ -42,6 +42,8 @@ class Statuses(PendingRequests[_PendingStatus]):
         self._failure_detector = failure_detector
         self._status = status
         self._declarations = context.address_book.identity.declarations
+        self._shared: NodeStatus | None = None
+        self._shared_slice = 0
 
     def get(self, client: Hashable, request: GetStatus) -> None:
         """Answer at once, or when the members have answered."""
@@ -55,7 +57,10 @@ class Statuses(PendingRequests[_PendingStatus]):
         self._wait(_PendingStatus(client, request.id, probe), probe.until)
 
     def _at_once(self, request: GetStatus) -> StatusResult:
-        status = self._status(None)
+        """The requests of one slice share a status. It is not stale, because all of them arrived before it."""
+        if self._shared is None or self._shared_slice != self._replies.slice_count:
+            self._shared, self._shared_slice = self._status(None), self._replies.slice_count
+        status = self._shared
         if request.with_declarations:
             status = replace(status, declarations=self._declarations)
         return StatusResult(request.id, status)

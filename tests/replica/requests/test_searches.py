@@ -6,7 +6,7 @@ import pytest
 
 from raftnode.replica.requests import searches
 from raftnode.wire.client import GetStatus
-from tests.support.replicas import SETTINGS, Cluster
+from tests.support.replicas import SETTINGS, Cluster, put
 
 
 def running(voters=3, **options):
@@ -100,3 +100,14 @@ def test_many_requests_are_woken_in_bounded_steps():
     cluster.run_until(lambda: clients[0].answers)
     assert sum(len(client.answers) for client in clients) == searches.ANSWERS_PER_TURN
     cluster.run_until(lambda: clients[-1].answers, timeout=0)
+
+
+def test_the_requests_of_a_turn_share_one_status_and_a_later_request_gets_a_new_one():
+    cluster = running(1)
+    client = cluster.client()
+    for _ in range(50):
+        client.send(1, search(client, 0))
+    cluster.run_for(0)
+    assert len({id(answer.status) for kind, answer in cluster.nodes[1].journal if kind == "answer"}) == 1
+    written = client.ask(1, put(client, b"k"), timeout=0)
+    assert client.ask(1, search(client, 0), timeout=0).status.applied_index == written.index
