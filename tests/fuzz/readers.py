@@ -115,7 +115,6 @@ READERS = {
     "raftnode.wire.kv:decode_query": "entries",
     "raftnode.wire.kv:decode_result": "entries",
     "raftnode.wire.peer:decode_member_context": "member contexts",
-    "raftnode.wire.peer:decode_message": "peer messages",
     "raftnode.wire.peer:decode_peer_frame": "peer messages",
     "raftnode.wire.snapshot:decode_kv_part": "a snapshot's state",
     "raftnode.wire.snapshot:decode_part": "a snapshot's state",

@@ -73,7 +73,7 @@ def test_a_current_node_reports_at_once_and_each_second_and_holds_the_watch(vote
     begun, watcher, plain = cluster.clock.now, Watcher(cluster, node), Watcher(cluster, node, hold_ms=0)
     cluster.run_for(10.5)
     assert [at - begun for at, _ in watcher.reports] == pytest.approx(list(range(11)), abs=0.01)
-    assert watcher.answered_at == [pytest.approx(begun + 10)]
+    assert watcher.answered_at == [pytest.approx(begun + 10.05, abs=0.051)]
     assert watcher.reports[-1][1].configuration_index == cluster.replica(node).status().configuration_index
     assert (plain.reports, len(plain.answered_at), watcher.is_behind) == ([], 10, False)
 
@@ -280,6 +280,16 @@ def test_a_connection_that_must_close_gets_its_answers_and_no_further_hold_or_re
     assert len(watcher.answered_at) == 1
     cluster.run_for(1.5)
     assert (len(watcher.answered_at), len(watcher.reports)) == (2, 1)
+
+
+def test_holds_that_end_at_almost_the_same_time_share_a_turn():
+    cluster = running()
+    watchers = []
+    for _ in range(20):
+        watchers.append(Watcher(cluster, FOLLOWER, wait_ms=10_000))
+        cluster.run_for(0.004)
+    cluster.run_for(10.1)
+    assert len({watcher.answered_at[0] for watcher in watchers}) <= 2
 
 
 def test_a_stopping_node_answers_its_held_watches():

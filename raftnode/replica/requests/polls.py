@@ -45,6 +45,8 @@ TRIED_AT_ONCE: Final = 64
 """After this many polls without an answer, a turn checks the time."""
 RELEASED_PER_TURN: Final = 128
 """How many holds one turn ends."""
+HOLD_ROUNDING: Final = 0.01
+"""The end of a hold is rounded up by at most this part of its length."""
 HOLD_TURNOVER: Final = 1 / 8
 """The holds end each time that new changes have filled this part of the history."""
 
@@ -132,7 +134,7 @@ class Polls(PendingRequests[Poll]):
         poll = Poll(client, request.id, attempt, at_deadline, self._deadline(request.wait_ms), found.end)
         if request.hold_ms and client not in self._retired:
             self._check_turnover()
-            poll.hold_until, poll.epoch = self._deadline(request.hold_ms), self._epoch
+            poll.hold_until, poll.epoch = self._hold_end(request.hold_ms), self._epoch
             self._reports.watch_arrived(client)
         self._try(poll)
 
@@ -284,6 +286,11 @@ class Polls(PendingRequests[Poll]):
 
     def _deadline(self, wait_ms: int) -> float:
         return self._clock() + min(wait_ms, WAIT_MS_MAX) / 1000
+
+    def _hold_end(self, hold_ms: int) -> float:
+        """Return a time at which many holds end together. A turn for each would cost more than its answer."""
+        step = min(hold_ms, WAIT_MS_MAX) / 1000 * HOLD_ROUNDING
+        return math.ceil(self._deadline(hold_ms) / step) * step
 
     def _try(self, poll: Poll) -> None:
         """Answer a poll when its connection is writable. If there is nothing to return then, the poll waits."""
