@@ -116,6 +116,7 @@ READERS = {
     "raftnode.wire.kv:decode_result": "entries",
     "raftnode.wire.peer:decode_member_context": "member contexts",
     "raftnode.wire.peer:decode_peer_frame": "peer messages",
+    "raftnode.wire.progress:decode_progress": "progress reports",
     "raftnode.wire.snapshot:decode_kv_part": "a snapshot's state",
     "raftnode.wire.snapshot:decode_part": "a snapshot's state",
     "raftnode.wire.files:decode_text": "node.toml",

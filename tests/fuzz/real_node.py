@@ -43,7 +43,7 @@ from raftnode.wire.client import (
 )
 from raftnode.wire.frame import HELLO_BYTES_MAX, FrameDecoder, FrameError, beginning_of, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Welcome, decode_hello, decode_hello_answer
-from raftnode.wire.peer import decode_message
+from raftnode.wire.peer import ReadIndexRequest, ReadIndexResponse, decode_peer_frame
 from tests.fuzz.corpus import body_of, corpus
 from tests.fuzz.mutation import mutate
 from tests.fuzz.run import GROWTH_BYTES_MAX, WARM_UP, Fed, FuzzFailure, resident_bytes
@@ -289,12 +289,12 @@ def refuses_request(body: bytes) -> bool:
 
 def refuses_message(body: bytes) -> bool:
     """Return whether a node must hang up on n3, if that sends this as a request."""
-    if fails(decode_message, body):
+    if fails(decode_peer_frame, body):
         return True
-    match decode_message(body):
+    match decode_peer_frame(body):
         case AppendEntriesRequest(leader_id=3) | InstallSnapshotRequest(leader_id=3) | TimeoutNowRequest(leader_id=3):
             return False
-        case RequestVoteRequest(candidate_id=3) | PreVoteRequest(candidate_id=3):
+        case RequestVoteRequest(candidate_id=3) | PreVoteRequest(candidate_id=3) | ReadIndexRequest():
             return False
         case _:
             return True
@@ -320,18 +320,20 @@ def is_harmless_message(body: bytes) -> bool:
     """Return whether n3 may send this: it is refused, or asks for a vote, or is of a leader that is long gone."""
     if refuses_message(body):
         return True
-    message = decode_message(body)
+    message = decode_peer_frame(body)
     if isinstance(message, AppendEntriesRequest | InstallSnapshotRequest):
         return message.term == 0
-    return message.term <= TERM_MAX
+    return isinstance(message, ReadIndexRequest) or message.term <= TERM_MAX
 
 
 def is_harmless_response(body: bytes) -> bool:
     """Return whether n3 may answer this: it is refused, or promises nothing."""
-    if fails(decode_message, body):
+    if fails(decode_peer_frame, body):
         return True
-    message = decode_message(body)
+    message = decode_peer_frame(body)
     match message:
+        case ReadIndexRequest() | ReadIndexResponse():
+            return True
         case AppendEntriesResponse(success=True):
             return False
         case RequestVoteResponse(vote_granted=True) | PreVoteResponse(vote_granted=True) | InstallSnapshotResponse():

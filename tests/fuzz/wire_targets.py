@@ -6,6 +6,8 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
+import msgspec
+
 from raftnode.core.membership import decode_configuration
 from raftnode.daemon.http.connection import HttpConnection
 from raftnode.daemon.http.probes import Probes
@@ -18,7 +20,8 @@ from raftnode.wire.entries import decode_entry, decode_level
 from raftnode.wire.frame import FRAME_BYTES_MAX, HEADER_BYTES, HELLO_BYTES_MAX, FrameDecoder, FrameError
 from raftnode.wire.hello import decode_hello, decode_hello_answer
 from raftnode.wire.kv import decode_command, decode_query, decode_result
-from raftnode.wire.peer import decode_member_context, decode_message, encode_member_context
+from raftnode.wire.peer import decode_member_context, decode_peer_frame, encode_member_context
+from raftnode.wire.progress import Progress, decode_progress
 from tests.fuzz.corpus import corpus
 from tests.fuzz.live import LiveReplica
 from tests.fuzz.target import Target, decoding
@@ -42,8 +45,9 @@ def wire_targets(live: LiveReplica) -> list[Target]:
     assert statuses
     return [
         Target("frames", stream, _frames),
-        Target("peer messages", made.peers, decoding(decode_message)),
+        Target("peer messages", made.peers, decoding(decode_peer_frame)),
         Target("requests", made.requests, decoding(decode_request)),
+        Target("progress reports", [msgspec.msgpack.encode(Progress(5, 3))], decoding(decode_progress)),
         Target("answers", made.answers, decoding(decode_answer)),
         Target("hellos", made.hellos, decoding(decode_hello, decode_hello_answer)),
         Target("entries", made.entries + made.requests, _entry),
