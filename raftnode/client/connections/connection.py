@@ -169,9 +169,11 @@ class Connection:
                 raise
             self._dial_next()
             return []
+        if self._dialer is None:
+            return answers
         if self.is_welcomed:
             self._end_dialing()
-        elif self._dialer is not None and self._welcome_deadline.passed:
+        elif self._welcome_deadline.passed:
             self._dial_next()
         return answers
 
@@ -185,17 +187,22 @@ class Connection:
         self._dial()
 
     def _exchange(self, sock: socket.socket) -> list[Answer]:
+        protocol = self._protocol
+        # The TLS handshake may have more to send, even without a request.
+        is_opening = protocol.welcome is None
         try:
-            self._flush(sock)
+            if is_opening or self._pending or protocol.has_requests:
+                self._flush(sock)
             data = sock.recv(RECEIVE_BYTES)
         except (BlockingIOError, InterruptedError):
             return []
         except OSError as error:
             raise self._failure(error) from error
-        answers = self._protocol.receive_data(data)
+        answers = protocol.receive_data(data)
         self.liveness.on_received()
         self._detector.on_received(answers)
-        self.flush()
+        if is_opening or protocol.has_requests:
+            self.flush()
         return answers
 
     def flush(self) -> None:

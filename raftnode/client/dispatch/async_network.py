@@ -24,7 +24,7 @@ from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.liveness import OVERDUE_S, PATIENCE_S, may_be_balancer
 from raftnode.client.connections.long_poll import LongPoll
-from raftnode.client.connections.member_address import MemberAddress, is_expected
+from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.deadline import TIMEOUT_S, Deadline
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.dispatch.network import Scope
@@ -244,7 +244,7 @@ class LoopScope(Scope):
         connection = self.connections.get(lane)
         if connection is None:
             return None
-        if not is_expected(lane[0], connection.node_id):
+        if isinstance(lane[0], MemberAddress) and lane[0].node_id != connection.node_id:
             self.retire(lane)
             return None
         return connection if connection.liveness.due_at is None or connection.check() else None
