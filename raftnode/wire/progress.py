@@ -13,6 +13,9 @@ PROGRESS_S: Final = 1.0
 CURRENT_S: Final = 2.0
 """For how long after it has asked a node counts as current, once it has applied that index."""
 
+HOLD_STEP_S: Final = 1.0
+"""A hold ends up to this much early, together with others. Their clients' next requests then share the nodes' turns."""
+
 
 class Progress(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=9):
     """The node is current. It answers no request, and is only sent while a `Watch` with `hold_ms` is open."""

@@ -31,7 +31,7 @@ PROBES: Final = 3
 """How many probes in a row may bring no sign of life. They are counted because this process may have been paused."""
 
 REUSE_SILENCE_S_MAX: Final = 1.0
-"""If a node owes an answer and is silent for this long, its connection is not used again after a timeout."""
+"""If a node owes an answer and is silent for this long, a timeout ends all calls. See also liveness.py."""
 
 
 class SlowTransfer(ConnectionFailed):
@@ -58,7 +58,8 @@ class FailureDetector:
         self._probed_at = -math.inf
         self._probes = 0
         """How many probes were due since the last sign of life."""
-        self._skips_probe = False
+        self._skipped = 0
+        """1 if the next probe is only counted, because a report should take its place."""
         self._probe_id = 0
         """The id of the last probe."""
         self._stale: NodeStatus | None = None
@@ -110,9 +111,9 @@ class FailureDetector:
         return self._protocol.failure(deadline.silence())
 
     def is_dead(self, wait_s: float) -> bool:
-        """Return whether to close the connection after the timeout of a request that may wait `wait_s` at the node.
+        """Return whether to end all calls after the timeout of a request that may wait `wait_s` at the node.
 
-        After a short silence it stays open: a call with a short timeout must not end other calls.
+        A short silence is not enough: a call with a short timeout must not end other calls.
         """
         return time.monotonic() - max(self._silent_since, self._reported_at) >= wait_s + REUSE_SILENCE_S_MAX
 
@@ -135,7 +136,7 @@ class FailureDetector:
     @property
     def probe_in_s(self) -> float:
         """After how many seconds to call `probe()`, while long polls wait."""
-        return max(0.0, self._probed_at + self._poll_silence_s / PROBES - time.monotonic())
+        return max(0.0, self._probed_at + (1 + self._skipped) * self._poll_silence_s / PROBES - time.monotonic())
 
     def probe(self) -> None:
         """If it is time, queue a request for the status. Raises ConnectionFailed if the node has failed.
@@ -151,11 +152,10 @@ class FailureDetector:
             else:
                 reason = "it has been behind" if self._stale.leader_address else "it has had no leader"
             raise self._protocol.failure(f"{reason} for {self._poll_silence_s:g} s")
-        self._probes += 1
-        self._probed_at = time.monotonic()
-        if not is_unanswered and not self._skips_probe:
+        self._probes += 1 + self._skipped
+        self._probed_at, self._skipped = time.monotonic(), 0
+        if not is_unanswered:
             self._probe_id = self._protocol.send(GetStatus(0))
-        self._skips_probe = False
 
     def _on_news(self, news: Progress | NodeStatus, now: float) -> None:
         if isinstance(news, Progress):
@@ -176,7 +176,7 @@ class FailureDetector:
         """Let the next report stand for the first probe, unless a poll needs its probes sooner than that."""
         self._probes = 0
         if self._poll_silence_s >= PROBES * PROGRESS_S:
-            self._probed_at, self._skips_probe = now, True
+            self._probed_at, self._skipped = now, 1
 
     def _is_stale(self, status: NodeStatus) -> bool:
         if status.address == self._protocol.address:

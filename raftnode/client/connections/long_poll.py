@@ -1,12 +1,14 @@
 """Requests that wait at a node until it has something to answer, and how to stop them."""
 
 import math
+import time
 from collections.abc import Callable
 from typing import Final
 
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientClosed
 from raftnode.client.forks import forks
+from raftnode.wire.progress import CURRENT_S
 
 SILENCE_S_MIN: Final = 0.1
 """The shortest silence that counts, which limits how often a node is asked."""
@@ -43,6 +45,11 @@ class LongPoll:
     def is_waiting(self) -> bool:
         """Whether a node has the request, and has nothing to answer yet."""
         return self._interrupt is not _nothing
+
+    @property
+    def has_run_out(self) -> bool:
+        """Whether the caller's time has ended at a node that is current. From far away, its answer comes too late."""
+        return self.until is not None and self.until.passed and time.monotonic() < self.current_at + CURRENT_S
 
     def end(self) -> None:
         """Forget the function, because the connection may serve other requests now."""

@@ -372,7 +372,8 @@ class Dispatcher:
             try:
                 answer = await self._attempt(address, request, deadline, poll)
             except ConnectionFailed as error:
-                self._lose_node(address)
+                if poll is None or not poll.has_run_out:
+                    self._lose_node(address)
                 if isinstance(error, ConnectionDenied) and not preferred:
                     raise denied_error(error) from error
                 if (error.sent or preferred) and poll is not None and poll.until is None:

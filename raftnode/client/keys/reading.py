@@ -33,7 +33,11 @@ class Gap(NamedTuple):
 class ChangeReader:
     """Reads the changes of keys that begin with a prefix."""
 
-    def __init__(self, dispatcher: Dispatcher, prefix: bytes, timeout: float, silence: float) -> None:
+    def __init__(
+        self, dispatcher: Dispatcher, prefix: bytes, timeout: float, silence: float, early_s: float = 0.0
+    ) -> None:
+        """A node may end a wait up to `early_s` early."""
+        self._early_s = early_s
         self.prefix = prefix
         self.failure: NotDone | None = None
         """Why the last call had no answer by its deadline; None: it had one."""
@@ -80,8 +84,9 @@ class ChangeReader:
                 revision = await self.now(limit)
                 return kv.ChangesResult([], revision)
             hold_s = hold_s if deadline is None else min(hold_s, deadline.remaining())
+            wait_s = min(wait_s, max(hold_s - self._early_s, 0.0))
             query = kv.encode(kv.Changes(self.prefix, after))
-            request = Watch(0, query, round(min(wait_s, hold_s) * 1000), round(hold_s * 1000))
+            request = Watch(0, query, round(wait_s * 1000), round(hold_s * 1000))
             limit = poll.deadline(limit.remaining())
             poll.until = None if deadline is None else limit
             answer = await self._dispatcher.call_any(request, limit, poll)

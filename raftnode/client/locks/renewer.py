@@ -20,6 +20,7 @@ from raftnode.client.locks.lease import LeaseTime, now
 from raftnode.wire import kv
 from raftnode.wire.client import KEPT_KEYS_MAX, KeepAlive, Read
 from raftnode.wire.leases import Revoke, lease_key
+from raftnode.wire.progress import HOLD_STEP_S
 
 LOCK_RETRY_S: Final = 1.0
 """How long to wait after a failure before the next attempt."""
@@ -29,6 +30,12 @@ LAST_TRY_S: Final = 1.0
 
 WATCH_AFTER_S: Final = 0.1
 """When the watch of a new key begins. Many locks are released before, and the watch misses nothing."""
+
+EARLY_SHARE: Final = 1 / 30
+"""A watched key is renewed up to this share of its TTL early, when its node answers the watches of many clients.
+
+Their renewals then share one round of heartbeats.
+"""
 
 EXISTENCE_CHECK_S: Final = 1.0
 CHECKED_KEYS: Final = 100
@@ -201,10 +208,11 @@ class LeaseRenewer:
             moment = now()
             watch_at = first.watch_at if len(self._held) == 1 and not isinstance(first, GrantedLease) else math.inf
             renew_at = first.lease.renew_at if watch_at <= moment else min(first.lease.renew_at, self._check_at)
-            if renew_at <= moment:
+            early_s = min(HOLD_STEP_S, EARLY_SHARE * first.lease.ttl) if watch_at <= moment else 0.0
+            if renew_at - early_s <= moment:
                 return self._renew
             if watch_at <= moment:
-                changes = ChangeReader(self._dispatcher, first.key, math.inf, SILENCE_S)
+                changes = ChangeReader(self._dispatcher, first.key, math.inf, SILENCE_S, early_s)
                 self._wake, self._wakes_at = changes.stop, math.inf
                 return partial(self._watch, first, changes, Deadline(renew_at - moment))
             self._wake, self._wakes_at = event.release, min(renew_at, watch_at)

@@ -37,8 +37,11 @@ LAG_CHECK_S: Final = 1.0
 LAG_S: Final = 2.0
 """How long after another node it may apply an entry, and how long it may be without a leader."""
 
-TRUST_S: Final = 60.0
-"""How long reports replace the checks, before jitter. A check also opens the connections that a failover needs."""
+TRUST_S: Final = 40.0
+"""How long reports replace the checks after the first hold, before jitter. With the last hold, that makes 30 to 60 s.
+
+A check also opens the connections that a failover needs.
+"""
 
 FRESH_S: Final = 0.9 * CURRENT_S
 """How long a report counts. That ends a little before the node answers its watch, so that a check follows at once."""
@@ -99,7 +102,7 @@ class LagMonitor:
         wait_s = hold_s = LONG_POLL_S
         if is_short:
             wait_s = max(LAG_CHECK_S, self._outage.pause_s())
-            hold_s = wait_s if self._trust is None else max(wait_s, min(self._trust.remaining(), LONG_POLL_S))
+            hold_s = wait_s if self._trust is None else LONG_POLL_S
             self._short_poll_ends_at = now + hold_s
         try:
             self._polls.add(poll)
@@ -157,7 +160,7 @@ class LagMonitor:
         if follows_reports:
             # The goal is old. The node gets at least until the next check to meet a new one.
             self._goal, self._current_at = newest, max(self._reported_at, asked_at - LAG_CHECK_S)
-        self._trust = Deadline(jittered(TRUST_S)) if own.applied_index >= self._goal else None
+        self._trust = Deadline(LONG_POLL_S + jittered(TRUST_S)) if own.applied_index >= self._goal else None
         if self._current_at is None or all(rank(own)):
             self._goal, self._current_at, self.failure = newest, asked_at, None
             return

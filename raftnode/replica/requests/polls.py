@@ -31,6 +31,7 @@ from raftnode.replica.requests.reports import Reports
 from raftnode.wire import client as wire
 from raftnode.wire.client import Answer, ErrorCode, EventRecord, Failed, LogEntryView
 from raftnode.wire.describe import describe_entries
+from raftnode.wire.progress import HOLD_STEP_S
 
 WAIT_MS_MAX: Final = 60_000
 LOG_BYTES_MAX: Final = 4 * 1024 * 1024
@@ -45,8 +46,6 @@ TRIED_AT_ONCE: Final = 64
 """After this many polls without an answer, a turn checks the time."""
 RELEASED_PER_TURN: Final = 128
 """How many holds one turn ends."""
-HOLD_ROUNDING: Final = 0.01
-"""The end of a hold is rounded up by at most this part of its length."""
 HOLD_TURNOVER: Final = 1 / 8
 """The holds end each time that new changes have filled this part of the history."""
 
@@ -289,8 +288,7 @@ class Polls(PendingRequests[Poll]):
 
     def _hold_end(self, hold_ms: int) -> float:
         """Return a time at which many holds end together. A turn for each would cost more than its answer."""
-        step = min(hold_ms, WAIT_MS_MAX) / 1000 * HOLD_ROUNDING
-        return math.ceil(self._deadline(hold_ms) / step) * step
+        return math.floor(self._deadline(hold_ms) / HOLD_STEP_S) * HOLD_STEP_S
 
     def _try(self, poll: Poll) -> None:
         """Answer a poll when its connection is writable. If there is nothing to return then, the poll waits."""

@@ -51,7 +51,8 @@ def test_a_held_watch_leaves_its_node_as_soon_as_one_that_polls(nodes, fault):
 
 
 def test_the_rare_comparison_finds_a_node_that_is_wrong_about_itself(nodes, monkeypatch):
-    monkeypatch.setattr("raftnode.client.watches.lag.TRUST_S", 3.0)
+    monkeypatch.setattr("raftnode.client.watches.lag.TRUST_S", 1.0)
+    monkeypatch.setattr("raftnode.client.watches.lag.LONG_POLL_S", 1.5)
     with Client(nodes.nodes[1].address) as client, client.mirror():
         until_held(nodes)
         old = wire.StatusResult(0, nodes.status(1))
@@ -78,3 +79,13 @@ def test_a_report_clears_the_failure_without_a_comparison(nodes, caplog):
         asked, nodes.leader = len(nodes.nodes[2].requests), 2
         until(lambda: copy.failure is None)
         assert len(nodes.nodes[2].requests) == asked
+
+
+def test_a_watch_whose_time_ends_before_a_distant_answer_stays_at_its_node(nodes):
+    def late(node, request):
+        return nodes._watch(node, replace(request, hold_ms=600)) if isinstance(request, wire.Watch) else None
+
+    nodes.interfere = late
+    with Client(nodes.endpoints) as client:
+        assert client.watch(after=0).next(timeout=0.3) is None
+        assert client._store.dispatcher.node == nodes.nodes[1].address
