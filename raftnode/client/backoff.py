@@ -3,7 +3,7 @@
 import math
 import os
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from typing import Final
 
 from raftnode.client.deadline import Deadline
@@ -26,11 +26,23 @@ ELECTION_WAIT_S: Final = 0.25
 REFUSAL_S_MAX: Final = 3.0
 """How long an address that has refused a connection is skipped, while another node may answer and name a leader."""
 
+RETURN_S: Final = 20.0
+"""How long such an address is asked last. When its node is back, all clients would need a handshake at once."""
+
 FORGET_S: Final = 10.0
 """If a client has not looked for a leader for this long, it no longer knows of an outage."""
 
 RENEWAL_SHARE: Final = 1 / 6
 """How much of a lease's remaining time a pause or a skipped address may cost. Both together cost a third."""
+
+BUSY_TURN_S: Final = 0.05
+"""An event loop is busy if its turns take this long, as when hundreds of clients in it lose their node together."""
+
+HANDSHAKE_TURNS: Final = 10
+"""How many turns of an event loop it takes to connect with TLS and get an answer."""
+
+PATIENCE_S: Final = 5.0
+"""How long a handshake or a ping may take, even if no caller waits. A node allows as much for a handshake."""
 
 
 def jittered(seconds: float) -> float:
@@ -79,32 +91,30 @@ class Outage:
         self._pause = Deadline(0)
         self._refusals: dict[str, tuple[ConnectionFailed, float]] = {}
         """The last refused connection of each address, with its time."""
+        self._turn_s = 0.0
+        self._busy = Deadline(0)
 
     @property
     def is_on(self) -> bool:
         """Whether the client has lately looked for a leader in vain, and has had no success since."""
         return time.monotonic() - self._noted_at < FORGET_S
 
-    def note(self, statuses: Mapping[str, NodeStatus], failures: Iterable[ConnectionFailed]) -> None:
+    def note(self, statuses: Mapping[str, NodeStatus], failures: Collection[ConnectionFailed]) -> None:
         """Note a round that has reached no leader, with the statuses by the address that was asked."""
         if not self.slows_retries:
             return
         now = time.monotonic()
         if not self.is_on:
-            self._began_at, self._pause, self._refusals = now, Deadline(0), {}
+            self._began_at, self._pause = now, Deadline(0)
         self._noted_at = now
-        refusals, has_other_failure = {}, False
-        for failure in failures:
-            earlier = self._refusals.get(failure.address)
-            if earlier is not None and earlier[0] is failure:
-                # The address was skipped.
-                refusals[failure.address] = earlier
-            elif failure.refused:
-                refusals[failure.address] = failure, now
-            else:
-                has_other_failure = True
+        refusals = {address: entry for address, entry in self._refusals.items() if address not in statuses}
+        refused = {failure.address: failure for failure in failures if failure.refused}
+        for address, failure in refused.items():
+            # A skipped address has its earlier failure, and keeps the time of that.
+            if address not in refusals or refusals[address][0] is not failure:
+                refusals[address] = failure, now
         self._refusals, self.survivors = refusals, list(statuses)
-        self._lacks_quorum = _half_are_down(statuses, set(refusals)) if statuses else not has_other_failure
+        self._lacks_quorum = _half_are_down(statuses, set(refused)) if statuses else len(refused) == len(failures)
 
     def end(self) -> None:
         """Note a success."""
@@ -133,14 +143,33 @@ class Outage:
         """Return the refusals that are too recent to dial their addresses again, for a call with this deadline."""
         if not self.is_on:
             return []
-        now = time.monotonic()
         if self.survivors or not (is_first or self._lacks_quorum):
-            recent_s = min(ELECTION_WAIT_S + now - self._began_at, REFUSAL_S_MAX)
+            recent_s = min(ELECTION_WAIT_S + time.monotonic() - self._began_at, REFUSAL_S_MAX)
         else:
             # Only a dial shows that the nodes are back: one for each new call, and one in each pause.
             recent_s = 0.0 if is_first or self._pause.passed else self._pause.elapsed
-        recent_s = self._capped(min(recent_s, deadline.seconds))
-        return [failure for failure, refused_at in self._refusals.values() if now - refused_at < recent_s]
+        return self.refusals(self._capped(min(recent_s, deadline.seconds)))
+
+    def refusals(self, within_s: float = RETURN_S) -> list[ConnectionFailed]:
+        """Return the recent refusals, also after their outage."""
+        now = time.monotonic()
+        return [failure for failure, refused_at in self._refusals.values() if now - refused_at < within_s]
+
+    def note_turn(self, seconds: float) -> None:
+        """Note how long a turn of the program's event loop has just taken."""
+        if self.slows_retries:
+            self._turn_s, self._busy = seconds, Deadline(FORGET_S if seconds >= BUSY_TURN_S else 0)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether that loop has lately been busy."""
+        return not self._busy.passed
+
+    def patience(self, seconds: float, share: float = 1.0) -> float:
+        """Lengthen a time limit to this share of a busy loop's handshake. Each further try would make it busier."""
+        if not self.is_busy:
+            return seconds
+        return max(seconds, share * self._capped(min(self._turn_s * HANDSHAKE_TURNS, PATIENCE_S)))
 
     def _slow_s(self) -> float:
         """Return how long the outage has been more than an election. So each pause doubles the one before."""

@@ -6,8 +6,13 @@ A call:
     | permit | dial <= 1 s | try: until ATTEMPT_S of silence | backoff | next try ...  |
 
 Each time a write meets silence, its limit doubles, because every retry adds load. Near the deadline, a try gets half of
-the remaining time. A handshake outlasts its try, and the next try takes it up. The node's `limits.request_timeout` is
-independent of these limits: a call that has timed out here can still commit.
+the remaining time. The node's `limits.request_timeout` is independent of these limits: a call that has timed out here
+can still commit.
+
+A connection outlasts its try (connections/liveness.py):
+
+    | dial <= 1 s |<----- the next tries continue its handshake, until PATIENCE_S ----->|
+    | silent try  | suspect: it gets a ping, and the next try takes another connection  |
 
 An outage, across all calls and watches of a client (backoff.py). Each | is a round that asks the nodes for a leader:
 

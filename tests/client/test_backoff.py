@@ -84,7 +84,7 @@ def test_the_next_outage_begins_with_short_pauses(rounds, end):
     assert rounds.outage.pause() is rounds.outage.pause()
     if end == "success":
         rounds.outage.end()
-    assert rounds.fail(8 if end == "success" else 18, 2)
+    assert rounds.fail(8.5 if end == "success" else 18, 2)
     assert rounds.outage.pause().passed
 
 

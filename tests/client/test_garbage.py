@@ -29,7 +29,7 @@ def no_cycles() -> Iterator[None]:
 
 
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
-@pytest.mark.parametrize("fault", ["no quorum", "all down", HANG_UP, SILENCE])
+@pytest.mark.parametrize("fault", ["no quorum", "all down", "rejected", HANG_UP, SILENCE])
 def test_failed_calls_leave_no_cycles(nodes: FakeCluster, kind: Any, fault: str) -> None:
     async def call(method: Any, *arguments: Any, **options: Any) -> bool:
         try:
@@ -48,6 +48,10 @@ def test_failed_calls_leave_no_cycles(nodes: FakeCluster, kind: Any, fault: str)
             nodes.stop(node)
         if fault in (HANG_UP, SILENCE):
             nodes.interfere = lambda *_: fault
+        elif fault == "rejected":
+            nodes.interfere = lambda *_: HANG_UP
+            for each in nodes.nodes.values():
+                each.wait_for_data("n9")
         with no_cycles():
             for _ in range(3):
                 assert not await call(client.put, "key", "value", timeout=0.15)

@@ -1,5 +1,6 @@
 """A node reports to its watchers, and holds their watches, only while it is current. Time is simulated."""
 
+import math
 from dataclasses import replace
 from itertools import pairwise
 
@@ -73,7 +74,7 @@ def test_a_current_node_reports_at_once_and_each_second_and_holds_the_watch(vote
     begun, watcher, plain = cluster.clock.now, Watcher(cluster, node), Watcher(cluster, node, hold_ms=0)
     cluster.run_for(10.5)
     assert [at - begun for at, _ in watcher.reports] == pytest.approx(list(range(11)), abs=0.01)
-    assert watcher.answered_at == [pytest.approx(begun + 10.05, abs=0.051)]
+    assert watcher.answered_at == [pytest.approx(math.floor(begun + 10), abs=0.001)]
     assert watcher.reports[-1][1].configuration_index == cluster.replica(node).status().configuration_index
     assert (plain.reports, len(plain.answered_at), watcher.is_behind) == ([], 10, False)
 
@@ -286,8 +287,8 @@ def test_holds_that_end_at_almost_the_same_time_share_a_turn():
     cluster = running()
     watchers = []
     for _ in range(20):
-        watchers.append(Watcher(cluster, FOLLOWER, wait_ms=10_000))
-        cluster.run_for(0.004)
+        watchers.append(Watcher(cluster, FOLLOWER, wait_ms=9000))
+        cluster.run_for(0.04)
     cluster.run_for(10.1)
     assert len({watcher.answered_at[0] for watcher in watchers}) <= 2
 

@@ -20,7 +20,7 @@ from raftnode.client.connections.liveness import Liveness
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.connections.sockets import host_and_port, is_readable, os_reason, send_promptly
-from raftnode.client.connections.timeouts import Timeouts
+from raftnode.client.connections.timeouts import BUSY_S, Timeouts
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.wire.client import Answer, Failed, GetStatus, KeepAlive, Request
@@ -73,16 +73,18 @@ async def _greet(connected: socket.socket, address: str, guard: ClusterGuard, de
     connection = AsyncConnection(address, guard, connected)
     welcomed = False
     try:
-        async with asyncio.timeout(deadline.remaining()):
-            await connection.attach()
-            failure = await connection.welcomed
-        if failure is not None:
+        await connection.attach()
+        await asyncio.wait({connection.welcomed}, timeout=deadline.remaining())
+        if not connection.welcomed.done():
+            # A busy event loop may not have read the Welcome yet.
+            await asyncio.wait({connection.welcomed}, timeout=BUSY_S)
+        if not connection.welcomed.done():
+            raise ConnectionFailed(address, deadline.silence_after_connect())
+        if (failure := connection.welcomed.result()) is not None:
             raise failure.copy()
         if connection.has_ended:
             raise ConnectionFailed(address, "the node closed the connection")
         welcomed = True
-    except TimeoutError as error:
-        raise ConnectionFailed(address, deadline.silence_after_connect()) from error
     finally:
         # Also close the connection if the caller was cancelled just as the Welcome arrived: nothing else closes it.
         if not welcomed:
@@ -151,12 +153,16 @@ class AsyncConnection(asyncio.Protocol):
         """How many requests are still open at the node although their callers have given up."""
         return self._protocol.forgotten
 
+    @property
+    def is_spare(self) -> bool:
+        """Whether it has at most a few requests for the status. Any other may be large, or have a large answer."""
+        owed = self._protocol.in_flight + self._protocol.forgotten
+        return owed <= STATUSES_AHEAD_MAX and self._protocol.owes_only_statuses
+
     def delays(self, request: Request[Any]) -> bool:
         """Return whether an urgent request needs another connection, because it might wait too long on this one."""
         if type(request) is KeepAlive:
-            # Any other request may be large, or have a large answer.
-            owed = self._protocol.in_flight + self._protocol.forgotten
-            return owed > STATUSES_AHEAD_MAX or not self._protocol.owes_only_statuses
+            return not self.is_spare
         if type(request) is not GetStatus:
             return False
         return self._detector.is_transferring or self._protocol.in_flight + len(self._outcomes) > WOKEN_MAX
@@ -187,13 +193,15 @@ class AsyncConnection(asyncio.Protocol):
             return cast("T | Failed", await answer)
         except TimeoutError as error:
             failure = self._detector.failure(deadline)
-            self.liveness.on_given_up(request, deadline)
+            # The answer may have arrived since the timeout.
+            if self._protocol.is_open(number):
+                self.liveness.on_given_up(request, deadline)
             if not self.check() and self._detector.is_dead(request.wait_s() or 0.0):
                 # The node may be gone, so the other calls should look for another one too.
                 self._fail_calls(failure)
             raise failure.copy() from error
         except asyncio.CancelledError:
-            if answer.cancelled() and number in self._waiting:
+            if self._protocol.is_open(number):
                 self.liveness.on_given_up(request, deadline)
             raise
         finally:

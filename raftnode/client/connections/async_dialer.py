@@ -7,6 +7,7 @@ import contextlib
 import socket
 
 from raftnode.client.connections.dialer import Dialer, Lookup
+from raftnode.client.deadline import Deadline
 
 
 async def look_up(host: str, timeout: float) -> list[str]:
@@ -26,13 +27,14 @@ async def look_up(host: str, timeout: float) -> list[str]:
 
 async def dial(dialer: Dialer, timeout: float) -> socket.socket:
     """Return the next socket that a dialer connects. Raises OSError with the reason, also after `timeout` seconds."""
-    try:
-        async with asyncio.timeout(timeout):
-            while (connected := dialer.advance()) is None:
-                await _ready(dialer.fileno(), dialer.wait_s, writable=dialer.wants_to_write)
-            return connected
-    except TimeoutError:
-        raise OSError(f"no {dialer.missing} within {timeout:.3g} s") from None
+    deadline = Deadline(timeout)
+    # The socket is checked before the time, because a busy event loop may wake long after it has connected.
+    while (connected := dialer.advance()) is None:
+        if deadline.passed:
+            raise OSError(f"no {dialer.missing} within {timeout:.3g} s")
+        wait_s = deadline.remaining() if dialer.wait_s is None else min(dialer.wait_s, deadline.remaining())
+        await _ready(dialer.fileno(), wait_s, writable=dialer.wants_to_write)
+    return connected
 
 
 async def _ready(descriptor: int, timeout: float | None, *, writable: bool) -> None:

@@ -164,6 +164,9 @@ class FailureDetector:
             for poll in self.polls:
                 poll.trouble, poll.current_at = "", now - news.age_ms / 1000
             return
+        if self._stale is None and not news.leader_address:
+            # The node gets the whole silence for an election.
+            self._probes = min(self._probes, 1)
         self._stale = news if self._is_stale(news) else None
         if not news.leader_address and self._protocol.outage.is_on:
             # No other node is better, and a new connection would only cost this one a handshake.

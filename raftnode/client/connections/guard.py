@@ -92,6 +92,8 @@ class ClusterGuard:
         self.membership = self.membership.updated(status)
         if self._refresh_at == math.inf:
             self._refresh_at = time.monotonic() + MEMBERS_REFRESH_S
+        elif status.role == "leader":
+            self._refresh_at = max(self._refresh_at, time.monotonic() + MEMBERS_REFRESH_S)
         if self.trust is not None:
             self.trust.learn(status.members, status.configuration_index)
 
@@ -144,7 +146,8 @@ class ClusterGuard:
                 raise UnknownProtocol(address, f"{answer.reason}; {own}")
             failure = ConnectionFailed(address, f"refused the connection: {answer.reason}")
             failure.is_rejected, failure.waiting = True, answer.waiting
-            raise failure
+            # Raising the variable itself would form a reference cycle with this frame.
+            raise failure.copy()
         if self._any_cluster:
             return answer
         if not self.cluster_id:

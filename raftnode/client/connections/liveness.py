@@ -14,14 +14,12 @@ import math
 import time
 from typing import Any, Final
 
+from raftnode.client.backoff import PATIENCE_S
 from raftnode.client.connections.failure_detector import REUSE_SILENCE_S_MAX
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.deadline import Deadline
 from raftnode.wire.client import GetStatus, Request
-
-PATIENCE_S: Final = 5.0
-"""How long a handshake or a ping may take, even if no caller waits. A node allows as much for a handshake."""
 
 OVERDUE_S: Final = 0.05
 """The shortest silence that makes a connection suspect. The last try of a call may have had almost no time."""

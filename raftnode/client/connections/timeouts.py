@@ -11,6 +11,9 @@ from raftnode.client.deadline import Deadline
 TICK_S: Final = 0.001
 """The least time between two searches for late calls."""
 
+BUSY_S: Final = 0.01
+"""If a timer is this late, its loop is busy, and first gets one more turn to read the answers that have arrived."""
+
 
 class Timeouts:
     """Fails futures at their deadlines, with one timer for all. A timer for each costs a fifth of a call's time.
@@ -71,4 +74,10 @@ class Timeouts:
         if self._timer is not None:
             self._timer.cancel()
         self._timer_at = at
-        self._timer = None if at == math.inf else self._loop.call_later(at - time.monotonic(), self._expire, at)
+        self._timer = None if at == math.inf else self._loop.call_later(at - time.monotonic(), self._on_timer, at)
+
+    def _on_timer(self, at: float) -> None:
+        if time.monotonic() - at < BUSY_S:
+            self._expire(at)
+        else:
+            self._timer = self._loop.call_later(TICK_S, self._expire, at)

@@ -19,12 +19,14 @@ from functools import partial
 from itertools import count
 from typing import Final, TypeAlias, TypeVar
 
+from raftnode.client.backoff import PATIENCE_S
 from raftnode.client.connections.async_connection import AsyncConnection, connect
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
-from raftnode.client.connections.liveness import OVERDUE_S, PATIENCE_S, may_be_balancer
+from raftnode.client.connections.liveness import OVERDUE_S, may_be_balancer
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.connections.member_address import MemberAddress
+from raftnode.client.connections.timeouts import BUSY_S
 from raftnode.client.deadline import TIMEOUT_S, Deadline
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.dispatch.network import Scope
@@ -69,6 +71,8 @@ class AsyncioNetwork:
             return main.call(request, deadline)
         # A suspect connection may recover, and would then delay the request as well.
         main = scope.connections.get((address, MAIN))
+        if main is None and (adopted := scope.adopted(address, request)) is not None:
+            return adopted.call(request, deadline)
         is_urgent = main is not None and main.delays(request)
         return self._call(scope, (address, URGENT if is_urgent else MAIN), request, deadline, dial_s)
 
@@ -85,7 +89,7 @@ class AsyncioNetwork:
             return connection.call(request, deadline, poll)
 
         async def connect_and_call() -> T | Failed:
-            connection = await scope.connect(lane, deadline.capped(dial_s))
+            connection = await scope.connect(lane, deadline.capped(self.guard.outage.patience(dial_s)))
             return await connection.call(request, deadline, poll)
 
         return connect_and_call()
@@ -100,6 +104,8 @@ class AsyncioNetwork:
         poll: LongPoll | None,
     ) -> T | Failed:
         lane = scope.waiting_lane(address)
+        if poll is not None and lane not in scope.connections:
+            scope.adopt(lane)
         scope.waiting[lane] += 1
         try:
             return await self._call(scope, lane, request, deadline, dial_s, poll)
@@ -110,11 +116,12 @@ class AsyncioNetwork:
         self, round_: Round[T], request: Request[T] | Callable[[str], Request[T]], *, any_cluster: bool = False
     ) -> Answers[T]:
         """Ask the nodes of a round. The request may depend on the address. `any_cluster`: accept any cluster."""
-        deadline = round_.deadline
+        deadline, outage = round_.deadline, self.guard.outage
         scope = self.scope()
         tasks: dict[asyncio.Task[T | Failed | ConnectionFailed], str] = {}
 
-        async def ask(address: str) -> T | Failed | ConnectionFailed:
+        async def ask(address: str, created_at: float) -> T | Failed | ConnectionFailed:
+            outage.note_turn(time.monotonic() - created_at)
             wanted = request(address) if callable(request) else request
             try:
                 if not any_cluster:
@@ -127,11 +134,16 @@ class AsyncioNetwork:
         try:
             while not round_.is_over:
                 for address in round_.due():
-                    tasks[asyncio.create_task(ask(address))] = address
+                    tasks[asyncio.create_task(ask(address, time.monotonic()))] = address
                 if not tasks:
                     await asyncio.sleep(round_.wait_s)
                     continue
-                done, _ = await asyncio.wait(tasks, timeout=round_.wait_s, return_when=asyncio.FIRST_COMPLETED)
+                # A busy loop must not check every round in each of its turns.
+                wait_s = min(outage.patience(round_.wait_s, share=0.5), deadline.remaining())
+                done, _ = await asyncio.wait(tasks, timeout=wait_s, return_when=asyncio.FIRST_COMPLETED)
+                if deadline.passed and len(done) < len(tasks):
+                    # In a busy loop, answers that have arrived need another turn to reach their tasks.
+                    done, _ = await asyncio.wait(tasks, timeout=BUSY_S)
                 for task in done:
                     address = tasks.pop(task)
                     # Raises ClientClosed.
@@ -271,6 +283,22 @@ class LoopScope(Scope):
         """Return the first lane that has room for another waiting request."""
         lanes = ((address, number) for number in count(FIRST_WAITING))
         return next(lane for lane in lanes if self._open_requests(lane) < POLLS_MAX)
+
+    def adopt(self, lane: Lane) -> None:
+        """Give the unused main connection to watches that come from another node, with those of all other clients."""
+        address = lane[0]
+        main = self.usable((address, MAIN))
+        if main is None or not main.is_spare or lane in self._openings or address == self._guard.stats.leader:
+            return
+        if any(other != address for other, _ in self.waiting) and not may_be_balancer(address, self._guard):
+            self.connections[lane], self._open[main] = self.connections.pop((address, MAIN)), lane
+
+    def adopted(self, address: str, request: Request[T]) -> AsyncConnection | None:
+        """Return the watches' connection if it can take a request for the status, in place of a new main one."""
+        if not isinstance(request, GetStatus) or may_be_balancer(address, self._guard):
+            return None
+        connection = self.usable((address, FIRST_WAITING))
+        return None if connection is None or connection.delays(request) else connection
 
     def _open_requests(self, lane: Lane) -> int:
         connection = self.connections.get(lane)

@@ -145,7 +145,8 @@ class KnownNodes:
         limit = wait if wait.remaining() < deadline.remaining() else deadline
         round_ = Round(others, limit, enough=enough)
         if isinstance(request, GetStatus):
-            round_.skip(self._network.guard.outage.skipped(deadline))
+            outage = self._network.guard.outage
+            round_.skip(outage.refusals() if outage.is_busy else outage.skipped(deadline))
         found = await self._network.ask_all(round_, request)
         self._note_reached(found.answers)
         if wait.passed:
@@ -296,8 +297,12 @@ class KnownNodes:
         left = deadline.remaining()
         limit = deadline.capped(left - min(UNPROBED_SURVEY_S, left / 4)) if probe else deadline
         silent = self._failures.keys() - self._reached - set(self.endpoints)
+        addresses = self._known
+        if head_start:
+            stopped = {failure.address for failure in self._network.guard.outage.refusals()}
+            addresses.sort(key=lambda address: address in stopped)
         round_ = _SurveyRound(
-            self._network, self.endpoints, self._known, limit, enough=is_enough, head_start=head_start, silent=silent
+            self._network, self.endpoints, addresses, limit, enough=is_enough, head_start=head_start, silent=silent
         )
         round_.skip(skipped)
         found = await self._network.ask_all(round_, GetStatus(0, probe))
@@ -406,7 +411,8 @@ class KnownNodes:
         speaks another protocol, or is of another cluster.
         """
         unreached_deadline = Deadline(UNREACHED_MEMBER_WAIT_S)
-        head_start = HEAD_START_S if quick else 0.0
+        outage = self._network.guard.outage
+        head_start = outage.patience(HEAD_START_S, share=0.5) if quick or outage.refusals() else 0.0
         alone = Deadline(head_start)
 
         def enough(answers: StatusAnswers) -> bool:
@@ -418,8 +424,8 @@ class KnownNodes:
                 answers, unreached_deadline, by_leader=not alone.passed
             )
 
-        skipped = self._network.guard.outage.skipped(deadline, is_first=quick)
-        answers = await self.survey(deadline.capped(DIAL_S), enough=enough, head_start=head_start, skipped=skipped)
+        limit, skipped = deadline.capped(outage.patience(DIAL_S)), outage.skipped(deadline, is_first=quick)
+        answers = await self.survey(limit, enough=enough, head_start=head_start, skipped=skipped)
         hopeless = [f.refused or f.foreign or isinstance(f, UnknownProtocol) for f in answers.failures.values()]
         if not self._has_answered and hopeless and all(hopeless):
             raise NoNodeAnswers(answers.failures)
@@ -432,8 +438,15 @@ class KnownNodes:
             failure = found.failures.get(reported_leader(found))
             return confirmed_leader(found) != "" or isinstance(failure, ConnectionDenied)
 
+        def is_enough(found: StatusAnswers) -> bool:
+            if is_clear(found):
+                return True
+            # In a busy loop, the round would dial all other nodes before the leader has answered.
+            is_heard = any(hears_leader(answer.status) for answer in found.answers.values())
+            return is_heard and self._network.guard.outage.is_busy and reported_leader(found) in self._reached
+
         has_time = deadline.remaining() >= TRY_S_MIN
-        found = await self.look_for(deadline, is_clear, quick=quick)
+        found = await self.look_for(deadline, is_enough, quick=quick)
         if has_time or not deadline.passed:
             self._unforwarded_leader = self._find_unforwarded_leader(found)
         reported = reported_leader(found)

@@ -496,8 +496,13 @@ class Dispatcher:
             able = fit(found)
             if poll is not None:
                 poll.trouble = "" if able else NO_LEADER
+            if poll is not None and self._node in able and self._node not in tried:
+                # The long polls share one connection.
+                return self._node, True
             if able or found.answers:
-                address = min(able or found.answers, key=lambda address: tried.get(address, 0))
+                # The other calls need the leader, and their connection to it.
+                busy = reported_leader(found) if poll is not None and tried else ""
+                address = min(able or found.answers, key=lambda address: (tried.get(address, 0), address == busy))
                 return address, gets_entries(found.answers[address].status)
             await sleep_through(self.network, pause, deadline)
             await self._pause(backoff, deadline, "", "no node answers")
