@@ -27,6 +27,7 @@ from raftnode.wire.frame import encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Welcome
 from tests.fuzz.link_targets import PATIENCE_S, SayingNode
 from tests.fuzz.sealing import SealedBatch
+from tests.support.fake_node import FakeNode
 from tests.support.filesystem import SimulatedFile, SimulatedFilesystem
 
 NOBODY = HardState()
@@ -138,6 +139,7 @@ def test_an_answer_to_another_request_is_refused() -> None:
         node.says = encode_frame(Welcome(PROTOCOL_VERSION, "c", 1, "i")) + encode_frame(SessionOpened(1, 7))
         with pytest.raises(ConnectionFailed, match="answers a GetStatus with a SessionOpened"):
             Connection(node.address, ClusterGuard()).call(GetStatus(0), Deadline(PATIENCE_S))
+    with FakeNode(lambda _: SessionOpened(0, 7)) as node:
         failure = ask_all([node.address], GetStatus(1), Deadline(PATIENCE_S)).failures[node.address]
         assert "answers a GetStatus with a SessionOpened" in failure.reason
 

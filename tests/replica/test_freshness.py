@@ -84,7 +84,7 @@ def test_a_node_asks_once_for_all_watchers_and_only_while_it_has_some():
     Watcher(cluster, FOLLOWER, hold_ms=0)
     cluster.run_for(2)
     assert not questions(cluster, FOLLOWER)
-    leaving, ending = Watcher(cluster, FOLLOWER), Watcher(cluster, FOLLOWER, hold_ms=2500)
+    leaving, ending = Watcher(cluster, FOLLOWER), Watcher(cluster, FOLLOWER, wait_ms=2500, hold_ms=2500)
     ending.watch()
     ending.client.on_answer = lambda answer: None
     cluster.run_for(2.5)

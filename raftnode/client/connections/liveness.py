@@ -80,7 +80,7 @@ class Liveness:
     def on_given_up(self, request: Request[Any], deadline: Deadline) -> None:
         """Note that a caller no longer waits for its answer. `deadline` is that of its try."""
         now, wait_s = time.monotonic(), request.wait_s() or 0.0
-        due_at = max(now - deadline.elapsed + wait_s, self.heard_at)
+        due_at = max(deadline.at - deadline.seconds + wait_s, self.heard_at)
         if self.due_at is None or due_at < self.due_at:
             self.due_at = due_at
         # A round may end long before its deadline, and the deadline of a waiting request leaves little margin.

@@ -39,6 +39,7 @@ def come_back(nodes):
 
 
 def until_a_long_pause(client):
+    until(lambda: client._network.guard.outage.pause_s() > 1.5)
     until(lambda: client._store.dispatcher._search._pause.remaining() > 1.2)
 
 

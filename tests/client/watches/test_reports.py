@@ -24,7 +24,7 @@ def watches(nodes, *ids):
 
 
 def until_held(nodes):
-    until(lambda: any(watch.hold_ms > watch.wait_ms for watch in watches(nodes, 1, 2, 3)))
+    until(lambda: any(watch.hold_ms > watch.wait_ms == 1000 for watch in watches(nodes, 1, 2, 3)))
 
 
 @pytest.mark.parametrize("kind", KINDS)
