@@ -10,7 +10,8 @@ from functools import partial
 from raftnode.client.arguments import Duration, Text, check_text, parse_endpoints
 from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.deadline import TIMEOUT_S
-from raftnode.client.dispatch.async_network import AsyncioNetwork, LoopEvent
+from raftnode.client.dispatch.async_network import AsyncioNetwork
+from raftnode.client.dispatch.lanes import LoopEvent
 from raftnode.client.errors import ClientClosed, LeaseLost, LockLost
 from raftnode.client.keys.reading import SILENCE_S
 from raftnode.client.locks.async_locks import AsyncKept, AsyncLease, AsyncLock

@@ -6,7 +6,8 @@ from typing import TypeVar, cast
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.async_network import AsyncioNetwork, LoopScope
+from raftnode.client.dispatch.async_network import AsyncioNetwork
+from raftnode.client.dispatch.lanes import LoopScope
 from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.embedded.thread import NodeThread
 from raftnode.wire.client import AnyRequest, Failed, Request

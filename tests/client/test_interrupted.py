@@ -14,8 +14,8 @@ import pytest
 from raftnode.client import Client
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.async_network import LoopEvent
 from raftnode.client.dispatch.blocking import ThreadEvent, run
+from raftnode.client.dispatch.lanes import LoopEvent
 from raftnode.client.sync import Semaphore
 from tests.support.fake_node import FakeCluster
 from tests.support.programs import run_program

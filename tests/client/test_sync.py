@@ -10,8 +10,8 @@ import pytest
 
 from raftnode.client import Client
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.async_network import LoopEvent
 from raftnode.client.dispatch.blocking import ThreadEvent, run
+from raftnode.client.dispatch.lanes import LoopEvent
 from raftnode.client.errors import NotDone
 from raftnode.client.sync import Semaphore, SingleFlight
 from tests.support.fake_node import FakeCluster

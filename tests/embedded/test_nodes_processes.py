@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from raftnode.client import NotDone, Refused
-from raftnode.client.dispatch.async_network import CALLS_MAX
+from raftnode.client.dispatch.lanes import CALLS_MAX
 from raftnode.embedded import NodeFailed
 from raftnode.wire.address import parse_address
 from tests.embedded.nodes import Counters, CountersWithSum, Registers, address, cluster, until

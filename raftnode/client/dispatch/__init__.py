@@ -9,4 +9,5 @@ fanout.py         sends one request to many nodes at once
 redial.py         decides when such a request dials an address again
 session.py        numbers the writes, so that each is applied once
 network.py        what the dispatcher needs from a network; blocking.py and async_network.py provide it
+lanes.py          the connections of the asyncio network
 """

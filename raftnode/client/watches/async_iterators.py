@@ -11,7 +11,7 @@ from typing import Self
 
 from raftnode.client.arguments import Duration, check_integer, check_seconds
 from raftnode.client.deadline import TIMEOUT_S, Deadline
-from raftnode.client.dispatch.async_network import LoopEvent
+from raftnode.client.dispatch.lanes import LoopEvent
 from raftnode.client.errors import NotDone
 from raftnode.client.forks import forks
 from raftnode.client.keys.paging import Paginator

@@ -15,9 +15,10 @@ from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.async_network import FIRST_WAITING, MAIN, URGENT, AsyncioNetwork
+from raftnode.client.dispatch.async_network import AsyncioNetwork
 from raftnode.client.dispatch.blocking import BlockingNetwork
 from raftnode.client.dispatch.fanout import Round
+from raftnode.client.dispatch.lanes import FIRST_WAITING, MAIN, URGENT
 from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.wire import client as wire
 from tests.client.helpers import until

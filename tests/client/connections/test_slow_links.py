@@ -58,7 +58,7 @@ def test_a_renewal_overtakes_large_answers_that_wait_behind_each_other(address: 
 
 def test_waiting_requests_fill_connections_of_their_own(nodes: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     """A cancelled request still waits at the node, so it keeps its place."""
-    monkeypatch.setattr("raftnode.client.dispatch.async_network.POLLS_MAX", 4)
+    monkeypatch.setattr("raftnode.client.dispatch.lanes.POLLS_MAX", 4)
     nodes.interfere = lambda _node, request: SILENCE if isinstance(request, wire.GetEvents) else None
 
     def connections() -> int:
