@@ -136,6 +136,7 @@ RULES = (
     Rule("raftnode.client.watches.async_iterators", _own("client", "wire")),
     Rule("raftnode.client.locks.async_locks", _own("client")),
     Rule("raftnode.client.dispatch.async_network", _own("client", "wire")),
+    Rule("raftnode.client.dispatch.lanes", _own("client", "wire")),
     Rule("raftnode.client.connections.async_connection", _own("client", "wire")),
     Rule("raftnode.client.locks.async_renewer", _own("client")),
     Rule("raftnode.client.connections.timeouts", _own("client")),
