@@ -99,6 +99,11 @@ class Outage:
         """Whether the client has lately looked for a leader in vain, and has had no success since."""
         return time.monotonic() - self._noted_at < FORGET_S
 
+    @property
+    def is_long(self) -> bool:
+        """Whether it is more than an ordinary election."""
+        return self._slow_s() > 0
+
     def note(self, statuses: Mapping[str, NodeStatus], failures: Collection[ConnectionFailed]) -> None:
         """Note a round that has reached no leader, with the statuses by the address that was asked."""
         if not self.slows_retries:
@@ -135,8 +140,9 @@ class Outage:
     def wait_s(self) -> float:
         """Return how long to wait at a survivor, which answers early if it gets a leader."""
         if self._lacks_quorum:
-            # Another round would skip the others, and ask only the survivors again.
-            return self._capped(REFUSAL_S_MAX - jittered(ELECTION_WAIT_S))
+            # An earlier round would skip the others. A later one would be late if the survivor is cut off from them.
+            left = [at + REFUSAL_S_MAX - time.monotonic() for _, at in self._refusals.values()]
+            return self._capped(max([0.0, *left]) + jittered(ELECTION_WAIT_S))
         return max(self.pause_s(), jittered(self._capped(ELECTION_WAIT_S)))
 
     def skipped(self, deadline: Deadline, *, is_first: bool = False) -> list[ConnectionFailed]:

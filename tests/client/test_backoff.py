@@ -63,18 +63,18 @@ def rounds(monkeypatch):
 
 
 @pytest.mark.parametrize(
-    ("refusing", "survivor", "pauses", "first_wait"),
+    ("refusing", "survivor", "pauses"),
     [
-        ((2,), "n1:1", [0, 0, 0, 1.5, 2.5], 0.25),
-        ((2, 3), "balancer:1", [0, 0, 0, 1.5, 2.5], 0.25),
-        ((2, 3), "n1:1", [0, 1, 2, 2.5, 2.5], 2.75),
-        ((1, 2, 3, 4), "", [0, 1, 2, 2.5, 2.5], 2.75),
+        ((2,), "n1:1", [0, 0, 0, 1.5, 2.5]),
+        ((2, 3), "balancer:1", [0, 0, 0, 1.5, 2.5]),
+        ((2, 3), "n1:1", [0, 1, 2, 2.5, 2.5]),
+        ((1, 2, 3, 4), "", [0, 1, 2, 2.5, 2.5]),
     ],
 )
-def test_pauses_grow_after_an_election_or_at_once_if_there_can_be_none(rounds, refusing, survivor, pauses, first_wait):
+def test_pauses_grow_after_an_election_or_at_once_if_there_can_be_none(rounds, refusing, survivor, pauses):
     for at, pause in zip((0, 1, 2, 4, 8), pauses, strict=True):
         rounds.fail(at, *refusing, survivor=survivor)
-        assert (rounds.outage.pause_s(), rounds.outage.wait_s()) == (pause, max(pause, first_wait))
+        assert rounds.outage.pause_s() == pause
 
 
 @pytest.mark.parametrize("end", ["success", "time"])
@@ -103,3 +103,10 @@ def test_only_a_client_that_asks_for_it_slows_down(rounds):
     rounds.outage = Outage()
     assert all(rounds.fail(at, 2, 3) for at in range(8))
     assert rounds.outage.pause().passed
+
+
+@pytest.mark.parametrize(("refusing", "waits"), [((2,), [0.25, 0.25, 1.5]), ((2, 3), [3.25, 1.25, 3.25])])
+def test_a_wait_at_a_survivor_ends_when_the_next_round_can_find_a_leader_without_it(rounds, refusing, waits):
+    for at, wait in zip((0, 2, 4), waits, strict=True):
+        rounds.fail(at, *refusing)
+        assert rounds.outage.wait_s() == wait

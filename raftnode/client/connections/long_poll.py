@@ -51,6 +51,13 @@ class LongPoll:
         """Whether the caller's time has ended at a node that is current. From far away, its answer comes too late."""
         return self.until is not None and self.until.passed and time.monotonic() < self.current_at + CURRENT_S
 
+    def note_leader(self, *, is_known: bool) -> None:
+        """Note whether any node knows a leader. Other trouble stays, because a balancer may lead to the same node."""
+        if not is_known:
+            self.trouble = NO_LEADER
+        elif self.trouble == NO_LEADER:
+            self.trouble = ""
+
     def end(self) -> None:
         """Forget the function, because the connection may serve other requests now."""
         self._interrupt = _nothing

@@ -73,6 +73,10 @@ class BalancedRound(Round[StatusResult]):
         planned = super().planned()
         if not planned or not self._is_leader_hidden():
             return []
+        knows_leader = any(answer.status.leader_address for answer in self.answers.answers.values())
+        if self._network.guard.outage.is_long and not knows_leader:
+            # There is probably no leader to find, so each round tries only one more node.
+            planned = [redial for redial in planned if redial.tries == 1]
         unsettled = [address for address in self.active if not self.answers.is_settled(address)]
         may_answer = any(address not in self._silent for address in [*unsettled, *self._waiting])
         if may_answer and self._others_wait is not None and not self._others_wait.passed:

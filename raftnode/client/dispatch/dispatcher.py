@@ -22,7 +22,7 @@ import msgspec
 from raftnode.client.backoff import Backoff
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.failure_detector import SlowTransfer
-from raftnode.client.connections.long_poll import NO_LEADER, LongPoll
+from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.connections.member_address import MemberAddress, OtherNode
 from raftnode.client.connections.membership import gets_entries
 from raftnode.client.connections.protocol import is_for_leader
@@ -495,7 +495,7 @@ class Dispatcher:
             is_first = False
             able = fit(found)
             if poll is not None:
-                poll.trouble = "" if able else NO_LEADER
+                poll.note_leader(is_known=bool(able))
             if poll is not None and self._node in able and self._node not in tried:
                 # The long polls share one connection.
                 return self._node, True

@@ -29,6 +29,11 @@ class Redial:
         self._outcomes: set[int | str] = set()
         self._began = 0.0
 
+    @property
+    def tries(self) -> int:
+        """How many tries have ended."""
+        return self._backoff.retries
+
     def begin(self) -> None:
         """Note that a try begins."""
         self.pause, self._began = None, time.monotonic()

@@ -79,7 +79,8 @@ class WatchReader(ChangeReader):
             poll = self._node_poll
             try:
                 await self._monitor.check(self._limit(deadline), poll)
-                poll.trouble = ""
+                # The monitor's `is_cut_off` takes over, until the poll's own node says more.
+                poll.note_leader(is_known=True)
                 with self._monitor.waiting(poll) as (wait_s, hold_s):
                     # A node that stays behind must be reported after the timeout.
                     most_s = self._timeout if self._monitor.behind_s else math.inf

@@ -1,5 +1,6 @@
 """Without a quorum, a client asks and dials rarely. That delays neither its return, a short call, nor a renewal."""
 
+import contextlib
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -8,6 +9,7 @@ import pytest
 from raftnode.client import Client, ClientClosed
 from raftnode.wire import client as wire
 from tests.client.helpers import put, until
+from tests.client.relay import Relay
 from tests.support.fake_node import FakeCluster
 from tests.support.service import KINDS, service, traffic
 
@@ -109,3 +111,16 @@ def test_a_lock_survives_an_outage_that_ends_just_in_time_behind_another_search(
         until(lambda: nodes.count(wire.KeepAlive))
         assert call.result() is None
     until(lambda: not client._network.guard.outage.lease_clocks)
+
+
+def test_a_balancer_is_dialed_rarely_while_no_node_knows_a_leader(nodes, background):
+    stop(nodes, 1, 2)
+    nodes.members[2] = wire.MemberStatus(3, "n3", nodes.nodes[2].address, "voter")
+    with contextlib.closing(Relay([nodes.nodes[3].address])) as balancer, Client(balancer.address) as client:
+        call = background(client.get, "k", timeout=60)
+        until_a_long_pause(client)
+        before = balancer.connections
+        time.sleep(4)
+        assert 1 <= balancer.connections - before <= 4
+        nodes.leader = 3
+        assert call.result() is None

@@ -1,5 +1,6 @@
 """While its node reports that it is current, a client asks next to nothing. It still notices when the reports end."""
 
+import contextlib
 import time
 
 import pytest
@@ -8,6 +9,7 @@ from msgspec.structs import replace
 from raftnode.client import Client
 from raftnode.wire import client as wire
 from tests.client.helpers import until
+from tests.client.relay import Relay
 from tests.support.fake_node import SILENCE, FakeCluster
 from tests.support.service import KINDS, service, traffic
 
@@ -89,3 +91,21 @@ def test_a_watch_whose_time_ends_before_a_distant_answer_stays_at_its_node(nodes
     with Client(nodes.endpoints) as client:
         assert client.watch(after=0).next(timeout=0.3) is None
         assert client._store.dispatcher.node == nodes.nodes[1].address
+
+
+def test_a_failure_lasts_while_a_balancer_leads_to_the_same_stale_node(nodes):
+    nodes.stop(2)
+    nodes.stop(3)
+    nodes.members[0], nodes.leader = replace(nodes.members[0], address=nodes.nodes[2].address), 1
+    stale = wire.StatusResult(0, replace(nodes.status(1), is_behind=True))
+    nodes.interfere = lambda node, request: stale if node == 1 and isinstance(request, wire.GetStatus) else None
+    nodes.reporting.remove(1)
+    with contextlib.closing(Relay([nodes.nodes[1].address])) as balancer, Client(balancer.address) as client:
+        client.get("k", consistency="local")
+        with client.mirror() as copy:
+            until(lambda: "n1" in str(copy.failure))
+            before, failures = len(watches(nodes, 1)), set()
+            until(lambda: failures.add(str(copy.failure)) or len(watches(nodes, 1)) > before + 6)
+            assert "None" not in failures
+            nodes.interfere = lambda *_: None
+            until(lambda: copy.failure is None)
