@@ -43,6 +43,7 @@ class BalancedRound(Round[StatusResult]):
         """The endpoints whose connection this round has given up, without an answer on a new one."""
         self._silent = silent
         self._network = network
+        self._outage = network.guard.outage
         self._endpoints = endpoints
         self._others_wait: Deadline | None = None
         """Until when silent addresses delay a redial, or None before the first one is planned."""
@@ -74,9 +75,10 @@ class BalancedRound(Round[StatusResult]):
         if not planned or not self._is_leader_hidden():
             return []
         knows_leader = any(answer.status.leader_address for answer in self.answers.answers.values())
-        if self._network.guard.outage.is_long and not knows_leader:
+        if self._outage.is_long and not knows_leader:
             # There is probably no leader to find, so each round tries only one more node.
-            planned = [redial for redial in planned if redial.tries == 1]
+            kept = () if self._outage.stay.passed else self.answers.answers
+            planned = [redial for redial in planned if redial.tries == 1 and redial.address not in kept]
         unsettled = [address for address in self.active if not self.answers.is_settled(address)]
         may_answer = any(address not in self._silent for address in [*unsettled, *self._waiting])
         if may_answer and self._others_wait is not None and not self._others_wait.passed:
@@ -109,4 +111,5 @@ class BalancedRound(Round[StatusResult]):
             if (earlier := self.answers.answers.get(address)) is not None:
                 self._network.retire(address, earlier.status.node_id)
                 self.left.add(address)
+                self._outage.stay = self._outage.pause()
         return due

@@ -97,7 +97,8 @@ class WriteOutcome(msgspec.Struct, frozen=True, gc=False):
 class Dispatcher:
     """Sends requests to a cluster. It needs some of the addresses, and learns the others from the nodes.
 
-    Every call ends by its deadline, but may then take `explain_s` to find the cause of its error.
+    Every call ends by its deadline, but may then take `explain_s` to find the cause of its error. If that is not
+    0, a survey also gets up to PROBED_SURVEY_S to replace a connection to a balancer that the last survey gave up.
     """
 
     def __init__(self, endpoints: Sequence[str], network: ClientNetwork, *, explain_s: float = EXPLAIN_S) -> None:
@@ -378,6 +379,9 @@ class Dispatcher:
                     raise denied_error(error) from error
                 if (error.sent or preferred) and poll is not None and poll.until is None:
                     deadline = poll.deadline(deadline.seconds)
+                if poll is not None and not preferred:
+                    # The search would succeed again at once, while a balancer leads new connections to stopped nodes.
+                    await sleep_through(self.network, self._outage.pause(), deadline)
                 if error.sent or not preferred:
                     cause = str(error) if isinstance(error, SlowTransfer) else ""
                     await self._pause(backoff, deadline, cause, str(error))
@@ -476,7 +480,7 @@ class Dispatcher:
             able = fit(found)
             return any(address not in tried for address in able) or (bool(able) and untried_deadline.passed)
 
-        # A long poll is no new call in an outage: it follows one that has just failed.
+        # In an outage, a long poll counts as a retry, because the previous poll has just failed.
         is_first, backoff = poll is None or not self._outage.is_on, Backoff()
         while True:
             untried_deadline, pause = Deadline(OTHER_NODE_WAIT_S), self._outage.pause()

@@ -50,6 +50,8 @@ class Answers(Generic[T]):
 
     def __init__(self, failures: Iterable[ConnectionFailed] = ()) -> None:
         self.answers: dict[str, T] = {}
+        self.took_s: dict[str, float] = {}
+        """How long a round has waited for each answer, including any handshake."""
         self.failed: dict[str, Failed] = {}
         self.failures = {failure.address: failure for failure in failures}
         self.heard: set[int] = set()
@@ -203,7 +205,9 @@ class Round(Generic[T]):
         if isinstance(answer, Failed):
             self.answers.failed[address] = answer
             return
-        self.answers.answers[address] = answer
+        redial = self._redials[address]
+        redial.end()
+        self.answers.answers[address], self.answers.took_s[address] = answer, redial.try_s
         self._next = self.referral(answer)
         for named in self.named_in(answer):
             if named not in self._known:
@@ -214,6 +218,7 @@ class Round(Generic[T]):
         """Note why a node will not answer."""
         del self.active[failure.address]
         redial = self._redials[failure.address]
+        redial.end()
         address = redial.address
         is_indirect = isinstance(address, MemberAddress) and address != address.listed
         if is_indirect and is_miss(failure) and redial.plan(failure.reason):

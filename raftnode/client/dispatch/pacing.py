@@ -63,7 +63,7 @@ class PacedSearch:
             if shows_leader and (pause.passed or not self._outage.is_on):
                 return found
             quick, least = False, deadline.capped(backoff.next_delay())
-            news = await self._spend(pause, deadline, _leader_term(found))
+            news = await self._spend(pause, deadline, found)
             # Only a round finds the leader's forwarded port, or shows which cluster a new client's endpoints mean.
             if news is not None and not self._nodes.forwarded and self._network.guard.is_decided:
                 return news
@@ -85,13 +85,13 @@ class PacedSearch:
             note_outage(self._network, found)
         return found, shows_leader
 
-    async def _spend(self, pause: Deadline, deadline: Deadline, term: int) -> StatusAnswers | None:
-        """Spend a pause. It ends early with the answer of a survivor that names a leader after this term."""
+    async def _spend(self, pause: Deadline, deadline: Deadline, last: StatusAnswers) -> StatusAnswers | None:
+        """Spend the pause after the `last` round. It ends early with a survivor's answer that names a newer leader."""
         if not self._outage.is_on:
             return None
         try:
-            found = await self._wait_at_survivor(deadline)
-            if _leader_term(found) > term:
+            found = await self._wait_at_survivor(deadline, last)
+            if _leader_term(found) > _leader_term(last):
                 self._outage.end()
                 return found
             self._pause = pause
@@ -100,15 +100,17 @@ class PacedSearch:
         finally:
             self._pause = Deadline(0)
 
-    async def _wait_at_survivor(self, deadline: Deadline) -> StatusAnswers:
+    async def _wait_at_survivor(self, deadline: Deadline, last: StatusAnswers) -> StatusAnswers:
         found: StatusAnswers = Answers()
-        survivors, slack_s = self._outage.survivors, RETRY_S_MAX + self._nodes.round_trip_s
-        wait_s = min(self._outage.wait_s(), deadline.remaining() - slack_s)
-        if not survivors or wait_s < RETRY_S_MAX:
+        if not last.took_s:
             return found
-        # They take turns, because one of them may be cut off.
+        # The survivors take turns, because one of them may be cut off.
         self._waits += 1
-        address = sorted(survivors)[self._waits % len(survivors)]
+        address = sorted(last.took_s)[self._waits % len(last.took_s)]
+        slack_s = RETRY_S_MAX + last.took_s[address]
+        wait_s = min(self._outage.wait_s(), deadline.remaining() - slack_s)
+        if wait_s < RETRY_S_MAX:
+            return found
         self._pause = limit = deadline.capped(wait_s + slack_s)
         try:
             answer = await self._network.call(address, GetStatus(0, wait_ms=round(wait_s * 1000)), limit, DIAL_S)

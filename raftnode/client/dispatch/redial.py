@@ -38,10 +38,13 @@ class Redial:
         """Note that a try begins."""
         self.pause, self._began = None, time.monotonic()
 
+    def end(self) -> None:
+        """Note that the try has ended."""
+        self.try_s = time.monotonic() - self._began
+
     def plan(self, outcome: int | str) -> bool:
         """Plan another try if possible, and return whether it is. `outcome` is a node's id, or a failure's reason."""
         self._outcomes.add(outcome)
-        self.try_s = time.monotonic() - self._began
         delay = self._backoff.next_delay()
         tries_max = TRIES_MAX if len(self._outcomes) > 1 else SAME_TRIES_MAX
         if self._backoff.retries < tries_max:

@@ -5,8 +5,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+from msgspec.structs import replace
 
-from raftnode.client import Client, ClientClosed
+from raftnode.client import Client, ClientClosed, NoLeader
+from raftnode.client.connections.liveness import Liveness
 from raftnode.wire import client as wire
 from tests.client.helpers import put, until
 from tests.client.relay import Relay
@@ -124,3 +126,37 @@ def test_a_balancer_is_dialed_rarely_while_no_node_knows_a_leader(nodes, backgro
         assert 1 <= balancer.connections - before <= 4
         nodes.leader = 3
         assert call.result() is None
+
+
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("targets", [(3,), (1, 2, 3)], ids=["with health checks", "without"])
+def test_a_service_behind_a_balancer_slows_down_too(nodes, kind, targets, monkeypatch):
+    monkeypatch.setattr("raftnode.client.backoff.jittered", lambda seconds: seconds)
+    with FakeCluster() as hidden:
+        nodes.members[:] = [replace(member, address=hidden.nodes[member.id].address) for member in nodes.members]
+    nodes.leader = 3
+    balancer = Relay([nodes.nodes[node].address for node in targets])
+    with contextlib.closing(balancer), service(kind, balancer.address) as (flags, _):
+        stop(nodes, 1, 2)
+        nodes.leader = 0
+        time.sleep(8)
+        before = balancer.connections
+        time.sleep(10)
+        dials = balancer.connections - before
+        come_back(nodes)
+        nodes.leader = 3
+        put(nodes, b"flags/a", b"on")
+        until(lambda: flags.get("flags/a") and flags.failure is None)
+    assert dials <= (15 if len(targets) == 1 else 40)
+
+
+def test_a_wait_at_a_distant_survivor_allows_for_the_round_trip(nodes, monkeypatch):
+    stop(nodes, 1, 2)
+    given_up = []
+    monkeypatch.setattr(Liveness, "on_given_up", lambda _, request, __: given_up.append(request))
+    with contextlib.closing(Relay([nodes.nodes[3].address])) as link, Client(link.address) as client:
+        nodes.members[2], link.answer_s = replace(nodes.members[2], address=link.address), 0.2
+        with pytest.raises(NoLeader):
+            client.get("k", timeout=5)
+    assert any(request.wait_ms for request in nodes.nodes[3].requests)
+    assert not any(request.wait_ms for request in given_up)
