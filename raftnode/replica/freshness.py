@@ -170,7 +170,7 @@ class Freshness(Component):
             self.barriers[node.read_index()] = member, request.nonce
 
     def barriers_ended(self, confirmed: Iterable[tuple[int, int]], aborted: Iterable[int]) -> None:
-        """Answer the questions whose barriers a quorum has confirmed, and drop those that it will not confirm."""
+        """Answer the questions of confirmed barriers, and drop the questions of aborted barriers."""
         for barrier, index in confirmed:
             if barrier in self.barriers:
                 member, nonce = self._take(barrier)

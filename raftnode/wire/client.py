@@ -207,7 +207,7 @@ class GetStatus(Request["StatusResult"], frozen=True, array_like=True, gc=False,
     with_declarations: bool = False
     """Without `probe`: whether the status is to have the declarations of an embedded node's machine."""
     wait_ms: Number = 0
-    """Without `probe`: how long a node that hears no leader may wait for one. Nodes up to 0.9.0 answer at once."""
+    """Without `probe`: how long a node without a live leader may wait for one. Nodes up to 0.9.0 answer at once."""
 
     def wait_s(self) -> float:
         return self.wait_ms / 1000

@@ -36,7 +36,7 @@ def test_redirects_in_a_circle_are_followed_with_backoff(nodes: FakeCluster) -> 
 
 
 class Rounds:
-    """The outage of a client of four voters, on a clock of its own and without jitter."""
+    """The outage of a client of four voters, on a simulated clock and without jitter."""
 
     def __init__(self):
         self.now = 0.0

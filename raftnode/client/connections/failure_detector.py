@@ -7,7 +7,7 @@ The owner of the connection reports what it sends and receives. These are signs 
 - Any other bytes arrive, unless the node's last answer was to a later request. So a request waits while the answers
   before it come in, but a node cannot hold it by answering only other requests.
 
-A sign of life extends the `IdleDeadline`. A progress report is none: it extends only a watch's `HeldDeadline`.
+A sign of life extends the `IdleDeadline`. A progress report extends only a watch's `HeldDeadline`.
 
 A long poll is silent by design. So unless reports arrive, the detector probes: it asks the node for its status. That
 also shows a node that gets no changes. Behind a balancer only this check can, because each connection has its own node.

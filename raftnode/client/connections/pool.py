@@ -149,7 +149,7 @@ class ConnectionPool:
             self.close()
 
     def retire(self, address: str, node_id: int | None) -> None:
-        """Close the idle connections to an address. With `node_id`, keep those that lead to other nodes."""
+        """Close the idle connections to an address. With `node_id`, close only the connections to that node."""
         idle = self._idle.get(address, [])
         for connection in idle.copy():
             if node_id in (None, connection.node_id) and _claim(idle, connection):

@@ -24,7 +24,7 @@ from raftnode.client.connections.async_connection import AsyncConnection, connec
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.liveness import OVERDUE_S, may_be_balancer
-from raftnode.client.connections.member_address import MemberAddress
+from raftnode.client.connections.member_address import MemberAddress, is_expected
 from raftnode.client.deadline import TIMEOUT_S, Deadline
 from raftnode.client.dispatch.network import Scope
 from raftnode.client.errors import ClientClosed, ClientError, ConnectionFailed
@@ -57,7 +57,7 @@ class _Opening:
         """When the newest dial should have ended, or None before the first."""
 
     def cancel_dials(self) -> None:
-        """Cancel the dials, except the one that calls this."""
+        """Cancel all dials except the current task."""
         for dial in self.dials - {asyncio.current_task(self.outcome.get_loop())}:
             dial.cancel()
 
@@ -91,13 +91,13 @@ class LoopScope(Scope):
         connection = self.connections.get(lane)
         if connection is None:
             return None
-        if isinstance(lane[0], MemberAddress) and lane[0].node_id != connection.node_id:
+        if not is_expected(lane[0], connection.node_id):
             self.retire(lane)
             return None
         return connection if connection.liveness.due_at is None or connection.check() else None
 
     def retire_all(self, address: str, node_id: int | None) -> None:
-        """Retire the connections to an address, or only those that lead to one node."""
+        """Retire the connections to an address. With `node_id`, retire only the connections to that node."""
         for lane, connection in list(self.connections.items()):
             if lane[0] == address and node_id in (None, connection.node_id):
                 self.retire(lane)
@@ -120,7 +120,7 @@ class LoopScope(Scope):
         return next(lane for lane in lanes if self._open_requests(lane) < POLLS_MAX)
 
     def adopt(self, lane: Lane) -> None:
-        """Give the unused main connection to watches that come from another node, with those of all other clients."""
+        """Give the unused main connection to watches that move here. In a failover, this saves a handshake."""
         address = lane[0]
         main = self.usable((address, MAIN))
         if main is None or not main.is_spare or lane in self._openings or address == self._guard.stats.leader:
@@ -142,7 +142,7 @@ class LoopScope(Scope):
     async def connect(self, lane: Lane, deadline: Deadline) -> AsyncConnection:
         """Return the connection of a lane, made once for all callers that need it. Raises ConnectionFailed.
 
-        Connecting goes on if a caller gives up, so that calls with a short timeout find an open connection later.
+        The dial continues if a caller gives up, so that calls with a short timeout find an open connection later.
         """
         opening = self._openings.get(lane)
         if opening is None:
@@ -171,7 +171,7 @@ class LoopScope(Scope):
             ping_wait_s = suspect.liveness.pinged_at + OVERDUE_S - time.monotonic()
             if ping_wait_s > 0:
                 return ping_wait_s
-        # A balancer may have chosen a frozen node. The earlier handshake goes on, because its node may only be slow.
+        # A balancer may have chosen a frozen node. The earlier handshake continues, in case its node is only slow.
         has_alternative = may_be_balancer(lane[0], self._guard)
         if opening.limit is None or (has_alternative and opening.limit.passed):
             opening.limit = Deadline(min(max(DIAL_S, deadline.remaining()), TIMEOUT_S))

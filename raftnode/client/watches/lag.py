@@ -160,6 +160,7 @@ class LagMonitor:
         if follows_reports:
             # The goal is old. The node gets at least until the next check to meet a new one.
             self._goal, self._current_at = newest, max(self._reported_at, asked_at - LAG_CHECK_S)
+        # Reports count even if no other node has answered, as behind a balancer: a quorum has confirmed each of them.
         self._trust = Deadline(LONG_POLL_S + jittered(TRUST_S)) if own.applied_index >= self._goal else None
         if self._current_at is None or all(rank(own)):
             self._goal, self._current_at, self.failure = newest, asked_at, None

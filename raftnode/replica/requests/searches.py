@@ -34,7 +34,7 @@ class _Search(PendingRequest):
 
 
 class Searches(PendingRequests[_Search]):
-    """The status requests that wait until this node hears a leader, or leads and hears a quorum."""
+    """The status requests that wait until this node has contact with a leader or, as the leader, with a quorum."""
 
     def __init__(
         self, context: ReplicaContext, *, statuses: Statuses, heard: Mapping[NodeId, float], replies: Replies

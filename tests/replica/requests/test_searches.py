@@ -1,4 +1,4 @@
-"""A status request with `wait_ms` waits until the node hears a leader. Time is simulated."""
+"""A status request with `wait_ms` waits until the node has a live leader. Time is simulated."""
 
 from dataclasses import replace
 
