@@ -92,22 +92,23 @@ def test_a_forked_process_leaves_its_parents_connection_alone(cluster: FakeClust
     printed = run_program(
         cluster,
         f"""
-        import os
+        import os, sys
         from raftnode.client import Client
 
         client = Client(os.environ["ENDPOINTS"], credentials={str(alice)!r})
         print(client.incr("n"), flush=True)
-        before = client.counters["connections"]
+        dials = []
+        sys.addaudithook(lambda event, _: event == "socket.connect" and dials.append(event))
         if not (child := os.fork()):
-            print(client.incr("n"), flush=True)
+            print(client.incr("n"), bool(dials), flush=True)
             client.close()
             os._exit(0)
         os.waitpid(child, 0)
-        print(client.incr("n"), client.counters["connections"] - before)
+        print(client.incr("n"), len(dials))
         client.close()
         """,
     )
-    assert printed == ["1", "2", "3 0"]
+    assert printed == ["1", "2 True", "3 0"]
 
 
 def test_a_kept_connection_is_used_again(cluster: FakeCluster, alice: Path) -> None:
