@@ -8,7 +8,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 from msgspec.structs import replace
 
-from raftnode.client import AsyncClient
+from raftnode.client import AsyncClient, NoLeader
 from raftnode.gateway import refusals, store
 from raftnode.gateway import service as service_module
 from raftnode.gateway.caller import ANONYMOUS
@@ -118,6 +118,15 @@ async def test_a_gateway_that_is_cut_off_refuses_the_member_list_without_waiting
     await until(lambda: bool(service.store.problem()))
     async with asyncio.timeout(5):
         assert await error_of(service.member_list(ANONYMOUS, MemberListRequest())) == "no leader"
+
+
+@with_gateways
+async def test_a_gateway_does_not_slow_down_in_an_outage(gateways: Gateways) -> None:
+    client = (await gateways.start()).store.client
+    gateways.cluster.leader = 0
+    with pytest.raises(NoLeader):
+        await client.get("k", timeout=0.5)
+    assert not client._network.guard.outage.is_on
 
 
 @with_gateways
