@@ -126,10 +126,11 @@ class ConnectionPool:
             self._ping_unused(connection.address, liveness.due_at)
 
     def _ping_unused(self, address: str, since: float) -> None:
-        """Make the idle connections to an address suspect, unless they have served a call `since` then."""
+        """Make the idle connections to an address suspect, unless they were used or pinged `since` then."""
         idle = self._idle.get(address, [])
         for connection in idle.copy():
-            if connection.used_at > since or not _claim(idle, connection):
+            checked_at = connection.liveness.pinged_at or connection.used_at
+            if checked_at > since or not _claim(idle, connection):
                 continue
             if connection.catch_up():
                 connection.ping()

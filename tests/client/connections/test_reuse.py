@@ -6,14 +6,17 @@ import os
 import socket
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
 
 from raftnode.client import AsyncClient
+from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.pool import ConnectionPool
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.async_network import AsyncioNetwork
 from raftnode.client.dispatch.blocking import BlockingNetwork
@@ -154,6 +157,8 @@ def test_a_handshake_advances_during_calls_to_other_nodes(link: Link, nodes: Fak
     link.run(lambda: link.network.ask_all(round_, STATUS))
     link.run(lambda: link.network.call(nodes.nodes[2].address, STATUS, Deadline(LONG_S), LONG_S))
     until(lambda: nodes.nodes[1].hellos)
+    assert link.call(LONG_S)
+    assert link.relay.connections == 1
 
 
 def test_a_silent_handshake_is_not_continued_for_ever(link: Link, clock: Any) -> None:
@@ -217,6 +222,45 @@ def test_a_slow_node_keeps_its_connections(link: Link, nodes: FakeCluster, ask: 
     link.idle()
     link.open_three()
     assert link.relay.connections == nodes.nodes[1].open_connections == 3
+
+
+def test_a_ping_saves_a_connection_whose_request_is_never_answered(link: Link, nodes: FakeCluster) -> None:
+    assert link.call(LONG_S)
+    nodes.interfere = lambda _, asked: SILENCE if isinstance(asked, wire.OpenSession) else None
+    assert not link.call(SHORT_S, wire.OpenSession(0))
+    until(lambda: link.idle() or nodes.count(wire.GetStatus) == 2)
+    link.idle()
+    assert link.call(LONG_S)
+    assert link.relay.connections == 1
+
+
+def test_threads_that_time_out_together_ping_each_connection_once(nodes: FakeCluster) -> None:
+    """If each of them checked all connections again, the last ones would return long after their timeout."""
+    with contextlib.closing(ConnectionPool()) as pool:
+        connections = [Connection(nodes.nodes[1].address, ClusterGuard()) for _ in range(10)]
+        for connection in connections:
+            connection.open(Deadline(LONG_S))
+        nodes.interfere = lambda *_: SILENCE
+        deadline = Deadline(SHORT_S)
+        for connection in connections:
+            with pytest.raises(ConnectionFailed):
+                connection.ask(STATUS, deadline)
+        until(lambda: all(connection.liveness.is_suspect for connection in connections))
+        with mock.patch.object(Connection, "ping", autospec=True, side_effect=Connection.ping) as ping:
+            for connection in connections:
+                pool.keep_unanswered(connection)
+    assert ping.call_count == len(connections)
+
+
+def test_the_unread_answer_to_an_earlier_ping_does_not_vouch_for_a_connection(link: Link) -> None:
+    link.open_three()
+    link.relay.holds_all = True
+    assert not link.call(SHORT_S)
+    link.relay.holds_all = False
+    link.idle()
+    link.relay.forget()
+    assert not link.call(4 * SHORT_S)
+    assert link.call(LONG_S)
 
 
 def test_a_stopped_long_poll_leaves_the_other_connections_usable(link: Link, nodes: FakeCluster) -> None:
