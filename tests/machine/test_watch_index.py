@@ -62,6 +62,15 @@ def test_a_watch_of_a_later_revision_waits_for_that() -> None:
     assert waits.look() == ChangesResult([Change(3, b"k", b"3")], 3)
 
 
+def test_a_restore_does_not_set_the_turnover_back() -> None:
+    """A node would then hold quiet watches until the history has lost their revisions."""
+    machine = KvMachine()
+    apply(machine, 9, Put(b"k", b"v"))
+    before = machine.history_turnover
+    machine.restore(KvMachine().snapshot())
+    assert machine.history_turnover == before > 0
+
+
 def test_a_restore_wakes_every_watch() -> None:
     """What changed by it is not known."""
     source, machine = KvMachine(), KvMachine()

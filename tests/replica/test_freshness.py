@@ -92,6 +92,9 @@ def test_a_node_asks_once_for_all_watchers_and_only_while_it_has_some():
     cluster.run_for(10)
     assert (len(leaving.reports), len(ending.reports), len(questions(cluster, FOLLOWER))) == (3, 3, 3 + LINGER_S)
     assert not ending.is_behind
+    later = Watcher(cluster, FOLLOWER)
+    cluster.run_for(0.1)
+    assert later.reports
 
 
 def test_a_watch_that_never_waits_gets_each_report_once_before_its_answer():

@@ -12,7 +12,7 @@ from raftnode.client.connections.liveness import Liveness
 from raftnode.wire import client as wire
 from tests.client.helpers import put, until
 from tests.client.relay import Relay
-from tests.support.fake_node import FakeCluster
+from tests.support.fake_node import SILENCE, FakeCluster
 from tests.support.service import KINDS, service, traffic
 
 
@@ -90,6 +90,29 @@ def test_a_short_call_makes_a_try_during_the_pause_of_another_and_ends_it(nodes,
     back_at = come_back(nodes)
     assert client.get("k", timeout=0.4).value == call.result().value == b"v"
     assert time.monotonic() - back_at < 0.8
+
+
+def test_a_short_call_does_not_wait_for_another_call_at_a_cut_off_survivor(nodes, background, client):
+    client.put("k", "v")
+    stop(nodes, 1, 2)
+    cut_off = wire.StatusResult(0, nodes.status(3))
+    nodes.interfere = lambda node, request: None if node != 3 else SILENCE if request.wait_ms else cut_off
+    call = background(client.get, "k", timeout=60)
+    until_a_long_pause(client)
+    time.sleep(0.4)
+    come_back(nodes)
+    assert client.get("k", timeout=0.4).value == call.result().value == b"v"
+
+
+def test_a_dead_leader_that_a_survivor_still_names_does_not_end_the_outage(nodes, background, client):
+    client.put("k", "v")
+    outdated = wire.StatusResult(0, nodes.status(3))
+    nodes.interfere = lambda node, _: outdated if node == 3 else None
+    stop(nodes, 1, 2)
+    call = background(client.get, "k", timeout=60)
+    until_a_long_pause(client)
+    come_back(nodes)
+    assert call.result().value == b"v"
 
 
 def test_closing_the_client_ends_a_pause(nodes, background, client):
