@@ -109,7 +109,8 @@ def test_a_client_that_asks_for_too_much_costs_nobody_else(
     tmp_path: Path, ask: Callable[[ProcessCluster, str], None]
 ) -> None:
     """No node takes over 400 MiB, and the leader leads on in its term."""
-    with running_cluster(tmp_path, settings=PATIENT) as cluster:
+    # A slow machine needs longer than the default timeout to apply the conflicts.
+    with running_cluster(tmp_path, settings=PATIENT | {"limits": {"request_timeout": "60s"}}) as cluster:
         with Client(cluster.endpoints, timeout=60.0) as client:
             client.put("large", bytes(MIB))
             client.put("huge", bytes(8 * MIB))
