@@ -84,8 +84,8 @@ class Outage:
         """Set for programs that may run by the thousand. Gateways, nodes and one-time commands note no outage."""
         self.lease_clocks: set[Callable[[], float]] = set()
         """Each renewer's function for the seconds within which its most urgent renewal must succeed."""
-        self._has_survivor = False
-        """Whether a node answered in the last round."""
+        self.survivors: list[str] = []
+        """The addresses that answered in the last round."""
         self._began_at = self._noted_at = -math.inf
         self._lacks_quorum = False
         self._pause = Deadline(0)
@@ -120,7 +120,7 @@ class Outage:
             # A skipped address has its earlier failure, and keeps the time of that.
             if address not in refusals or refusals[address][0] is not failure:
                 refusals[address] = failure, now
-        self._refusals, self._has_survivor = refusals, bool(statuses)
+        self._refusals, self.survivors = refusals, list(statuses)
         self._lacks_quorum = _half_are_down(statuses, set(refused)) if statuses else len(refused) == len(failures)
 
     def end(self) -> None:
@@ -151,7 +151,7 @@ class Outage:
         """Return the refusals that are too recent to dial their addresses again, for a call with this deadline."""
         if not self.is_on:
             return []
-        if self._has_survivor or not (is_first or self._lacks_quorum):
+        if self.survivors or not (is_first or self._lacks_quorum):
             recent_s = min(ELECTION_WAIT_S + time.monotonic() - self._began_at, REFUSAL_S_MAX)
         else:
             # Only a dial shows that the nodes are back: one for each new call, and one in each pause.

@@ -22,6 +22,7 @@ import msgspec
 from raftnode.client.backoff import Backoff
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.failure_detector import SlowTransfer
+from raftnode.client.connections.liveness import may_be_balancer
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.connections.member_address import MemberAddress, OtherNode
 from raftnode.client.connections.membership import gets_entries
@@ -379,7 +380,7 @@ class Dispatcher:
                     raise denied_error(error) from error
                 if (error.sent or preferred) and poll is not None and poll.until is None:
                     deadline = poll.deadline(deadline.seconds)
-                if poll is not None and not preferred:
+                if poll is not None and not preferred and may_be_balancer(address, self.network.guard):
                     # The search would succeed again at once, while a balancer leads new connections to stopped nodes.
                     await sleep_through(self.network, self._outage.pause(), deadline)
                 if error.sent or not preferred:

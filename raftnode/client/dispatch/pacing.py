@@ -102,12 +102,13 @@ class PacedSearch:
 
     async def _wait_at_survivor(self, deadline: Deadline, last: StatusAnswers) -> StatusAnswers:
         found: StatusAnswers = Answers()
-        if not last.took_s:
+        if not (survivors := self._outage.survivors):
             return found
         # The survivors take turns, because one of them may be cut off.
         self._waits += 1
-        address = sorted(last.took_s)[self._waits % len(last.took_s)]
-        slack_s = RETRY_S_MAX + last.took_s[address]
+        address = sorted(survivors)[self._waits % len(survivors)]
+        # Only watches and local reads measure the round trip. The time of a round may include a handshake.
+        slack_s = RETRY_S_MAX + (self._nodes.round_trip_s or last.took_s.get(address, 0.0))
         wait_s = min(self._outage.wait_s(), deadline.remaining() - slack_s)
         if wait_s < RETRY_S_MAX:
             return found
