@@ -13,6 +13,7 @@ from raftnode.wire import client as wire
 from tests.client.helpers import put, until
 from tests.client.relay import Relay
 from tests.support.fake_node import SILENCE, FakeCluster
+from tests.support.processes import free_ports
 from tests.support.service import KINDS, service, traffic
 
 
@@ -155,8 +156,8 @@ def test_a_balancer_is_dialed_rarely_while_no_node_knows_a_leader(nodes, backgro
 @pytest.mark.parametrize("targets", [(3,), (1, 2, 3)], ids=["with health checks", "without"])
 def test_a_service_behind_a_balancer_slows_down_too(nodes, kind, targets, monkeypatch):
     monkeypatch.setattr("raftnode.client.backoff.jittered", lambda seconds: seconds)
-    with FakeCluster() as hidden:
-        nodes.members[:] = [replace(member, address=hidden.nodes[member.id].address) for member in nodes.members]
+    for number, port in enumerate(free_ports(3)):
+        nodes.members[number] = replace(nodes.members[number], address=f"127.0.0.1:{port}")
     nodes.leader = 3
     balancer = Relay([nodes.nodes[node].address for node in targets])
     with contextlib.closing(balancer), service(kind, balancer.address) as (flags, _):
