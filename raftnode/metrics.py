@@ -12,7 +12,7 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
-from raftnode.wire.client import NodeStatus
+from raftnode.wire.client import MemberState, NodeStatus
 from raftnode.wire.details import COUNTERS, Durations, NodeDetails
 
 ROLES: Final = ("leader", "follower", "pre_candidate", "candidate", "learner", "observer")
@@ -128,6 +128,18 @@ class NodeMetrics(Collector):
             "raftnode_waiting", "Requests or TLS handshakes in each queue.", ("queue",), lambda s, d: _each(d.waiting)
         )
         yield self._gauge(
+            "raftnode_member_up",
+            "1 if the member can acknowledge an entry now, otherwise 0. Only a leader reports this.",
+            ("member", "kind"),
+            _verdicts,
+        )
+        yield self._gauge(
+            "raftnode_member_unreachable",
+            "1 if the node has been unable to connect to the member for an election timeout, otherwise 0.",
+            ("member",),
+            _unreachable,
+        )
+        yield self._gauge(
             "raftnode_member_lag_entries",
             "Entries of the leader's log that the member has not acknowledged. Only a leader reports this.",
             ("member", "kind"),
@@ -225,6 +237,18 @@ def _roles(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str]
 def _clients(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float]]:
     tls = status.tls
     return [] if tls is None else [(("yes",), tls.clients), (("no",), tls.plain_clients)]
+
+
+def _verdicts(status: NodeStatus, details: NodeDetails) -> Iterator[tuple[Sequence[str], float]]:
+    for member in status.members:
+        if member.state is not None:
+            yield (member.name, member.kind), int(member.state == MemberState.UP)
+
+
+def _unreachable(status: NodeStatus, details: NodeDetails) -> Iterator[tuple[Sequence[str], float]]:
+    for member in status.members:
+        if member.id != status.node_id:
+            yield (member.name,), int(member.id in status.cannot_dial)
 
 
 def _lags(status: NodeStatus, details: NodeDetails) -> Iterator[tuple[Sequence[str], float]]:

@@ -3,11 +3,14 @@
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
+from raftnode.daemon.http.probes import Probes
 from raftnode.metrics import NodeFigures, NodeMetrics, describe, metrics_text
 from raftnode.wire.client import TlsStatus
 from raftnode.wire.details import Durations, NodeDetails
+from tests.replica.failures import ENDS, End, three
 from tests.support.fake_node import make_status
 from tests.support.reference import reference, rows
+from tests.support.replicas import Cluster
 
 
 def test_every_metric_is_in_the_reference_with_its_meaning() -> None:
@@ -58,3 +61,26 @@ def test_each_node_with_tls_names_its_access_toml_even_if_it_has_none(
     families = NodeMetrics([NodeFigures(make_status(1, [], tls=tls), NodeDetails())]).collect()
     samples = [sample for family in families if family.name == "raftnode_tls_info" for sample in family.samples]
     assert [sample.labels["access"] for sample in samples] == expected
+
+
+def by_member(cluster: Cluster, node: int, metric: str) -> dict[str, float]:
+    """Return a metric of a node's /metrics."""
+    text = b"".join(Probes(cluster.replica(node), lambda _: NodeDetails())("/metrics", "").body).decode()
+    families = text_string_to_metric_families(text)
+    return {s.labels["member"]: s.value for family in families if family.name == metric for s in family.samples}
+
+
+@pytest.mark.parametrize("end", ENDS, ids=lambda end: end.__name__)
+def test_only_the_leader_says_which_members_are_up(end: End) -> None:
+    cluster, _, leader, gone, left = three(3.0, end)
+    assert by_member(cluster, leader, "raftnode_member_up") == {f"n{leader}": 1, f"n{left}": 1, f"n{gone}": 0}
+    assert by_member(cluster, left, "raftnode_member_up") == {}
+
+
+def test_each_node_says_to_which_members_it_cannot_connect() -> None:
+    cluster = Cluster(campaign_order=(1, 2, 3))
+    cluster.settle()
+    cluster.refuse_connections(3, 2)
+    cluster.run_for(3.0)
+    assert by_member(cluster, 2, "raftnode_member_unreachable") == {"n1": 0, "n3": 1}
+    assert by_member(cluster, 3, "raftnode_member_unreachable") == {"n1": 0, "n2": 0}

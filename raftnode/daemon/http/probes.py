@@ -52,7 +52,7 @@ class Probes:
             case "/metrics":
                 from raftnode.metrics import NodeFigures, metrics_text
 
-                figures = NodeFigures(self._replica.status(), self._details(0))
+                figures = NodeFigures(self._replica.status_with_health(), self._details(0))
                 return Response(200, *metrics_text([figures], accept))
         return _answer(404, f"the paths are: {PATHS}")
 

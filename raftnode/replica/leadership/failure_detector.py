@@ -7,7 +7,7 @@ round of messages for the probe, and counts only the answers to that round:
     detector.member_health(probe, awaited)    None: some `awaited` members may still answer
 
 Membership changes, their evaluation, requested leadership transfers and the status use this judgment. Automatic
-transfers use `recent_health()`, which sends no probe.
+transfers and /metrics use `recent_health()`, which sends no probe.
 """
 
 import math
