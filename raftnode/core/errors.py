@@ -80,6 +80,13 @@ class StorageError(RaftError):
     """The disk failed or holds damaged data. The node must stop: it may not acknowledge, vote or retry."""
 
 
+class DataDamaged(StorageError):
+    """Stored data is invalid or incomplete, so another start fails too."""
+
+    is_newer_format: bool = False
+    """Whether the data is intact after all, and only a later version can read it."""
+
+
 class ShutdownError(RaftError):
     """The node has stopped and answers nothing."""
 

@@ -11,7 +11,7 @@ A snapshot becomes durable first, and only then is the log cut to it (figure 13)
 from raftnode.core.applied import Applied
 from raftnode.core.arguments import InvalidArgument
 from raftnode.core.causes import RoleCause, RoleReason
-from raftnode.core.errors import SerializationError, StorageError
+from raftnode.core.errors import DataDamaged, SerializationError
 from raftnode.core.membership import Configuration, SnapshotMeta, decode_configuration
 from raftnode.core.roles import become_follower
 from raftnode.core.state import RaftState
@@ -82,16 +82,15 @@ def _members_at(state: RaftState, snapshot: SnapshotMeta) -> Configuration | Non
 
 
 def _check_fit(state: RaftState, snapshot: SnapshotMeta) -> None:
-    """Raise StorageError if the snapshot and the log cannot belong to the same node."""
+    """Raise DataDamaged if the snapshot and the log cannot belong to the same node."""
     log = state.log
     if snapshot.index < log.snapshot_index:
-        raise StorageError(
+        raise DataDamaged(
             f"the log begins after entry {log.snapshot_index}, and the newest snapshot covers only entry "
-            f"{snapshot.index}: the snapshot in between is missing. Remove this node from the "
-            "cluster and add it again with a new data directory"
+            f"{snapshot.index}: the snapshot in between is missing"
         )
     if snapshot.index == log.snapshot_index and snapshot.term != log.snapshot_term:
-        raise StorageError(
+        raise DataDamaged(
             f"the log begins after entry {log.snapshot_index} of term {log.snapshot_term}, and the snapshot of that "
             f"entry says term {snapshot.term}: they do not belong together"
         )
@@ -134,4 +133,4 @@ def _stored_configuration(entry: LogEntry) -> Configuration:
     try:
         return decode_configuration(entry.data)
     except SerializationError as error:
-        raise StorageError(f"the stored entry {entry.index}: {error}") from error
+        raise DataDamaged(f"the stored entry {entry.index}: {error}") from error

@@ -17,8 +17,10 @@ from raftnode.config.values import rfc3339
 from raftnode.core.errors import InvariantError, StorageError
 from raftnode.machine.errors import MachineFailed
 from raftnode.replica.reporting.audit import RateLimiter
+from raftnode.storage.damage import damage_advice
 from raftnode.storage.filesystem import NoSpaceError, OpenFilesError
 from raftnode.storage.guard import DataDirLost
+from raftnode.storage.segment import damage_summary
 from raftnode.wire.client import EventRecord
 
 LINES_KEPT: Final = 200
@@ -140,6 +142,13 @@ def failure_cause(error: Exception) -> str:
             return "bug"
 
 
+def explain_failed_start(error: Exception, data_dir: str = "DIR") -> tuple[str, str]:
+    """Return the reason and the advice for a node that cannot load its log or its snapshot."""
+    if advice := damage_advice(error):
+        return damage_summary(error), advice
+    return str(error), f"check its data: raftctl log verify --data-dir {data_dir}"
+
+
 def log_failure(log: LogWriter, error: Exception, *, started: bool) -> None:
     """Log why the node stops. `started`: it had loaded the data on its disk."""
     cause = failure_cause(error)
@@ -150,20 +159,18 @@ def log_failure(log: LogWriter, error: Exception, *, started: bool) -> None:
         "data-lost": "nothing was acknowledged since; the next lines say how to recover the node",
         "open-files": "nothing was acknowledged since, and the disk is fine; raise the open file limit "
         "(LimitNOFILE= of systemd, ulimit -n; fs.file-max for the whole system), then start the node again",
-        "storage": "nothing was acknowledged since; check the disk, then start the node again"
-        if started
-        else "the node did not start, and acknowledged nothing; check its data: raftctl log verify --data-dir DIR",
+        "storage": "nothing was acknowledged since; check the disk, then start the node again",
         "machine": "the disk is fine, and nothing is lost; remove the cause, then start the program again",
         "full": "nothing was acknowledged since; free some space, then start the node again",
         "invariant": "the node stopped to protect its data; keep the data directory and report this",
     }
-    log.line(
-        "error",
-        "node.failed",
-        cause=cause,
-        error=str(error),
-        advice=advice["full" if isinstance(error, NoSpaceError) else cause],
-    )
+    reason, step = str(error), advice[cause]
+    if isinstance(error, NoSpaceError):
+        step = advice["full"]
+    elif cause == "storage" and not started:
+        reason, step = explain_failed_start(error)
+        step = f"the node did not start, and acknowledged nothing; {step}"
+    log.line("error", "node.failed", cause=cause, error=reason, advice=step)
 
 
 class RepeatedLog:

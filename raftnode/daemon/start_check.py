@@ -13,10 +13,11 @@ from raftnode.daemon.network.listener import check_free, check_ports, listen_add
 from raftnode.daemon.tls.files import TlsFiles, is_inherited
 from raftnode.daemon.tls.security import OFF, Security
 from raftnode.provisioning.format import data_dir_problem
-from raftnode.provisioning.lost_data import AS_NEW_MEMBER, LostData, PeerRecord, no_data_advice
+from raftnode.provisioning.lost_data import LostData, PeerRecord, no_data_advice
 from raftnode.provisioning.peer_query import ask_nodes, caller_for, check_new_directory
 from raftnode.provisioning.peer_records import cluster_beside, cluster_of, is_without_data
 from raftnode.storage.address_overrides import own_address, read_overrides
+from raftnode.storage.damage import DAMAGE_ADVICE
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_identity
 from raftnode.storage.guard import LATE_VOLUME, DataDirLost, DataDirTaken
 
@@ -110,7 +111,7 @@ def lost_while_running(lost: DataDirLost, identity: NodeIdentity) -> CommandErro
     return InternalError(
         what.format("changed"),
         f"{lost.reason}; the node stopped, because its data may be lost",
-        f"put the original files back, and start the node again; if that is impossible, {AS_NEW_MEMBER}",
+        f"put the original files back, and start the node again; if that is impossible, {DAMAGE_ADVICE}",
         code="E_DATA_DIR",
     )
 

@@ -9,12 +9,13 @@ from raftnode.config import data_files
 from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import StorageError
 from raftnode.daemon.deferred_unlink import DeferredUnlinkFilesystem
-from raftnode.daemon.log import LogWriter
+from raftnode.daemon.log import LogWriter, explain_failed_start
 from raftnode.daemon.start_check import no_data
 from raftnode.provisioning.format import data_dir_problem, taken_problem
 from raftnode.provisioning.peer_records import is_without_data
 from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.snapshots.compaction import archived_at_start
+from raftnode.storage.damage import damage_advice
 from raftnode.storage.data_dir import DataDir, DataDirError
 from raftnode.storage.event_files import EVENTS_PER_BOOT, EventFiles
 from raftnode.storage.filesystem import RealFilesystem
@@ -39,9 +40,8 @@ def open_data_dir(path: Path) -> DataDir:
     except DataDirTaken as error:
         raise taken_problem(error) from error
     except (StorageError, OSError) as error:
-        raise ConflictError(
-            f"cannot use the data directory {path}", str(error), "check its permissions and the disk", code="E_DATA_DIR"
-        ) from error
+        advice = damage_advice(error) or "check its permissions and the disk"
+        raise ConflictError(f"cannot use the data directory {path}", str(error), advice, code="E_DATA_DIR") from error
 
 
 def check_machine(data_dir: DataDir, own: MachineId | None) -> None:
@@ -92,12 +92,9 @@ def open_storage(data_dir: DataDir, settings: NodeSettings) -> tuple[Wal, Snapsh
             wal.abandon()
             raise
     except StorageError as error:
-        raise InternalError(
-            f"cannot open the log and the snapshots in {data_dir.path}",
-            str(error),
-            f"the node did not start; check its data: raftctl log verify --data-dir {quote(data_dir.path)}",
-            code="E_STORAGE",
-        ) from error
+        what = f"cannot open the log and the snapshots in {data_dir.path}"
+        reason, advice = explain_failed_start(error, quote(data_dir.path))
+        raise InternalError(what, reason, f"the node did not start; {advice}", code="E_STORAGE") from error
 
 
 def log_start(log: LogWriter, data_dir: DataDir, settings: NodeSettings, boot: int, tls_mode: str) -> None:

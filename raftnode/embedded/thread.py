@@ -27,7 +27,7 @@ from raftnode.cli_common.errors import CommandError
 from raftnode.cli_common.text import quote
 from raftnode.config import data_files
 from raftnode.config.settings import NodeSettings
-from raftnode.core.errors import RaftError
+from raftnode.core.errors import DataDamaged, RaftError
 from raftnode.daemon.host import SettingsSource
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.loop import Runtime, new_event_loop
@@ -44,10 +44,12 @@ from raftnode.embedded.state_lock import Changing
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.replica.replica import Replica
+from raftnode.storage.damage import damage_advice
 from raftnode.storage.data_dir import MOUNT, DataDir
 from raftnode.storage.filesystem import LockHeldError, NoSpaceError
 from raftnode.storage.forks import guard_forks
 from raftnode.storage.guard import LATE_VOLUME, DataDirTaken
+from raftnode.storage.segment import damage_summary
 from raftnode.wire.calls import MachineId
 from raftnode.wire.client import NodeStatus
 
@@ -394,6 +396,8 @@ def _explain(name: str, error: BaseException) -> str:
         return f"node {name} has stopped: {error}; {LATE_VOLUME}"
     if isinstance(error, MachineFailed):
         return f"node {name} has stopped: {error}"
+    if isinstance(error, DataDamaged) and (advice := damage_advice(error)):
+        return f"node {name} has stopped: {damage_summary(error)}; {advice}"
     reason = str(error) if isinstance(error, RaftError) else repr(error)
     return f"node {name} has stopped: {reason}; it acknowledged nothing since: remove the cause, and start it again"
 

@@ -31,6 +31,7 @@ from raftnode.core.arguments import ID_MAX
 from raftnode.core.errors import RaftError, SerializationError, StorageError
 from raftnode.core.membership import Configuration, check_configuration
 from raftnode.core.types import FEATURE_LEVEL
+from raftnode.storage.damage import DAMAGE_ADVICE, damage_advice
 from raftnode.storage.filesystem import (
     PART_SUFFIX,
     FileLock,
@@ -56,10 +57,6 @@ CAPACITIES: Final = ("voter", "learner", "observer")
 
 MOUNT: Final = "if its disk is not mounted, mount it"
 _CHECK_PATH: Final = "check the path, and whether its disk is mounted"
-_NEW_MEMBER: Final = (
-    "remove this node from the cluster and bring it back as a new member, under a new id and with an empty "
-    "data directory"
-)
 
 _ORIGIN_INDEX: Final = re.compile(r"[0-9]{1,19}")
 
@@ -89,7 +86,7 @@ class DataDirDamaged(DataDirError):
     """A data directory has missing or damaged data."""
 
     def __init__(self, path: str, reason: str) -> None:
-        super().__init__(path, reason, _NEW_MEMBER)
+        super().__init__(path, reason, DAMAGE_ADVICE)
 
 
 class NodeIdentity(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -447,6 +444,16 @@ def check_unused(fs: Filesystem, path: str) -> None:
         except DataDirError as error:
             text = f"it already holds {data_files.IDENTITY}, which cannot be read: {error.reason}"
         raise DataDirError(path, text, "use it as it is, or choose another directory")
+    # Look for data first, because the other files of a node that has lost its identity must not be moved away.
+    for name in (data_files.WAL, data_files.SNAPSHOTS, data_files.EVENTS):
+        directory = posixpath.join(path, name)
+        # A link may lead to a disk that is not mounted.
+        if name in names and not (fs.is_directory(directory) and _log_untouched(fs, directory)):
+            raise DataDirError(
+                path,
+                f"it holds data in {name} without {data_files.IDENTITY}",
+                f"check the path, or bring back its identity.json; if that file is lost, {DAMAGE_ADVICE}",
+            )
     for name in names:
         # Settings and certificates are not data: an operator may put them there before formatting.
         if name not in (
@@ -462,15 +469,6 @@ def check_unused(fs: Filesystem, path: str) -> None:
         ):
             raise DataDirError(
                 path, f"it contains the unexpected file {name}", "move it away, or choose another directory"
-            )
-    for name in (data_files.WAL, data_files.SNAPSHOTS, data_files.EVENTS):
-        directory = posixpath.join(path, name)
-        # A link may lead to a disk that is not mounted.
-        if name in names and not (fs.is_directory(directory) and _log_untouched(fs, directory)):
-            raise DataDirError(
-                path,
-                f"it holds data in {name} without {data_files.IDENTITY}",
-                "bring back its identity.json from where it was moved, or choose another directory",
             )
 
 
@@ -507,7 +505,7 @@ def _read_content(fs: Filesystem, path: str, name: str) -> bytes:
     try:
         data = read_whole(fs, posixpath.join(path, name))
     except StorageError as error:
-        raise DataDirError(path, str(error), "check the permissions and the disk") from error
+        raise DataDirError(path, str(error), damage_advice(error) or "check the permissions and the disk") from error
     content = data[len(_ENVELOPE % 0) : -2]
     if data != _ENVELOPE % zlib.crc32(content) + content + b"}\n":
         raise DataDirDamaged(path, f"{name} is damaged: it does not match its checksum")

@@ -17,6 +17,7 @@ from raftnode.config import data_files
 from raftnode.core.errors import LogCompacted, SerializationError, StorageError, permission_denied
 from raftnode.core.membership import Configuration, decode_configuration
 from raftnode.core.types import EntryKind, HardState, LogEntry, SnapshotPoint
+from raftnode.storage.damage import DAMAGE_ADVICE, damage_advice
 from raftnode.storage.data_dir import (
     MOUNT,
     DataDirError,
@@ -47,10 +48,6 @@ __all__ = [
 
 READS_MAX: Final = 3
 REREAD_DELAY_S: Final = 0.05
-NEW_MEMBER: Final = (
-    "do not repair it by hand: remove the node from the cluster and bring it back as a new member with an empty "
-    "data directory"
-)
 
 ONLY_THE_PAST: Final = (
     "the node can start, and keeps all its data; it loses only its retained past, up to the first snapshot after this "
@@ -288,7 +285,7 @@ class DataDirReader:
         if stopped is not None:
             self._add_damage(path, stopped)
         elif not wal.recovery.segments:
-            self.damage.append(Damage(path, 0, 0, "the log is missing: there is no segment", NEW_MEMBER))
+            self.damage.append(Damage(path, 0, 0, "the log is missing: there is no segment", DAMAGE_ADVICE))
         return wal
 
     def _read_wal(self, path: str) -> tuple[Wal, StorageError | None]:
@@ -356,7 +353,7 @@ class DataDirReader:
                     0,
                     index,
                     f"the log begins after entry {index}, and the newest intact snapshot covers only entry {covered}",
-                    NEW_MEMBER,
+                    DAMAGE_ADVICE,
                 )
             )
             return False
@@ -420,7 +417,7 @@ class DataDirReader:
 
     def _add_nonsense(self, index: int, reason: str) -> None:
         self.damage.append(
-            Damage(posixpath.join(self.path, data_files.WAL), 0, index, f"entry {index}: {reason}", NEW_MEMBER)
+            Damage(posixpath.join(self.path, data_files.WAL), 0, index, f"entry {index}: {reason}", DAMAGE_ADVICE)
         )
 
     def _add_snapshot_damage(self, path: str, error: StorageError, *, is_old: bool) -> None:
@@ -446,7 +443,7 @@ class DataDirReader:
             case SnapshotDamaged():
                 damage = Damage(error.file, error.offset, 0, error.reason, error.advice, error.is_newer_format)
             case _:
-                advice = "check the path, its permissions and the disk"
+                advice = damage_advice(error) or "check the path, its permissions and the disk"
                 damage = Damage(path, 0, 0, str(error), advice, isinstance(error, OtherFormat))
         self.damage.append(damage)
 

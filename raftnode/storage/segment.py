@@ -31,9 +31,10 @@ from typing import Final
 
 import msgspec
 
-from raftnode.core.errors import StorageError
+from raftnode.core.errors import DataDamaged, StorageError
 from raftnode.core.storage import data_bytes, data_ends
 from raftnode.core.types import HardState, LogEntry, SnapshotPoint
+from raftnode.storage.damage import DAMAGE_ADVICE
 from raftnode.storage.filesystem import File
 
 FORMAT_VERSION: Final = 1
@@ -71,10 +72,8 @@ class OtherFormat(StorageError):
     """A file has a format that this version does not know. Nothing is damaged."""
 
 
-class FileDamaged(StorageError):
+class FileDamaged(DataDamaged):
     """A file differs from what was written. `summary` says where and how; `advice` is for a node that cannot start."""
-
-    is_newer_format: bool
 
     def __init__(self, summary: str, advice: str) -> None:
         self.summary = summary
@@ -87,8 +86,8 @@ class FileDamaged(StorageError):
         return self.is_newer_format
 
 
-def damage_summary(error: StorageError) -> str:
-    """Return why a file cannot be read, without the advice: a running node heals itself."""
+def damage_summary(error: BaseException) -> str:
+    """Return why a file cannot be read, without the advice, for a caller that heals the file or gives its own."""
     return error.summary if isinstance(error, FileDamaged) else str(error)
 
 
@@ -104,13 +103,7 @@ class WalDamaged(FileDamaged):
         self.index = index
         self.reason = reason
         self.is_newer_format = is_newer_format
-        advice = (
-            LATER_ADVICE
-            if is_newer_format
-            else "the log before this entry is intact, but this node may have acknowledged what follows: do not "
-            "truncate it by hand; remove the node from the cluster and bring it back as a new member with an "
-            "empty data directory"
-        )
+        advice = LATER_ADVICE if is_newer_format else DAMAGE_ADVICE
         what = "cannot be read" if is_newer_format else "is damaged"
         super().__init__(f"{file} {what} at byte {offset} (log index {index}): {reason}", advice)
 

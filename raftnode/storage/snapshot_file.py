@@ -23,6 +23,7 @@ import msgspec
 
 from raftnode.core.errors import SerializationError
 from raftnode.core.membership import Configuration, SnapshotMeta, decode_configuration
+from raftnode.storage.damage import DAMAGE_ADVICE
 from raftnode.storage.filesystem import Filesystem
 from raftnode.storage.page_cache import UNCACHE_BYTES
 from raftnode.storage.segment import LATER_ADVICE, FileDamaged
@@ -50,12 +51,7 @@ class SnapshotDamaged(FileDamaged):
         self.offset = offset
         self.reason = reason
         self.is_newer_format = is_newer_format
-        advice = (
-            LATER_ADVICE
-            if is_newer_format
-            else "if this node cannot start, remove it from the cluster and bring it back as a new member with an "
-            "empty data directory"
-        )
+        advice = LATER_ADVICE if is_newer_format else f"if this node cannot start, {DAMAGE_ADVICE}"
         what = "cannot be read" if is_newer_format else "is damaged"
         super().__init__(f"{file} {what} at byte {offset}: {reason}", advice)
 

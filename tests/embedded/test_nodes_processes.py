@@ -41,6 +41,23 @@ def test_every_node_takes_calls_and_each_is_applied_once_while_leaders_change(tm
     asyncio.run(main())
 
 
+def test_a_node_that_has_lost_its_snapshot_is_replaced_only_with_a_quorum(tmp_path: Path) -> None:
+    members = {"a": address()}
+
+    async def main() -> None:
+        async with cluster(tmp_path, "", snapshot={"trailing_entries": 0}) as nodes:
+            a = await nodes.start("a", Counters(), members=members)
+            await a.apply(Counters.add, "x")
+            await a.snapshot()
+        for file in tmp_path.glob("a/snapshots/*"):
+            file.unlink()
+        async with cluster(tmp_path, "") as nodes:
+            with pytest.raises(NodeFailed, match=r"is missing.*only if the other members have a quorum"):
+                await nodes.start("a", Counters(), members=members)
+
+    asyncio.run(main())
+
+
 def test_members_join_from_a_snapshot_and_are_removed(tmp_path: Path) -> None:
     async def main() -> None:
         async with cluster(tmp_path, "a", snapshot={"trailing_entries": 0}) as nodes:

@@ -1,0 +1,26 @@
+"""The advice for a node that cannot start because its data is damaged.
+
+The node cannot know whether it has the last copy of the data, so the advice states the condition. It needs no command
+on the node's machine, because a pod that crashes can run none.
+"""
+
+import errno
+from typing import Final
+
+from raftnode.core.errors import DataDamaged, system_error
+
+DAMAGE_ADVICE: Final = (
+    "keep this data, which may be the last copy, and do not truncate or repair it by hand; only if the other members "
+    "have a quorum, remove the node and bring it back as a new member with an empty data directory (in Kubernetes, "
+    "just delete its claim, then its pod); with or without a quorum, see A NODE DOES NOT START in raft-operations(7), "
+    "or for a pod docs/how-to/helm.md#replace-a-volume"
+)
+
+
+def damage_advice(error: BaseException) -> str:
+    """Return the advice if damage or a failed disk has caused the error; empty for any other cause."""
+    if isinstance(error, DataDamaged) and not error.is_newer_format:
+        return DAMAGE_ADVICE
+    if system_error(error) == errno.EIO:
+        return f"check the disk; if the error remains, the data is damaged: {DAMAGE_ADVICE}"
+    return ""
