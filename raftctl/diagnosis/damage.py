@@ -57,17 +57,13 @@ def find_recorded_damage(facts: Facts) -> Iterator[Finding]:
             yield from _healed(facts, name, own)
 
 
-def _replace(facts: Facts) -> str:
-    return f"replace the member: see {facts.remedies.section('REPLACE A NODE')}"
-
-
 def _healing(facts: Facts, name: str, reasons: Sequence[str]) -> Finding:
     """Return the finding for a node that has not healed its files yet."""
     text = f"{name} has {counted(len(reasons), 'damaged file')}: do not restart it, because it would not start again"
     evidence = (
         *_listed(reasons),
         f"{name} heals itself with a new snapshot; it first needs free disk space, and a leader to commit its entries",
-        f"if the damage remains although {name} has both, {_replace(facts)}",
+        f"if the damage remains although {name} has both, {facts.remedies.replace_damaged(name)}",
     )
     wait = raftctl("wait --health healthy --timeout 5m")
     return Finding(Severity.CRITICAL, DAMAGED, name, text, wait, evidence=evidence).shared("{} have damaged files")
@@ -78,7 +74,8 @@ def _not_healing(facts: Facts, name: str, logs: Sequence[Damage]) -> Finding:
     text = f"the log of {name} is damaged: do not restart or upgrade it, because it would not start again"
     evidence = (
         *_listed([f"{damage.found.ts}: {damage.reason}" for damage in logs]),
-        f"its version does not heal a log; if the next command still finds damage, {_replace(facts)}",
+        "its version does not heal a log; if the next command still finds damage, "
+        f"{facts.remedies.replace_damaged(name)}",
         f"if it finds none, {name} has compacted its log since; a restart is then safe, and clears this finding",
     )
     verify = raftctl("log verify --data-dir", facts.data_dir(name))
@@ -96,7 +93,7 @@ def _healed(facts: Facts, name: str, own: Sequence[Damage]) -> Iterator[Finding]
     text = f"{name} had {files}, healed {human_duration(age)} ago; check its disk"
     evidence = (
         *_listed([f"{damage.found.ts}: {damage.reason}" for damage in recent]),
-        f"if the disk reports errors or files are damaged again, {_replace(facts)}",
+        f"if the disk reports errors or files are damaged again, {facts.remedies.replace_damaged(name)}",
     )
     severity = Severity.NOTE
     if age < WARNING_S:

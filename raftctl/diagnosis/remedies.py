@@ -201,6 +201,10 @@ class Manual:
         how = "replace the member, with the new machine's address in place of HOST:PORT: "
         return how + raftctl("member replace", name, new, "--address", "HOST:PORT")
 
+    def replace_damaged(self, name: str) -> str:
+        """Return the advice for a member whose damage does not heal."""
+        return f"replace the member: see {self.section('REPLACE A NODE')}"
+
     def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
         """Let a member that has lost data `join` again. `reach` has the options that ask the other members."""
         instructions = (
@@ -389,10 +393,11 @@ class Deployed(Manual):
 
 
 _SECRETS: Final = f"on the machine that has the CA, make the Secrets again: see {HELM_GUIDE}#install"
+_KEEP_CLAIM: Final = "keep its claim until the other members have an undisputed quorum"
 _HELM_SECTIONS: Final = {
     "REPLACE A NODE": "replace-a-volume",
     "RECOVER FROM A DEAD DISK": "replace-a-volume",
-    "THE MAJORITY IS LOST": "restore-a-backup",
+    "THE MAJORITY IS LOST": "recover-a-lost-majority",
 }
 
 
@@ -410,6 +415,8 @@ class Kubernetes(Manual):
     """The members whose claims may be deleted: their data is lost, and the others have a quorum."""
     waiting: frozenset[str] = frozenset()
     """The nodes without data that know no fault to correct. Their own advice is for machines."""
+    replaceable: frozenset[str] = frozenset()
+    """The members without which the others have a quorum. No other member may be advised a new volume."""
 
     def _kubectl(self, *words: str) -> str:
         return " ".join(map(quote, ("kubectl", *words, "-n", self.namespace)))
@@ -453,6 +460,7 @@ class Kubernetes(Manual):
             advise_shell("if its log does not show the cause", self._kubectl("describe", "pod", node.name)),
             "if the pod runs, check the NetworkPolicies and firewalls; for a wrong setting, use helm upgrade",
             self.start(node).advice("after a correction, restart it with its data"),
+            f"if its log says that its data is damaged, {self.replace_damaged(node.name)}",
         ]
 
     def evict_foreign(self, node: Target, by_hand: Iterable[str]) -> list[str]:
@@ -512,7 +520,14 @@ class Kubernetes(Manual):
         return Step(self._kubectl("get", "pods"))
 
     def replace(self, name: str, new: str = "") -> Advice:
+        if name not in self.replaceable:
+            return Advice(_KEEP_CLAIM)
         return Advice(f"and its data is lost too, {name} needs a new volume")
+
+    def replace_damaged(self, name: str) -> str:
+        if name not in self.replaceable:
+            return f"{_KEEP_CLAIM}; if they cannot return, see {self.section('THE MAJORITY IS LOST')}"
+        return f"{name} needs a new volume: to delete the claim data-{name}, see {self.section('REPLACE A NODE')}"
 
     def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
         if node.name not in self.lost:
@@ -579,16 +594,18 @@ def _in_pod(view: View | None) -> Kubernetes | None:
         return None
     without_data = [*view.waiting.values(), *(m.waiting for m in view.members if m.waiting)]
     waiting = frozenset(node.node_name for node in without_data if not node.is_cause_known)
-    return Kubernetes(namespace, release, name, _lost_members(view), waiting)
+    replaceable = _replaceable_members(view)
+    # A waiting node already has an empty volume.
+    lost = frozenset(m.name for m in view.members if m.state in (REJECTED, MemberState.LOST_LOG) and not m.waiting)
+    return Kubernetes(namespace, release, name, lost & replaceable, waiting, replaceable)
 
 
-def _lost_members(view: View) -> frozenset[str]:
-    """Return the members that have lost data, if the others have a quorum and are surely the right cluster."""
+def _replaceable_members(view: View) -> frozenset[str]:
+    """Return the members without which the others have a quorum, if those are surely the right cluster."""
     is_disputed = bool(view.sides) or any(problem.code == REPLACED for problem in view.problems)
     if is_disputed or view.leader is None or view.voters_up < view.quorum:
         return frozenset()
-    # A waiting node already has an empty volume.
-    return frozenset(m.name for m in view.members if m.state in (REJECTED, MemberState.LOST_LOG) and not m.waiting)
+    return frozenset(m.name for m in view.members if view.tolerates or not (m.kind == "voter" and m.up))
 
 
 def find_remedies(

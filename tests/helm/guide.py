@@ -99,12 +99,29 @@ class Operator(Shell):
         claims = " ".join(f"data-{pod}" for pod in pods)
         self.type(f"kubectl delete pvc {claims} --wait=false; kubectl delete pod {' '.join(pods)} --now")
 
+    def damage_log(self, pod: str, text: str) -> None:
+        """Change this text in a pod's log, and crash its node before it can heal that."""
+        volume = self.type(f"kubectl get pvc data-{pod} -o jsonpath={{.spec.volumeName}}")
+        data = Path(self.type(f"kubectl get pv {volume} -o jsonpath={{.spec.local.path}}"))
+        self.wait_for(f"grep -q {text} {data}/wal/*.wal")
+        segment = next(file for file in data.glob("wal/*.wal") if text.encode() in file.read_bytes())
+        process = self.process_of(pod)
+        self.type(f"kill -STOP {process}")
+        with segment.open("r+b") as file:
+            file.seek(file.read().index(text.encode()))
+            file.write(b"?")
+        self.type(f"kill -KILL {process}")
+        self.wait_for(f"kubectl logs {pod} | grep 'only if the other members have a quorum.*#replace-a-volume'")
+
+    def process_of(self, pod: str) -> int:
+        return int(self.type(f"pgrep --newest --full 'raftnode run.*--name=[{pod[0]}]{pod[1:]}'"))
+
     def restore(self, file: str) -> str:
         return self.type(re.sub(r"raft-\w+\.\w+\.snap", file, documented("--set restore=")))
 
     @contextlib.contextmanager
     def unreachable(self, pod: str) -> Iterator[None]:
-        namespace = self.type(f"ip netns identify $(pgrep --newest --full 'raftnode run.*--name=[{pod[0]}]{pod[1:]}')")
+        namespace = self.type(f"ip netns identify {self.process_of(pod)}")
         self.type(f"ip -n {namespace.strip()} rule add blackhole")
         yield
         self.type(f"ip -n {namespace.strip()} rule delete blackhole")

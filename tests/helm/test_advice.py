@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from msgspec.structs import replace
 
 from raftctl.cluster.health import build_view
 from raftctl.cluster.problems import Problem
@@ -28,8 +29,15 @@ def in_pod(stateful_set: dict, monkeypatch) -> None:
     monkeypatch.setenv("RAFTCTL_HELM", variables["RAFTCTL_HELM"])
 
 
-def advice(second: MemberState, third: MemberState, namespace: str = "prod", *, has_namesake: bool = False) -> str:
-    """Return all that is advised if the leader reports these states of the other pods."""
+def advice(
+    second: MemberState,
+    third: MemberState,
+    namespace: str = "prod",
+    *,
+    has_namesake: bool = False,
+    is_damaged: bool = False,
+) -> str:
+    """Return all that is advised if the leader reports these states of the other pods. `is_damaged` is about itself."""
     members = [
         MemberStatus(i + 1, f"locks-{i}", f"locks-{i}.locks.{namespace}.svc.cluster.local:7001", "voter", state=state)
         for i, state in enumerate((None, second, third))
@@ -41,6 +49,8 @@ def advice(second: MemberState, third: MemberState, namespace: str = "prod", *, 
         for m in members
         if m.state != MemberState.DOWN
     ]
+    if is_damaged:
+        statuses[0] = replace(statuses[0], damaged_files={"/data/wal/1.wal": "wrong checksum"})
     namesake = make_status(1, members, cluster_id="beef", last_log_index=9)
     view = build_view(statuses, others=[namesake] if has_namesake else [])
     remedies = find_remedies(is_embedded=False, view=view)
@@ -76,6 +86,24 @@ def test_the_advised_names_are_those_of_the_chart(stateful_set: dict) -> None:
 
 def test_no_claim_is_deleted_while_a_second_cluster_has_the_name() -> None:
     assert "delete pvc" not in advice(UP, MemberState.REJECTED, has_namesake=True)
+
+
+def test_a_pod_that_crashes_on_damage_needs_a_new_volume() -> None:
+    (line,) = [line for line in advice(UP, MemberState.DOWN).splitlines() if "damaged" in line]
+    assert "locks-2 needs a new volume" in line
+    assert "helm.md#replace-a-volume" in line
+
+
+@pytest.mark.parametrize(("second", "has_namesake"), [(MemberState.DOWN, False), (UP, True)])
+def test_a_damaged_pod_keeps_its_claim_without_a_sure_quorum(second: MemberState, has_namesake: bool) -> None:
+    text = advice(second, MemberState.DOWN, has_namesake=has_namesake)
+    assert "new volume" not in text
+    assert "damaged, keep its claim" in text
+
+
+def test_a_running_pod_with_damage_keeps_its_claim_if_the_quorum_needs_it() -> None:
+    assert "locks-0 needs a new volume" in advice(UP, UP, is_damaged=True)
+    assert "locks-0 has both, keep its claim" in advice(UP, MemberState.DOWN, is_damaged=True)
 
 
 def test_lost_data_in_another_namespace_deletes_no_claim_here() -> None:

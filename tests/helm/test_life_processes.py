@@ -191,6 +191,34 @@ class Life(Operator):
         self.wait_for(documented("etcdctl put").replace("raft.default", "raft.new"))
         self.writer.start()
 
+    def replace_a_damaged_volume(self) -> None:
+        before = self.member_ids()
+        self.type(f"{RAFTCTL} kv put mark first-damage")
+        self.damage_log("raft-0", "first-damage")
+        self.wait_for(f'grep "damaged, raft-0 needs a new volume" <<<"$({documented("raftctl doctor")})"')
+        self.type(documented("--wait=false"))
+        self.settle(3)
+        assert self.member_ids()["raft-0"] > max(before.values())
+
+    def recover_from_a_damaged_survivor(self) -> None:
+        """Only the write at the damage is lost. The one backup is older than most of the others."""
+        self.writer.stop()
+        self.wait_for(f"{RAFTCTL} cluster verify")
+        self.type(f"{RAFTCTL} kv put mark second-damage")
+        self.damage_log("raft-2", "second-damage")
+        self.lose_volumes("raft-1")
+        self.wait_for(f'grep "damaged, keep its claim" <<<"$({RAFTCTL} doctor)"')
+        self.lose_volumes("raft-0")
+        self.wait_for("kubectl logs raft-0 | grep node.waiting")
+        assert "new volume" not in self.attempt(documented("raftctl doctor")).stdout
+        for words in ("--accept-damage", "job upload", "helm uninstall"):
+            self.type(documented(words))
+        assert "restored raft-0" in self.restore("raft-2.snap")
+        self.type(documented("--field-selector"))
+        self.settle(3)
+        assert self.type(f"{RAFTCTL} kv get mark").strip() == "first-damage"
+        self.writer.start()
+
     def install_the_last_release(self) -> None:
         source = self.directory / "release"
         source.mkdir()
@@ -326,6 +354,10 @@ def test_a_cluster_of_the_last_release_is_upgraded_and_survives_a_drain(tmp_path
         Life.replace_a_volume_during_a_drain,
         Life.enlarge_the_volumes,
     )
+
+
+def test_a_damaged_pod_has_a_way_out_with_and_without_a_quorum(tmp_path: Path) -> None:
+    live(tmp_path, Life.install, Life.replace_a_damaged_volume, Life.recover_from_a_damaged_survivor)
 
 
 def test_the_rendered_chart_can_be_applied_again(tmp_path: Path) -> None:
