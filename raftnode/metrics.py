@@ -156,6 +156,7 @@ class NodeMetrics(Collector):
             for node in self._nodes:
                 counter.add_metric(_labels(node), node.status.counters.get(name, 0))
             yield counter
+        yield self._refusals()
         cpu = CounterMetricFamily("raftnode_cpu_seconds", "CPU time of the node's process.", labels=LABELS)
         for node in self._nodes:
             cpu.add_metric(_labels(node), node.details.cpu_ms / 1000)
@@ -169,6 +170,14 @@ class NodeMetrics(Collector):
             for values, value in samples(node.status, node.details):
                 if value is not None:
                     family.add_metric([*_labels(node), *values], value)
+        return family
+
+    def _refusals(self) -> Metric:
+        text = "Connections and requests of admitted clients that a limit refused."
+        family = CounterMetricFamily("raftnode_limit_refusals", text, labels=(*LABELS, "limit"))
+        for node in self._nodes:
+            for limit, refusals in node.details.refusals.items():
+                family.add_metric([*_labels(node), limit], refusals.total)
         return family
 
     def _histogram(self, name: str, text: str, durations: Callable[[NodeDetails], Durations | None]) -> Metric:

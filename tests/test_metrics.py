@@ -7,6 +7,7 @@ from raftnode.daemon.http.probes import Probes
 from raftnode.metrics import NodeFigures, NodeMetrics, describe, metrics_text
 from raftnode.wire.client import TlsStatus
 from raftnode.wire.details import Durations, NodeDetails
+from raftnode.wire.limits import LimitRefusals
 from tests.replica.failures import ENDS, End, three
 from tests.support.fake_node import make_status
 from tests.support.reference import reference, rows
@@ -16,6 +17,13 @@ from tests.support.replicas import Cluster
 def test_every_metric_is_in_the_reference_with_its_meaning() -> None:
     listed = [row for kind in ("Gauges", "Counters", "Histograms") for row in rows(reference("metrics", kind))]
     assert [tuple(row) for row in listed] == describe()
+
+
+def test_each_limit_has_a_counter_of_refusals_from_the_start():
+    details = NodeDetails(refusals={"connections": LimitRefusals(7, 2), "calls": LimitRefusals()})
+    families = {family.name: family for family in NodeMetrics([NodeFigures(make_status(1, []), details)]).collect()}
+    counted = {sample.labels["limit"]: sample.value for sample in families["raftnode_limit_refusals"].samples}
+    assert counted == {"connections": 7, "calls": 0}
 
 
 def test_durations_become_a_histogram_in_seconds() -> None:

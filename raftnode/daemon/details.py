@@ -95,6 +95,7 @@ class SelfDescription:
             scheduled_backup=backup_status(self._data_dir),
             past_bytes=self._replica.snapshots.retention.size_bytes,
             cluster_file_problem=printable(self._host.cluster_file_problem()),
+            refusals=self._runtime.refusals.report(),
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:

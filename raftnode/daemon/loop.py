@@ -31,12 +31,14 @@ from raftnode.daemon.network.inbound import InboundConnection
 from raftnode.daemon.network.links import PeerLink
 from raftnode.daemon.network.listener import Listener
 from raftnode.daemon.network.outbound import OutboundConnection
+from raftnode.daemon.refusal_counter import RefusalCounter
 from raftnode.daemon.tls.handshakes import Handshakes
-from raftnode.daemon.tls.security import Security
+from raftnode.daemon.tls.security import REQUIRED, Security
 from raftnode.wire.client import Answer, AnyRequest, ErrorCode, Failed, GetStatus, TlsStatus
 from raftnode.wire.details import Durations
 from raftnode.wire.hello import Hello, Rejected, Welcome
 from raftnode.wire.identity import Caller
+from raftnode.wire.limits import NODE_LIMITS, Limit
 from raftnode.wire.peer import PeerFrame, PeerRequest, PeerResponse, ReadIndexRequest, ReadIndexResponse
 from raftnode.wire.progress import Progress
 
@@ -106,6 +108,7 @@ class Runtime:
         self._further: list[Listener] = []
         # Connections note their last request on the clock of the event loop, which stops in suspend.
         self._inbound = InboundConnections(time.monotonic, settings)
+        self.refusals = RefusalCounter(NODE_LIMITS, self._inbound.holders, log, clock)
         self.duplicate_nodes = DuplicateNodes(clock)
         self._request_bytes_max = request_bytes = memory_budget(settings, memory_bytes).request_bytes
         self._request_bytes = 0
@@ -401,11 +404,18 @@ class Runtime:
             if connection.peer == 0:
                 connection.close()
 
+    def count_refusal(self, limit: Limit) -> None:
+        """Count that a limit refuses a client's request."""
+        self.refusals.count(limit)
+
     # The ConnectionHandler of its connections.
 
     def accepted_opened(self, connection: InboundConnection) -> None:
         connection.is_expected = any(connection.host in link.hosts for link in self._links.values())
         self._inbound.opened(connection)
+        # If it found no room, it is closed before its Hello. With TLS, it may have been anyone.
+        if not connection.is_open and self.security.mode != REQUIRED:
+            self.refusals.count(Limit.CONNECTIONS)
 
     def accepted_handshake(self, connection: InboundConnection) -> None:
         self._inbound.begins_handshake(connection)
@@ -494,6 +504,7 @@ class Runtime:
         limiter = self._inbound.limiter
         if limiter.may_ask(connection, request):
             return True
+        self.refusals.count(Limit.CONNECTIONS)
         limit = f"{limiter.clients_max} clients are connected, which is the limit (limits.connections)"
         connection.answer(Failed(request.id, ErrorCode.BUSY, f"{limit}: only operators can still connect"))
         return False

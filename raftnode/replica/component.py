@@ -11,6 +11,7 @@ from raftnode.replica.reporting.events import EventLog
 from raftnode.replica.timers import Timers
 from raftnode.wire.client import Answer
 from raftnode.wire.identity import Caller
+from raftnode.wire.limits import Limit
 from raftnode.wire.peer import PeerRequest, PeerResponse, ReadIndexRequest, ReadIndexResponse
 from raftnode.wire.progress import Progress
 
@@ -52,6 +53,9 @@ class Transport(Protocol):
 
     def close_clients(self) -> None:
         """Close the connections of all clients. They get no further answer."""
+
+    def count_refusal(self, limit: Limit) -> None:
+        """Count that a limit refuses a client's request."""
 
 
 class ReplicaContext(NamedTuple):

@@ -1,6 +1,6 @@
 """Frames and messages. Everything that arrives is checked here. Begin with frame.py, then hello.py and client.py.
 
-between clients and nodes   client.py; details.py, past.py and digests.py have answers for operators
+between clients and nodes   client.py; details.py, limits.py, past.py and digests.py have answers for operators
 to clients that watch       progress.py
 the store's commands        kv.py, txn.py and leases.py; calls.py has those of an embedded machine
 the store's other queries   usage.py measures keys; replay.py copies the store for a gateway

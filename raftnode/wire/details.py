@@ -9,6 +9,7 @@ import msgspec
 
 from raftnode.core.types import Number
 from raftnode.wire.frame import decode_as
+from raftnode.wire.limits import LimitRefusals
 
 BUCKETS: Final = 28
 """The last bucket begins at 67 s, and has no upper limit."""
@@ -134,6 +135,8 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """How much of `log_bytes` and `snapshot_bytes` is the retained past, which yields to a low disk."""
     cluster_file_problem: str = ""
     """Why the cluster file of its boot line would stop its next start."""
+    refusals: dict[str, LimitRefusals] = {}
+    """The refusals at each of its limits; empty: its version does not count them."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

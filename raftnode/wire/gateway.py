@@ -30,6 +30,9 @@ LEVEL_METRIC: Final = "raftnode_gateway_feature_level"
 CLIENT_END_METRIC: Final = "raftnode_gateway_client_end_time_seconds"
 """When the certificate or token (`kind`) of a `client` expires. It has only those that are due for renewal."""
 
+RECENT_REFUSALS_METRIC: Final = "raftnode_gateway_recent_refusals"
+"""Has a sample for each `limit`."""
+
 GATEWAYS_MAX: Final = 256
 URL_BYTES_MAX: Final = 300
 

@@ -113,3 +113,19 @@ def test_the_reserved_places_remain_if_the_limit_falls_below_the_number_of_clien
     limiter.clients_max = 2
     guests += [client(limiter) for _ in range(3)]
     assert not any(connection.closed for connection in guests)
+
+
+def test_the_longest_idle_client_yields_however_many_are_busy():
+    clock = Clock()
+    limiter = ConnectionLimiter(clock, clients_max=504)
+    for _ in range(500):
+        client(limiter, None)
+    last, gone, first, woken = (client(limiter, clock() + since) for since in (4, 3, 1, 2))
+    clock.advance(10)
+    assert limiter.may_ask(client(limiter), WRITE)
+    assert [each for each in (first, woken, gone, last) if each.closed] == [first]
+    woken.idle_since = None
+    limiter.closed(gone)
+    client(limiter, None)
+    assert limiter.may_ask(client(limiter), WRITE)
+    assert [each for each in (woken, gone, last) if each.closed] == [last]

@@ -51,6 +51,7 @@ from raftnode.wire.hello import (
     decode_hello,
     decode_hello_answer,
 )
+from raftnode.wire.limits import Limit
 from raftnode.wire.peer import ReadIndexRequest, ReadIndexResponse, decode_message
 from raftnode.wire.progress import Progress
 from tests.daemon.loop_helpers import Run, client, echo
@@ -256,6 +257,8 @@ def test_a_client_over_the_limit_is_served_as_an_operator_only(run: Run, suspend
             assert isinstance(refusal, Failed)
             assert (refusal.code, refusal.outcome) == (ErrorCode.BUSY, "not_done")
             assert "1 clients are connected, which is the limit" in refusal.message
+            counted = node.runtime.refusals.report()["connections"]
+            assert (counted.total, counted.recent, counted.top.holds) == (1, 1, 2)
             await first.close()
             await until(lambda: node.replica.gone)
             second.writer.write(encode_frame(Write(3, 0, 0, 0, b"x")))
@@ -1193,6 +1196,39 @@ def test_the_read_index_travels_between_nodes_and_a_report_to_a_client(run: Run)
             one.runtime.report(one.replica.requests[0][0], Progress(5, 3))
             one.runtime.flush()
             assert await wire.body() == bytes.fromhex("93090503")
+            await wire.close()
+
+    run(main())
+
+
+@pytest.mark.parametrize(("limit", "share"), [(Limit.CALLS, 3), (Limit.REQUEST_BYTES, 120_000)])
+def test_a_refusal_of_the_replica_names_the_client_that_holds_the_most(run, limit, share):
+    async def main():
+        async with running() as node:
+            wire = await client(node)
+            for number, size in enumerate((10_000, 10_000, 100_000)):
+                wire.writer.write(encode_frame(Write(number, 0, 0, 0, bytes(size))))
+            await until(lambda: len(node.replica.requests) == 3)
+            node.runtime.count_refusal(limit)
+            assert node.runtime.refusals.report()[limit].top.holds == pytest.approx(share, rel=0.01)
+            await wire.close()
+
+    run(main())
+
+
+@pytest.mark.parametrize(("mode", "counted"), [("off", 1), ("required", 0)])
+def test_a_connection_without_room_counts_unless_it_needed_tls(run, mode, counted):
+    async def main():
+        async with running() as node:
+            node.runtime.set_limits(NodeSettings(), connections_possible=1)
+            wire = await client(node)
+            wire.writer.write(encode_frame(GetStatus(1)))
+            await until(lambda: node.replica.requests)
+            node.runtime.security.mode = mode
+            reader, writer = await asyncio.open_connection("127.0.0.1", node.runtime.port)
+            assert await reader.read() == b""
+            assert node.runtime.refusals.report()["connections"].total == counted
+            writer.close()
             await wire.close()
 
     run(main())

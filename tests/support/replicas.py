@@ -538,6 +538,9 @@ class _Transport:
         for client in self._cluster.clients:
             client.closed_by(self._node.id)
 
+    def count_refusal(self, limit):
+        self._node.journal.append(("refusal", limit))
+
 
 @dataclass(frozen=True)
 class SimulatedConnection:

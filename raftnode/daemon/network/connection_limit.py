@@ -1,15 +1,18 @@
 """Decides which connections to keep when there are too many. Identities may be unproven, so only their use counts.
 
 members     are always kept
-clients     have limits.connections slots; an idle client yields to an active one. A TLS handshake counts as a client
+clients     have limits.connections slots; the longest idle one yields to a new one. A TLS handshake counts as a client
 the rest    connections without a Hello, nodes that are not members, and clients beyond the limit, which may only make
             operators' requests. They use the reserved slots and the free client slots, because a burst of clients is
             accepted before any Hello is read. If all are taken, a new connection replaces the oldest idle one.
 """
 
+import math
 import os
 import resource
+from collections import OrderedDict
 from collections.abc import Callable, Iterator
+from operator import itemgetter
 from typing import Final, Protocol
 
 from raftnode.config.settings import NodeSettings
@@ -17,6 +20,7 @@ from raftnode.daemon.network.inbound import InboundConnection
 from raftnode.daemon.tls.security import Security
 from raftnode.storage.filesystem import SPARE
 from raftnode.wire.client import AnyRequest, TlsStatus
+from raftnode.wire.limits import Holder, Limit
 
 FILES_RESERVED: Final = 128
 """Descriptors for later uses other than accepted connections: log files, snapshots, connections to members."""
@@ -48,8 +52,9 @@ CONNECTIONS_RESERVED: Final = 256
 EVICT_IDLE_SECONDS: Final = 2.0
 """How long a client must have made no request before another client may take its slot."""
 
-LOOKED_AT_MAX: Final = 100
-"""How many clients to check in search of an idle one."""
+NO_ROOM: Final = "connections_refused"
+IDLE: Final = "clients_idle"
+"""Why the limiter closes a connection. These are also counters of a node."""
 
 
 class LimitedConnection(Protocol):
@@ -63,15 +68,18 @@ class LimitedConnection(Protocol):
 
 
 class ConnectionLimiter:
-    """The accepted connections of one node. `clients_max` and `reserved_max` may be changed at any time."""
+    """The accepted connections of a node or a gateway. `clients_max` and `reserved_max` may change at any time."""
 
     def __init__(self, clock: Callable[[], float], clients_max: int, reserved_max: int = CONNECTIONS_RESERVED) -> None:
         self.clients_max = clients_max
         self.reserved_max = reserved_max
         self._clock = clock
-        # Both have the oldest connection first, but clients that were found busy move to the end.
+        # Both have the oldest connection first.
         self._clients: dict[LimitedConnection, None] = {}
         self._reserved: dict[LimitedConnection, None] = {}
+        self._idle: OrderedDict[LimitedConnection, float] = OrderedDict()
+        """The clients that were idle at `_surveyed_at`, and since when; the longest idle one first."""
+        self._surveyed_at = -math.inf
 
     def opened(self, connection: LimitedConnection, *, is_expected: bool = False) -> None:
         """Give a new connection a reserved slot until its Hello.
@@ -85,12 +93,13 @@ class ConnectionLimiter:
             idle = (other for other in others if other.idle_since is not None)
             oldest = next(idle, next(iter(self._reserved)))
             del self._reserved[oldest]
-            oldest.fail("connections_refused", f"too many connections are open: a newer one of {limit} replaced it")
+            oldest.fail(NO_ROOM, f"too many connections are open: a newer one of {limit} replaced it")
 
     def closed(self, connection: LimitedConnection) -> None:
         """Forget a connection."""
         self._reserved.pop(connection, None)
         self._clients.pop(connection, None)
+        self._idle.pop(connection, None)
 
     def welcome_member(self, connection: LimitedConnection) -> None:
         """Always keep a member's connection."""
@@ -108,23 +117,35 @@ class ConnectionLimiter:
 
     def may_ask(self, connection: LimitedConnection, request: AnyRequest) -> bool:
         """Return whether to serve this client's request. A request for data needs a client slot."""
-        if connection in self._clients or not request.uses_keys:
+        return not request.uses_keys or self.take_client_slot(connection)
+
+    def take_client_slot(self, connection: LimitedConnection) -> bool:
+        """Return whether an admitted client has or gets a client slot. An idle client may be closed for it."""
+        if connection in self._clients:
             return True
-        if len(self._clients) >= self.clients_max:
-            self._dismiss_idle()
+        if len(self._clients) >= self.clients_max and (idle := self._longest_idle()) is not None:
+            self.closed(idle)
+            idle.fail(IDLE, f"all {self.clients_max} client slots are in use, and it was idle")
         self.welcome_client(connection)
         return connection in self._clients
 
-    def _dismiss_idle(self) -> None:
-        """Close a client that has made no request for a while, if a short search finds one."""
-        since = self._clock() - EVICT_IDLE_SECONDS
-        for _ in range(min(len(self._clients), LOOKED_AT_MAX)):
-            connection = next(iter(self._clients))
-            del self._clients[connection]
-            if connection.idle_since is not None and connection.idle_since <= since:
-                connection.fail("clients_idle", f"all {self.clients_max} client slots are in use, and it was idle")
-                return
-            self._clients[connection] = None
+    def has_room(self) -> bool:
+        """Return whether a client slot is free, or can be taken from an idle client."""
+        return len(self._clients) < self.clients_max or self._longest_idle() is not None
+
+    def _longest_idle(self) -> LimitedConnection | None:
+        """Return the client that has been idle for the longest time, if that is at least EVICT_IDLE_SECONDS."""
+        now = self._clock()
+        # A survey lasts this long, because a client that becomes idle after it may not be closed earlier.
+        if now >= self._surveyed_at + EVICT_IDLE_SECONDS:
+            idle = [(each, since) for each in self._clients if (since := each.idle_since) is not None]
+            self._idle, self._surveyed_at = OrderedDict(sorted(idle, key=itemgetter(1))), now
+        while self._idle:
+            connection, since = next(iter(self._idle.items()))
+            if connection.idle_since == since:
+                return connection if now >= since + EVICT_IDLE_SECONDS else None
+            del self._idle[connection]
+        return None
 
 
 class InboundConnections:
@@ -191,6 +212,13 @@ class InboundConnections:
             self._clients[connection.caller is not None] -= 1
         elif connection.peer and self.peers.get(connection.peer) is connection:
             del self.peers[connection.peer]
+
+    def holders(self, limit: Limit) -> Iterator[Holder]:
+        """Give each client connection's share of a limit."""
+        for connection in self._open:
+            if connection.peer == 0:
+                caller = str(connection.caller.identity) if connection.caller else ""
+                yield Holder(caller, connection.remote, connection.share_of(limit))
 
     def status(self, security: Security) -> TlsStatus:
         """Return how the node protects its connections, and how many clients are connected with and without TLS."""

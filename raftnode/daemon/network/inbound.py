@@ -55,6 +55,7 @@ from raftnode.wire.hello import (
     decode_hello,
 )
 from raftnode.wire.identity import Caller
+from raftnode.wire.limits import Limit
 from raftnode.wire.peer import ReadIndexRequest, decode_peer_frame
 from raftnode.wire.tls import GREETING_BYTES_MAX, HANDSHAKE_BYTE, TlsError, TlsStream
 
@@ -459,6 +460,14 @@ class InboundConnection(FramedConnection):
     def idle_since(self) -> float | None:
         """The time of its last request; None while a request is unanswered, or a handshake waits for its step."""
         return None if self._inflight_limiter or self._handshake_data else self._asked_at
+
+    def share_of(self, limit: Limit) -> int:
+        """Return how much it holds of what a limit counts. Results belong to sessions, and not to a connection."""
+        if limit is Limit.REQUEST_BYTES:
+            return self._inflight_limiter.size_bytes
+        if limit is Limit.CALLS:
+            return len(self._inflight_limiter)
+        return 1 if limit is Limit.CONNECTIONS else 0
 
     def pause_writing(self) -> None:
         self._flow.is_write_buffer_full = True

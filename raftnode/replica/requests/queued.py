@@ -19,6 +19,7 @@ from raftnode.replica.timers import NEVER
 from raftnode.wire import client as wire
 from raftnode.wire.client import STATUS_PROBE_S, AnyRequest, ErrorCode
 from raftnode.wire.codes import Refusal
+from raftnode.wire.limits import Limit
 
 ADMIN_REQUESTS_MAX: Final = 64
 """How many requests may be pending at a time, because every turn checks each. Further requests are answered BUSY."""
@@ -65,7 +66,7 @@ class PendingAdminRequests(
         """Ask the members for a sign of life, and let `decider` decide, again in each turn while it waits."""
         if len(self) >= ADMIN_REQUESTS_MAX:
             message = f"{len(self)} membership requests are already waiting"
-            self._replies.fail(client, request.id, ErrorCode.BUSY, message)
+            self._replies.fail_at_limit(client, request.id, Limit.CALLS, message)
             return
         now = self._clock()
         leader_by = now + self._settings.no_leader_timeout
@@ -145,7 +146,7 @@ class QueuedRequests(PendingRequests[QueuedRequest]):
         size = _size_of(request)
         if self.size_bytes and self.size_bytes + size > self._bytes_max:
             message = f"{self.size_bytes} bytes of requests are already waiting for {awaited}"
-            self._replies.fail(client, request.id, ErrorCode.BUSY, message)
+            self._replies.fail_at_limit(client, request.id, Limit.REQUEST_BYTES, message)
             return
         self.size_bytes += size
         self._wait(QueuedRequest(client, request.id, request, self._clock(), size), deadline)

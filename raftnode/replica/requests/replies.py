@@ -12,6 +12,7 @@ from raftnode.replica.timers import NEVER
 from raftnode.storage.segment import damage_summary
 from raftnode.wire.client import NOT_DONE, Answer, ErrorCode, Failed
 from raftnode.wire.codes import Refusal
+from raftnode.wire.limits import Limit
 
 SLICE_SECONDS: Final = 0.01
 """How long each part of a turn may make answers. The rest waits for the next turn, so that heartbeats are sent."""
@@ -157,6 +158,11 @@ class Replies(Component):
     def refuse(self, client: Hashable, request_id: int, refusal: Refusal, message: str) -> None:
         """Answer that a check forbids the request, and that nothing was changed."""
         self.answer(client, refused(request_id, refusal, message))
+
+    def fail_at_limit(self, client: Hashable, request_id: int, limit: Limit, message: str) -> None:
+        """Answer BUSY, because the clients together have reached a limit, and count that for the operator."""
+        self.fail(client, request_id, ErrorCode.BUSY, message)
+        self._transport.count_refusal(limit)
 
     def fail_stopping(self, client: Hashable, request_id: int, outcome: str = NOT_DONE) -> None:
         """Answer that this node is shutting down."""

@@ -44,6 +44,7 @@ from raftnode.replica.requests.retries import WRITE_BYTES_MIN, ProposedWrites, W
 from raftnode.wire import client as wire
 from raftnode.wire.client import UNKNOWN, ErrorCode, session_full
 from raftnode.wire.codes import Refusal
+from raftnode.wire.limits import Limit
 
 UNCOMMITTED_BYTES_MAX: Final = 64 * 1024 * 1024
 """The most bytes of commands on a leader that may wait for a quorum. A node with little memory allows fewer."""
@@ -271,7 +272,7 @@ class Writes(Component):
             waiting = self._uncommitted_bytes.total + self._batch_bytes
             if waiting >= self._uncommitted_bytes_max:
                 message = f"{waiting} bytes of writes are already waiting for a quorum"
-                self._replies.fail(client, request_id, ErrorCode.BUSY, message)
+                self._replies.fail_at_limit(client, request_id, Limit.REQUEST_BYTES, message)
                 return False
         return True
 
@@ -282,7 +283,7 @@ class Writes(Component):
         self._slow_commands.release(self._node.last_applied)
         if self._slow_commands.total + self._batch_slow_commands >= SLOW_COMMANDS_MAX:
             message = "other commands that change many keys are already in progress"
-            self._replies.fail(client, request_id, ErrorCode.BUSY, message)
+            self._replies.fail_at_limit(client, request_id, Limit.CALLS, message)
             return False
         self._batch_slow_commands += result_bytes // SLOW_COMMAND
         return True
@@ -294,7 +295,7 @@ class Writes(Component):
         # An eighth is reserved for small results, which are counted only when they exist.
         if remembered + result_bytes > self._machine.result_bytes_max * 7 // 8:
             message = f"sessions remember {remembered} bytes of results that their clients have not acknowledged"
-            self._replies.fail(client, request_id, ErrorCode.BUSY, message)
+            self._replies.fail_at_limit(client, request_id, Limit.RESULT_BYTES, message)
             return False
         self._batch_result_bytes += result_bytes
         return True

@@ -48,6 +48,10 @@ class Desk:
     answers: list[tuple[Hashable, Answer]] = field(default_factory=list)
     slow: set[Hashable] = field(default_factory=set)
     """The clients that read nothing."""
+    refusals: list[str] = field(default_factory=list)
+
+    def count_refusal(self, limit):
+        self.refusals.append(limit)
 
     def answer(self, client: Hashable, answer: Answer) -> None:
         self.answers.append((client, answer))
