@@ -19,7 +19,7 @@ from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import raftctl
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import is_loopback, parse_address
-from raftnode.wire.gateway import CLIENT_END_METRIC, HEALTHY_METRIC, LEVEL_METRIC, TLS_METRIC
+from raftnode.wire.gateway import CLIENT_END_METRIC, HEALTHY_METRIC, LEVEL_METRIC, RECENT_REFUSALS_METRIC, TLS_METRIC
 from raftnode.wire.kv import RANGE_LEVEL
 
 UNHEALTHY: Final = "unhealthy"
@@ -43,6 +43,8 @@ class Gateway(NamedTuple):
     """The SHA-256 of its access.toml, or "" if it has none. None if it did not answer, or serves without TLS."""
     is_reached: bool = False
     """Whether any program has answered at its URL."""
+    refusals: tuple[tuple[str, int], ...] = ()
+    """Each of its limits, with the number of recent refusals; empty: unknown."""
 
     @property
     def is_silent(self) -> bool:
@@ -139,6 +141,7 @@ def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
         ends = (sample for sample in samples if sample.name == CLIENT_END_METRIC)
         ending = tuple((end.labels["kind"], end.labels["client"], rfc3339(end.value)) for end in ends)
         access = next((sample.labels["access"] for sample in samples if sample.name == TLS_METRIC), None)
+        refusals = tuple((s.labels["limit"], int(s.value)) for s in samples if s.name == RECENT_REFUSALS_METRIC)
     except ConnectionRefusedError:
         return gateway._replace(state=DOWN, reason="nothing listens there, or a firewall rejects the connection")
     except (ssl.SSLError, ValueError, LookupError, OverflowError, http.client.HTTPException) as error:
@@ -152,7 +155,7 @@ def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
     state, reason = (HEALTHY, "") if healthy else (UNHEALTHY, "it reaches no leader, or is still copying the store")
     if next((sample.value for sample in samples if sample.name == LEVEL_METRIC), RANGE_LEVEL) < level:
         state, reason = UNHEALTHY, f"its version is too old for feature level {level}: upgrade and restart it"
-    return gateway._replace(state=state, reason=reason, ending=ending, access=access)
+    return gateway._replace(state=state, reason=reason, ending=ending, access=access, refusals=refusals)
 
 
 def gateway_problems(gateways: Sequence[Gateway]) -> Iterator[Problem]:

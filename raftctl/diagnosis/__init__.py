@@ -17,6 +17,7 @@ The checks of a cluster:
     damage.py           damaged log segments and snapshots
     backups.py          backups
     gateways.py         the etcd gateways
+    limits.py           clients that a node or a gateway has refused at a limit
 
 The screen of `status MEMBER`, from the same facts and findings:
 

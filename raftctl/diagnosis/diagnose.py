@@ -16,7 +16,7 @@ from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
 from raftctl.cluster.health import build_view
 from raftctl.cluster.split import find_sides
 from raftctl.cluster.view import HEALTHY, View
-from raftctl.diagnosis import backups, damage, event_checks, gateways, members, nodes, settings, votes
+from raftctl.diagnosis import backups, damage, event_checks, gateways, limits, members, nodes, settings, votes
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, count_findings, worst
 from raftnode.cli_common.errors import (
     PLUGIN_CRITICAL,
@@ -73,6 +73,8 @@ CHECKS: Final[tuple[Check, ...]] = (
     event_checks.find_refused_nodes,
     event_checks.find_flapping,
     gateways.find_stopped_gateways,
+    limits.find_full_nodes,
+    limits.find_full_gateways,
     votes.find_missing_votes,
     votes.find_shared_machines,
     votes.find_forgotten_learners,
@@ -82,6 +84,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     backups.find_old_backups,
     nodes.find_undescribed,
     gateways.find_unchecked_gateways,
+    limits.find_unchecked_limits,
     event_checks.find_unread_events,
 )
 """All checks. Equally urgent findings are shown in this order, so that causes come before their effects."""

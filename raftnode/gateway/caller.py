@@ -7,6 +7,7 @@ from raftnode.gateway.errors import denied
 from raftnode.gateway.keys import Span
 from raftnode.wire.gateway import OWN
 from raftnode.wire.identity import ROLES, Right, format_prefix
+from raftnode.wire.limits import Limit
 
 
 class Caller(NamedTuple):
@@ -17,6 +18,8 @@ class Caller(NamedTuple):
     prefixes: tuple[bytes, ...] = ()
     on_denied: Callable[[str, str], None] = lambda name, reason: None
     """Logs the reason for a denial, which etcd's error has no room for."""
+    remote: str = ""
+    count_refusal: Callable[[Limit], None] = lambda limit: None
 
     def require(self, right: Right, span: Span | None = None) -> None:
         """Raise EtcdError unless the caller has this right, and `span` lies within one of its prefixes."""

@@ -11,10 +11,11 @@ from raftnode.gateway import messages as m
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.connection import Connection
 from raftnode.gateway.errors import Code, EtcdError, no_leader, too_many_requests, unavailable
-from raftnode.gateway.limits import CALLS_MAX
+from raftnode.gateway.limits import CALLS_MAX, HEALTH_CHECKS_RESERVED
 from raftnode.gateway.service import Service
 from raftnode.gateway.store import Store
 from raftnode.wire.identity import Right
+from raftnode.wire.limits import Limit
 
 _ANYONE: Final = Caller("", Right(0))
 
@@ -120,7 +121,7 @@ class Calls:
             await self._drained.wait()
 
     @contextmanager
-    def counted(self, call: Call) -> Iterator[None]:
+    def counted(self, call: Call, connection: Connection) -> Iterator[None]:
         """Count a call from its arrival until it is answered. Raises EtcdError if the gateway has no room for it."""
         status = "CANCELLED"
         self.in_progress += 1
@@ -129,8 +130,7 @@ class Calls:
         try:
             if self._drained is not None:
                 raise EtcdError(Code.UNAVAILABLE, "server stopped")
-            if self.in_progress > CALLS_MAX:
-                raise unavailable() if call.is_stream else too_many_requests()
+            self._require_room(call, connection)
             yield
             status = "OK"
         except EtcdError as error:
@@ -142,3 +142,11 @@ class Calls:
             self._unary -= is_brief
             if self._drained is not None and not self._unary:
                 self._drained.set()
+
+    def _require_room(self, call: Call, connection: Connection) -> None:
+        if not call.is_public and not connection.take_slot():
+            raise unavailable()
+        reserved = HEALTH_CHECKS_RESERVED if call.is_public and not call.is_stream else 0
+        if self.in_progress > CALLS_MAX + reserved:
+            connection.count_refusal(Limit.CALLS)
+            raise unavailable() if call.is_stream else too_many_requests()

@@ -1,4 +1,4 @@
-"""One client's connection: its bytes with or without TLS, its callers, and its share of the memory for requests."""
+"""One client's connection: its bytes with or without TLS, its callers, and its share of the limits."""
 
 from __future__ import annotations
 
@@ -7,16 +7,19 @@ import time
 from asyncio import StreamReader, StreamWriter
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftnode.daemon.log import RepeatedLog
+from raftnode.daemon.network.connection_limit import NO_ROOM
 from raftnode.daemon.tls.security import ends_soon
 from raftnode.gateway.caller import ANONYMOUS, Caller
 from raftnode.gateway.errors import Code, EtcdError, denied, invalid, too_many_requests, unidentified
 from raftnode.gateway.limits import HELD_BYTES_MAX, SMALL_BYTES, STALLED_S, UNIDENTIFIED_S, UNREAD_S
 from raftnode.gateway.memory import Memory
+from raftnode.gateway.slots import Slots
 from raftnode.gateway.tls import GatewayTls
 from raftnode.wire import identity
+from raftnode.wire.limits import Holder, Limit
 from raftnode.wire.tls import TlsError, TlsStream
 
 _CHECKS: Final = 5
@@ -27,22 +30,39 @@ _NO_PASSWORDS: Final = (
 )
 
 
+class Failure(NamedTuple):
+    """Why the limit of connections has closed one."""
+
+    counter: str
+    reason: str
+
+
 class Connection:
     """An accepted connection. Reading and writing raise OSError or TlsError."""
 
     def __init__(
-        self, reader: StreamReader, writer: StreamWriter, tls: GatewayTls | None, memory: Memory, log: RepeatedLog
+        self,
+        reader: StreamReader,
+        writer: StreamWriter,
+        tls: GatewayTls | None,
+        memory: Memory,
+        slots: Slots,
+        log: RepeatedLog,
     ) -> None:
         host, port, *_ = writer.get_extra_info("peername") or ("", 0)
-        self.remote = f"{host}:{port}"
+        self.host, self.remote = host, f"{host}:{port}"
+        self._slots = slots
         self._reader, self._writer, self.memory, self._log = reader, writer, memory, log
         self._stream = TlsStream(tls.context) if tls else None
         self._security = tls.security if tls else None
         self._trust = tls.security.trust if tls else 0
         self._callers: dict[str, tuple[identity.Caller, Caller]] = {}
         """The callers so far, with their proofs, by token. The certificate's owner has the token ""."""
-        self.is_identified = False
-        self._opened = self._held_at = time.monotonic()
+        self._anonymous = ANONYMOUS._replace(remote=self.remote, count_refusal=slots.refusals.count)
+        self.is_identified = self.is_grpc = False
+        self.opened_at = self._held_at = self._used_at = time.monotonic()
+        self._calls = 0
+        self.failure: Failure | None = None
         self.is_evicted = False
         self._held = self._written = 0
 
@@ -50,7 +70,7 @@ class Connection:
         """Return the next bytes, or b"" at the end."""
         while data := await self._reader.read(1 << 16):
             if self._stream is None:
-                self.is_identified = True
+                self._welcome()
                 return data
             try:
                 data = self._stream.receive(data)
@@ -124,7 +144,7 @@ class Connection:
     def caller(self, token: str) -> Caller:
         """Return the token's owner, or without a token the certificate's owner. Raises EtcdError."""
         if self._security is None:
-            return ANONYMOUS
+            return self._anonymous
         if not token and "" not in self._callers:
             raise unidentified()
         try:
@@ -163,9 +183,18 @@ class Connection:
         assert self._security is not None
         assert self._stream is not None
         proof = self._security.identify(None if token else self._stream.certificate, token, self._trust)
-        caller = Caller(str(proof.identity), proof.identity.rights, proof.identity.prefixes, self._log_denied)
-        self._callers[token], self.is_identified = (proof, caller), True
+        owner = proof.identity
+        caller = Caller(
+            str(owner), owner.rights, owner.prefixes, self._log_denied, self.remote, self._slots.refusals.count
+        )
+        self._callers[token] = proof, caller
+        self._welcome()
         return proof, caller
+
+    def _welcome(self) -> None:
+        if not self.is_identified:
+            self.is_identified = True
+            self._slots.limiter.welcome_client(self)
 
     def _log_denied(self, caller: str, reason: str) -> None:
         self._log.line("warn", "gateway.denied", self.remote, ("caller", caller), reason=reason)
@@ -179,7 +208,7 @@ class Connection:
 
     def reason_to_close(self) -> str:
         """Return why the connection may not stay open, or "" if it may."""
-        if not self.is_identified and time.monotonic() > self._opened + UNIDENTIFIED_S:
+        if not self.is_identified and time.monotonic() > self.opened_at + UNIDENTIFIED_S:
             return f"the client did not identify itself within {UNIDENTIFIED_S:g} s"
         is_stalled = self._held > SMALL_BYTES and time.monotonic() > self._held_at + STALLED_S
         if is_stalled and self.memory.requests > HELD_BYTES_MAX // 2:
@@ -192,12 +221,55 @@ class Connection:
                 return error.reason
         return ""
 
+    # The limits.
+
+    def begin_call(self) -> None:
+        """Note that the head of a request has arrived."""
+        self._calls += 1
+
+    def end_call(self) -> None:
+        """Note that its response is written, or that it was canceled."""
+        self._calls -= 1
+        self._used_at = time.monotonic()
+
+    @property
+    def idle_since(self) -> float | None:
+        """When its last call ended; None: it is in use. No use keeps a reserved slot, because probes need those."""
+        if self._slots.limiter.has_client_slot(self) and (self._calls or self.buffered):
+            return None
+        return self._used_at
+
+    def take_slot(self) -> bool:
+        """Return whether it may make a call; if not, it is closed. An unidentified client needs and gets no slot."""
+        if self.failure is not None:
+            return False
+        return not self.is_identified or self._slots.take(self)
+
+    def fail(self, counter: str, reason: str) -> None:
+        """Close the connection, because there are too many."""
+        self.failure = Failure(counter, reason)
+        if self.is_grpc and counter == NO_ROOM:
+            self._slots.note_replaced(self)
+        self.close()
+
+    def count_refusal(self, limit: Limit) -> None:
+        """Count that a limit refuses this client, if it is identified. Otherwise anyone could raise an alert."""
+        if self.is_identified:
+            self._slots.refusals.count(limit)
+
+    def holder(self, limit: Limit) -> Holder:
+        """Return its latest new caller, and its share of the limit of connections, calls or bytes."""
+        name = next((caller.name for _, caller in reversed(self._callers.values())), "")
+        shares = {Limit.CONNECTIONS: 1, Limit.CALLS: self._calls, Limit.REQUEST_BYTES: self._held}
+        return Holder(name, self.remote, shares[limit])
+
     def hold(self, size: int) -> None:
         """Count bytes of a request until `release()`. Raises EtcdError if there is no room."""
         if self._held + size > SMALL_BYTES:
             if not self.is_identified:
                 raise unidentified()
             if self.memory.requests + size > HELD_BYTES_MAX:
+                self.count_refusal(Limit.REQUEST_BYTES)
                 raise too_many_requests()
         self._held_at = time.monotonic()
         self._held += size

@@ -81,6 +81,7 @@ class Http1:
         token = str(headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
         self._is_head = request.method == b"HEAD"
         self._needs_leader = headers.get(b"grpc-metadata-hasleader") == b"true"
+        self._connection.begin_call()
         try:
             # h11 limits only a head that arrives in several reads.
             head_bytes = len(request.target) + sum(len(name) + len(value) for name, value in lines)
@@ -96,6 +97,7 @@ class Http1:
         except EtcdError as error:
             self._fail(error)
         finally:
+            self._connection.end_call()
             self._connection.release(len(body))
             self._reservation.release()
 
@@ -106,7 +108,7 @@ class Http1:
         elif call is None:
             self._probe(path)
         elif call.is_stream:
-            with self._calls.counted(call):
+            with self._calls.counted(call, self._connection):
                 await self._until_closed(self._stream(call, token, list(from_json(call.request, body))))
         elif call.waits:
             await self._until_closed(self._answer(call, token, body))
@@ -114,7 +116,7 @@ class Http1:
             await self._answer(call, token, body)
 
     async def _answer(self, call: Call, token: str, body: bytes) -> None:
-        with self._calls.counted(call):
+        with self._calls.counted(call, self._connection):
             request = next(from_json(call.request, body))
             handle = partial(self._calls.answer, call, self._connection, token, request, self._needs_leader)
             response = await self._reservation.answer(handle)

@@ -12,6 +12,8 @@ STREAMS_MAX: Final = 12_288
 """Calls in progress on one HTTP/2 connection."""
 CALLS_MAX: Final = 16_384
 """Calls in progress on all connections."""
+HEALTH_CHECKS_RESERVED: Final = 256
+"""Further calls that may check the health. A failing check would send a leaking client to the next gateway."""
 HANDLED_AT_ONCE: Final = 256
 """Unary calls of one connection that use the store. Further ones wait before their timeout begins."""
 UNIDENTIFIED_CALLS_MAX: Final = 256

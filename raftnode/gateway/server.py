@@ -13,20 +13,22 @@ from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
 from raftnode.daemon.log import LogWriter, RepeatedLog
-from raftnode.daemon.network.connection_limit import connections_possible
+from raftnode.daemon.network.connection_limit import IDLE
 from raftnode.daemon.network.listener import Listener
+from raftnode.daemon.refusal_counter import RefusalCounter
 from raftnode.daemon.tls.security import Security
 from raftnode.gateway.calls import Calls
-from raftnode.gateway.connection import Connection
+from raftnode.gateway.connection import Connection, Failure
 from raftnode.gateway.http1 import Http1
-from raftnode.gateway.limits import CONNECTIONS_MAX
 from raftnode.gateway.memory import Memory
 from raftnode.gateway.no_grpc import NO_GRPC, PREFACE, install_advice, refuse_calls
 from raftnode.gateway.service import Service
 from raftnode.gateway.sizes import PIECE_BYTES
+from raftnode.gateway.slots import Slots
 from raftnode.gateway.tls import GatewayTls
-from raftnode.wire.gateway import CLIENT_END_METRIC, TLS_METRIC
+from raftnode.wire.gateway import CLIENT_END_METRIC, RECENT_REFUSALS_METRIC, TLS_METRIC
 from raftnode.wire.leases import LEASE_LEVEL
+from raftnode.wire.limits import GATEWAY_LIMITS, Holder, Limit
 from raftnode.wire.tls import TlsError
 
 try:
@@ -54,9 +56,9 @@ class Server:
         self._log = RepeatedLog(log, time.monotonic)
         self._connections: dict[Connection, asyncio.Task[None]] = {}
         self._memory = Memory()
-        self._grpc: set[Connection] = set()
         self._refused = 0
-        self._connections_max = min(CONNECTIONS_MAX, connections_possible())
+        self._refusals = RefusalCounter(GATEWAY_LIMITS, self._holders, log, time.monotonic)
+        self._slots = Slots(self._refusals)
 
     def protocol(self) -> asyncio.Protocol:
         """Return the protocol for a new connection."""
@@ -78,21 +80,18 @@ class Server:
 
     def _check(self) -> None:
         self._log.log_suppressed()
+        self._slots.forget_replaced()
         if self._tls is not None:
             self._tls.reload()
         for connection, task in self._connections.items():
             if reason := connection.reason_to_close():
                 self._log_closed(connection, "ended", reason)
                 task.cancel()
-            elif connection in self._grpc and self._calls.service.is_refused:
+            elif connection.is_grpc and self._calls.service.is_refused:
                 task.cancel()
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        connection = Connection(reader, writer, self._tls, self._memory, self._log)
-        if len(self._connections) >= self._connections_max:
-            self._log_closed(connection, "limit", f"{self._connections_max} connections are open")
-            connection.close()
-            return
+        connection = Connection(reader, writer, self._tls, self._memory, self._slots, self._log)
         accepted = writer.get_extra_info("socket")
         accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_S)
@@ -101,13 +100,27 @@ class Server:
         accepted.setsockopt(socket.IPPROTO_TCP, TCP_NOTSENT_LOWAT, 2 * PIECE_BYTES)
         task = self._connections[connection] = asyncio.create_task(self._serve_connection(connection))
         task.add_done_callback(lambda _: self._forget(connection))
+        self._slots.limiter.opened(connection)
 
     def _forget(self, connection: Connection) -> None:
         if connection.is_evicted:
             self._log_closed(connection, "slow", "the client does not read its responses, and others need the memory")
+        elif connection.failure is not None:
+            self._log_failure(connection, connection.failure)
         connection.close()
-        self._grpc.discard(connection)
+        self._slots.limiter.closed(connection)
         del self._connections[connection]
+
+    def _log_failure(self, connection: Connection, failure: Failure) -> None:
+        if failure.counter == IDLE:
+            self._log.line("warn", "gateway.idle_closed", connection.remote, ("reason", failure.reason))
+        else:
+            self._log_closed(connection, "limit", failure.reason)
+
+    def _holders(self, limit: Limit) -> Iterator[Holder]:
+        if limit is Limit.WATCHES:
+            return (stream.holder() for stream in self._calls.service.store.watches.streams)
+        return (connection.holder(limit) for connection in self._connections)
 
     async def _serve_connection(self, connection: Connection) -> None:
         try:
@@ -133,12 +146,12 @@ class Server:
         elif self._calls.service.is_refused:
             # gRPC clients use all endpoints that are connected, and do not repeat a write that has failed.
             self._log_closed(connection, "ended", "the cluster refuses this gateway")
-        elif HAS_GRPC:
-            self._grpc.add(connection)
-            await Http2(connection, self._calls).serve(received)
-        else:
+        elif not HAS_GRPC:
             self._log.line("warn", "gateway.no_grpc", connection.remote, ("reason", NO_GRPC), advice=install_advice())
             await refuse_calls(connection, received)
+        elif self._slots.accept_grpc(connection):
+            connection.is_grpc = True
+            await Http2(connection, self._calls).serve(received)
 
     def _log_closed(self, connection: Connection, cause: str, reason: str) -> None:
         self._refused += 1
@@ -168,6 +181,7 @@ class Server:
         for labels, count in sorted(self._calls.ended.items()):
             calls.add_metric(labels, count)
         yield calls
+        yield from self._refusal_metrics()
         if self._tls is not None:
             files = GaugeMetricFamily(
                 TLS_METRIC, "The TLS files in use.", labels=("cluster", "serial", "trusted", "access")
@@ -178,6 +192,14 @@ class Server:
             for labels, end in sorted(self._ending(self._tls.security).items()):
                 ends.add_metric(labels, end)
             yield ends
+
+    def _refusal_metrics(self) -> tuple[Metric, Metric]:
+        total = CounterMetricFamily("raftnode_gateway_limit_refusals", "Refusals at each limit.", labels=("limit",))
+        recent = GaugeMetricFamily(RECENT_REFUSALS_METRIC, "Those of the last ten minutes.", labels=("limit",))
+        for limit, refusals in self._refusals.report().items():
+            total.add_metric((limit,), refusals.total)
+            recent.add_metric((limit,), refusals.recent)
+        return total, recent
 
     def _ending(self, security: Security) -> dict[tuple[str, str], float]:
         """Return the ends of the certificates and tokens that are due for renewal, by their kind and owner."""

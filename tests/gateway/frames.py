@@ -32,7 +32,8 @@ class Frames(H2Connection):
         authority: str = "x",
     ) -> Self:
         stream = self.get_next_available_stream_id()
-        pseudo = {":method": "POST", ":scheme": "http", ":authority": authority, ":path": f"/etcdserverpb.{name}"}
+        path = name if "." in name else f"etcdserverpb.{name}"
+        pseudo = {":method": "POST", ":scheme": "http", ":authority": authority, ":path": f"/{path}"}
         self.send_headers(stream, [*pseudo.items(), ("content-type", content_type), *headers])
         for at in range(0, len(body), frame_bytes):
             self.send_data(stream, body[at : at + frame_bytes])

@@ -18,6 +18,8 @@ from raftnode.gateway import http1, http2, server
 from raftnode.gateway import messages as m
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.memory import Memory
+from raftnode.gateway.mirror import Mirror
+from raftnode.gateway.watches import Watches
 from tests.gateway.frames import Frames, prefixed
 
 
@@ -33,13 +35,19 @@ class Rig:
         self.listener = stack.enter_context(closing(Listener("127.0.0.1:0")))
         self.task: asyncio.Task[None]
         self.memory: Memory
+        self.server: server.Server
         self.options = DEFAULTS
-        self.puts = 0
+        self.puts = self.lease_count = 0
+        self.mirror = Mirror([], 0)
+        self.watches = Watches(self.mirror, lambda revision: m.ResponseHeader(revision=revision))
         self.is_refused = False
         self._stack = stack
 
     def problem(self) -> str:
         return ""
+
+    async def try_sync(self):
+        """The mirror never changes."""
 
     def serving(self, needs_leader: bool, needs_copy: bool) -> AbstractContextManager["Rig"]:
         return nullcontext(self)
@@ -57,25 +65,25 @@ class Rig:
         async for _ in requests:
             yield m.LeaseKeepAliveResponse(TTL=10)
 
-    async def connect(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-        reader, writer = await asyncio.open_connection("127.0.0.1", self.listener.port)
+    async def connect(self, **options) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.listener.port, **options)
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 128 << 10)
         # The callback keeps the writer alive, because a collected writer closes its socket.
         self._stack.callback(lambda: writer.transport.abort())
         return reader, writer
 
-    async def send(self, data: bytes) -> asyncio.StreamReader:
-        reader, writer = await self.connect()
+    async def send(self, data: bytes, **options) -> asyncio.StreamReader:
+        reader, writer = await self.connect(**options)
         writer.write(data)
         return reader
 
 
 @asynccontextmanager
-async def _serving() -> AsyncIterator[Rig]:
+async def _serving(tls) -> AsyncIterator[Rig]:
     async with AsyncExitStack() as stack, asyncio.timeout(30):
         rig = Rig(stack)
-        tested = server.Server(rig, None, LogWriter("gateway", wall_clock=time.time, stream=rig.log))
-        rig.memory = tested._memory
+        tested = server.Server(rig, tls, LogWriter("gateway", wall_clock=time.time, stream=rig.log))
+        rig.server, rig.memory = tested, tested._memory
         await rig.listener.bind(tested.protocol)
         await rig.listener.serve()
         rig.task = asyncio.create_task(tested.serve(rig.listener))
@@ -87,11 +95,11 @@ async def _serving() -> AsyncIterator[Rig]:
             await asyncio.wait([rig.task])
 
 
-def play(story: Callable[[Rig], Awaitable[None]]) -> str:
+def play(story: Callable[[Rig], Awaitable[None]], tls=None) -> str:
     """Play a story, and return the server's log."""
 
     async def run() -> str:
-        async with _serving() as rig:
+        async with _serving(tls) as rig:
             await story(rig)
         return rig.log.getvalue()
 
@@ -99,7 +107,10 @@ def play(story: Callable[[Rig], Awaitable[None]]) -> str:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(server, "CHECK_S", 0.01)
         for protocol in (http1, http2):
-            played = {path: call._replace(handler=handlers.get(call.request)) for path, call in protocol._CALLS.items()}
+            played = {
+                path: call._replace(handler=handlers.get(call.request, call.handler))
+                for path, call in protocol._CALLS.items()
+            }
             patch.setattr(protocol, "_CALLS", played)
         log = asyncio.run(run())
     assert "gateway.failed" not in log

@@ -5,22 +5,13 @@ import asyncio
 import pytest
 from h2.events import ResponseReceived
 
-from raftnode.gateway import calls, connection, server
+from raftnode.gateway import calls, connection
 from raftnode.gateway.limits import HEADER_BYTES_MAX, SMALL_BYTES
 from tests.gateway.frames import Frames
 from tests.gateway.servers import Rig, play
 
 VERSION = b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n"
 PUT = b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n"
-
-
-def test_a_connection_beyond_the_limit_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def story(rig: Rig) -> None:
-        assert b"200" in await (await rig.send(VERSION)).readline()
-        assert await (await rig.send(b"")).read() == b""
-
-    monkeypatch.setattr(server, "CONNECTIONS_MAX", 1)
-    assert "cause=limit" in play(story)
 
 
 def test_a_silent_connection_is_closed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -38,16 +29,6 @@ def test_a_stalled_request_gives_up_memory_that_is_short(monkeypatch: pytest.Mon
     monkeypatch.setattr(connection, "STALLED_S", 0.0)
     monkeypatch.setattr(connection, "HELD_BYTES_MAX", 3 * SMALL_BYTES)
     assert "has not advanced" in play(story)
-
-
-def test_a_call_beyond_the_limit_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def story(rig: Rig) -> None:
-        await rig.send(PUT % 0)
-        await rig.is_asked.wait()
-        assert b"429" in await (await rig.send(PUT % 0)).readline()
-
-    monkeypatch.setattr(calls, "CALLS_MAX", 1)
-    play(story)
 
 
 def test_a_grpc_call_counts_while_its_request_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:

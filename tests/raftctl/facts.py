@@ -18,6 +18,7 @@ from raftnode.config.values import rfc3339
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, Failed
 from raftnode.wire.details import Durations, NodeDetails
+from raftnode.wire.limits import LimitRefusals
 from tests.raftctl.scenarios import quiet_cluster, timeline, took_turns
 from tests.support.fake_node import CLUSTER_ID, make_status
 
@@ -44,6 +45,7 @@ def describe(name: str, **fields: Any) -> NodeDetails:
         settings_file="/var/lib/raftnode/node.toml",
         settings=SETTINGS,
         peer_data_dirs=dict.fromkeys((1, 2, 3), "/var/lib/raftnode"),
+        refusals={"connections": LimitRefusals()},
     )
     return msgspec.structs.replace(details, **fields)
 

@@ -1032,10 +1032,10 @@ def test_the_verdict_and_the_severities_have_colors(well: FakeCluster, cli: Cli)
 
 def test_every_check_is_in_the_table() -> None:
     """A function that looks for something and is not called finds nothing."""
-    from raftctl.diagnosis import backups, damage, gateways, members, nodes, settings, votes
+    from raftctl.diagnosis import backups, damage, gateways, limits, members, nodes, settings, votes
     from raftctl.diagnosis import event_checks as record
 
-    modules = (backups, damage, gateways, members, nodes, record, settings, votes)
+    modules = (backups, damage, gateways, limits, members, nodes, record, settings, votes)
     written = {
         f
         for m in modules

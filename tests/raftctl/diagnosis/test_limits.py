@@ -1,0 +1,55 @@
+"""What `doctor` says about refusals at the limits."""
+
+from dataclasses import replace
+
+import pytest
+
+from raftctl.cluster.gateway_health import Gateway
+from raftctl.diagnosis.diagnose import HEALTH, diagnose
+from raftnode.wire.limits import Holder, LimitRefusals
+from tests.raftctl.facts import healthy, with_n2
+
+
+def with_gateway(state="healthy", **fields):
+    return replace(healthy(), gateways=[Gateway(2, "n2", "http://n2:2379", state, **fields)])
+
+
+def test_a_full_node_is_a_warning_that_names_the_client_and_the_setting():
+    facts = with_n2(refusals={"connections": LimitRefusals(9, 3, Holder("job", "10.0.0.7:4000", 9990))})
+    (found,) = diagnose(facts)
+    assert (found.severity, found.code, found.subject) == ("warning", "limit.reached", "n2")
+    assert found.text == "n2 has refused clients 3 times in the last 10 minutes, at its limit of connections"
+    assert "job at 10.0.0.7 held the most connections: 9990" in found.evidence[0]
+    assert found.next.endswith("node.toml")
+    assert diagnose(facts, HEALTH) == []
+
+
+def test_a_limit_of_a_later_version_is_reported_too():
+    (found,) = diagnose(with_n2(refusals={"new_things": LimitRefusals(1, 1)}))
+    assert found.text.endswith("limit of new things")
+    assert found.next == "raftctl top"
+
+
+def test_a_full_gateway_is_a_warning_that_leads_to_its_log():
+    (found,) = diagnose(with_gateway(refusals=(("calls", 0), ("watches", 5))))
+    assert (found.severity, found.code, found.on) == ("warning", "gateway.limit-reached", "n2")
+    assert "5 times in the last 10 minutes, at its limit of watches" in found.text
+    assert "raftnode-gateway" in found.next
+
+
+def test_old_refusals_are_no_finding():
+    assert diagnose(with_n2(refusals={"connections": LimitRefusals(9, 0, Holder("", "a:1", 1))})) == []
+
+
+@pytest.mark.parametrize(
+    ("facts", "end"),
+    [
+        (with_n2(refusals={}), "does not count them: n2"),
+        (with_gateway(), "does not count them: the gateway of n2"),
+        (with_gateway("unknown"), "cannot be asked from here: the gateway of n2"),
+    ],
+)
+def test_unknown_refusals_are_a_note(facts, end):
+    (found,) = diagnose(facts)
+    assert (found.severity, found.code) == ("note", "limit.unchecked")
+    assert found.text.endswith(end)
