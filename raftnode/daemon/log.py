@@ -12,6 +12,7 @@ from typing import Final, TextIO, cast
 
 from raftnode.cli_common.journal import PRIORITIES, at_level
 from raftnode.cli_common.streams import write_all
+from raftnode.cli_common.text import quote
 from raftnode.config.event_types import EVENT_LEVELS
 from raftnode.config.values import rfc3339
 from raftnode.core.errors import InvariantError, StorageError
@@ -146,7 +147,7 @@ def explain_failed_start(error: Exception, data_dir: str = "DIR") -> tuple[str, 
     """Return the reason and the advice for a node that cannot load its log or its snapshot."""
     if advice := damage_advice(error):
         return damage_summary(error), advice
-    return str(error), f"check its data: raftctl log verify --data-dir {data_dir}"
+    return str(error), f"check its data: raftctl log verify --data-dir {quote(data_dir)}"
 
 
 def log_failure(log: LogWriter, error: Exception, *, started: bool) -> None:

@@ -4,7 +4,6 @@ import time
 from pathlib import Path
 
 from raftnode.cli_common.errors import ConflictError, InternalError
-from raftnode.cli_common.text import quote
 from raftnode.config import data_files
 from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import StorageError
@@ -93,7 +92,7 @@ def open_storage(data_dir: DataDir, settings: NodeSettings) -> tuple[Wal, Snapsh
             raise
     except StorageError as error:
         what = f"cannot open the log and the snapshots in {data_dir.path}"
-        reason, advice = explain_failed_start(error, quote(data_dir.path))
+        reason, advice = explain_failed_start(error, data_dir.path)
         raise InternalError(what, reason, f"the node did not start; {advice}", code="E_STORAGE") from error
 
 
