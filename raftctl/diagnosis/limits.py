@@ -45,7 +45,9 @@ def find_full_gateways(facts: Facts) -> Iterator[Finding]:
             if recent and gateway.member:
                 text = f"the gateway of {gateway.member} {_describe_refusals(recent, limit)}"
                 finding = Finding(Severity.WARNING, "gateway.limit-reached", gateway.member, text, evidence=evidence)
-                yield finding.with_step(facts.remedies.examine_gateway(facts.target(gateway.member)))
+                yield finding.with_step(
+                    facts.remedies.search_gateway_log(facts.target(gateway.member), "limits.reached")
+                )
 
 
 def find_unchecked_limits(facts: Facts) -> Iterator[Finding]:

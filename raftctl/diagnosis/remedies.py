@@ -28,6 +28,8 @@ from raftctl.cluster.waiting import FORMING, JOINING
 from raftctl.local import node as installed
 from raftctl.local.cluster_files import holder_of
 from raftctl.local.deployment import local_cluster_of
+from raftctl.local.gateways import gateway_of
+from raftctl.local.processes import LOG_FILE
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, completed, raftctl
 from raftnode.cli_common.text import path_word, quote, quote_path
 from raftnode.config import data_files
@@ -133,6 +135,10 @@ class Manual:
 
     def examine_gateway(self, node: Target) -> Step:
         return Step("journalctl -u raftnode-gateway -n 50", node.on)
+
+    def search_gateway_log(self, node: Target, event: str) -> Step:
+        """Show a gateway's last log lines of one event."""
+        return Step(_last_lines("journalctl -u raftnode-gateway --since -1h", event), node.on)
 
     def stop_removed_gateway(self) -> Step:
         return Step("", instructions=(advise_shell("on its machine", "systemctl disable --now raftnode-gateway"),))
@@ -263,6 +269,12 @@ class Local(Manual):
         if node.on or node.is_service or node.wants_vote or not (is_listed and has_data):
             return super().start(node)
         return Step(raftctl("cluster up -f", self.file.path, "--node", node.name, "--no-wait"))
+
+    def search_gateway_log(self, node: Target, event: str) -> Step:
+        known = self.file.node(node.name)
+        if known is None or not os.path.exists(log := os.path.join(gateway_of(self.file, known).data_path, LOG_FILE)):
+            return super().search_gateway_log(node, event)
+        return Step(_last_lines(f"cat {quote(log)}", event))
 
 
 @dataclass(frozen=True)
@@ -484,6 +496,9 @@ class Kubernetes(Manual):
     def examine_gateway(self, node: Target) -> Step:
         return self._logs(node.name, "gateway")
 
+    def search_gateway_log(self, node: Target, event: str) -> Step:
+        return Step(_last_lines(self.examine_gateway(node).command, event))
+
     def stop_removed_gateway(self) -> Step:
         return self._upgrade("lower replicas if its pod is the last one")
 
@@ -647,6 +662,10 @@ def ask_remedies(ctx: CommandContext, view: View, problems: Iterable[Problem]) -
             reports, _, _ = ask_details(cluster, routes, cluster.deadline.capped(ROUND_S))
         names = nodes_with_credentials(view, reports)
     return find_remedies(is_embedded=view.is_embedded, deployment=ctx.deployment, with_credentials=names, view=view)
+
+
+def _last_lines(show_log: str, event: str) -> str:
+    return f"{show_log} | grep {quote(event)} | tail -n 5"
 
 
 def _edit(path: str) -> str:

@@ -40,6 +40,7 @@ from raftnode.wire.hello import (
     decode_hello,
 )
 from raftnode.wire.leases import NEEDS_LOG, lease_named
+from raftnode.wire.limits import LimitRefusals
 from raftnode.wire.progress import PROGRESS_S, Progress
 from raftnode.wire.tls import HANDSHAKE_BYTE, Credentials, TlsError, TlsStream
 from tests.support.shared_machine import SharedMachine
@@ -412,7 +413,7 @@ class FakeCluster:
         return index
 
     def _details(self, node_id: int) -> NodeDetails:
-        details = self.details.get(node_id, NodeDetails())
+        details = self.details.get(node_id, NodeDetails(refusals={"connections": LimitRefusals()}))
         if self.has_clocks:
             return msgspec.structs.replace(details, clock_ms=round(time.time() * 1000))
         return details

@@ -11,9 +11,24 @@ from hypothesis import strategies as st
 from msgspec import inspect as mi
 
 from raftnode.core import membership, messages, types
-from raftnode.wire import client, details, hello, kv, leases, peer, progress, replay, txn, usage
+from raftnode.wire import client, details, hello, kv, leases, limits, peer, progress, replay, txn, usage
 
-WIRE_MODULES = (hello, client, progress, details, kv, txn, leases, replay, usage, peer, messages, membership, types)
+WIRE_MODULES = (
+    hello,
+    client,
+    progress,
+    details,
+    limits,
+    kv,
+    txn,
+    leases,
+    replay,
+    usage,
+    peer,
+    messages,
+    membership,
+    types,
+)
 
 
 def structs_of(module: ModuleType) -> list[type[msgspec.Struct]]:

@@ -1,13 +1,15 @@
 """What `doctor` says about refusals at the limits."""
 
+import subprocess
 from dataclasses import replace
 
 import pytest
 
 from raftctl.cluster.gateway_health import Gateway
 from raftctl.diagnosis.diagnose import HEALTH, diagnose
+from raftctl.diagnosis.remedies import Kubernetes, Local
 from raftnode.wire.limits import Holder, LimitRefusals
-from tests.raftctl.facts import healthy, with_n2
+from tests.raftctl.facts import MEMBERS, file, healthy, with_n2
 
 
 def with_gateway(state="healthy", **fields):
@@ -35,6 +37,18 @@ def test_a_full_gateway_is_a_warning_that_leads_to_its_log():
     assert (found.severity, found.code, found.on) == ("warning", "gateway.limit-reached", "n2")
     assert "5 times in the last 10 minutes, at its limit of watches" in found.text
     assert "raftnode-gateway" in found.next
+
+
+def test_the_advice_finds_the_line_in_the_log_of_a_test_cluster_or_a_pod(tmp_path, monkeypatch):
+    def advice(setup):
+        return diagnose(replace(with_gateway(refusals=(("calls", 1),)), setup=setup))[0].next
+
+    monkeypatch.chdir(tmp_path)
+    assert advice(Kubernetes("db", "raft", "raft")).startswith("kubectl logs n2 -c gateway -n db | grep")
+    assert advice(Local(file(*MEMBERS))).startswith("journalctl")
+    (tmp_path / "gateways/n2").mkdir(parents=True)
+    (tmp_path / "gateways/n2/raftnode.log").write_text("event=limits.reached\n" + "event=other\n" * 100)
+    assert subprocess.check_output(["sh", "-c", advice(Local(file(*MEMBERS)))]) == b"event=limits.reached\n"
 
 
 def test_old_refusals_are_no_finding():
