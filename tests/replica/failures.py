@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from tests.support.replicas import Client, Cluster
+from tests.support.replicas import DATA, Client, Cluster
 
 MOMENTS = (0.0, 0.05, 0.5, 1.9, 6.0)
 """Seconds after a voter's end: before, around and long after the time in which silence is noticed."""
@@ -32,6 +32,20 @@ ENDS = (kill, pause, cut, mute)
 
 
 End = Callable[[Cluster, int, int], None]
+
+
+def set_back(cluster: Cluster, node: int, wal: dict[str, bytes]) -> None:
+    """Give a node that does not run an earlier state of its log."""
+    fs = cluster.nodes[node].fs
+    for path in [path for path in fs.files() if path.startswith(f"{DATA}/wal/")]:
+        fs.remove(path)
+    for path, content in wal.items():
+        fs.put(path, content)
+
+
+def wal_of(cluster: Cluster, node: int) -> dict[str, bytes]:
+    fs = cluster.nodes[node].fs
+    return {path: fs.contents(path) for path in fs.files() if path.startswith(f"{DATA}/wal/")}
 
 
 def three(seconds: float, end: End) -> tuple[Cluster, Client, int, int, int]:

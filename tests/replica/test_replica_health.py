@@ -9,10 +9,10 @@ from raftnode.core.messages import AppendEntriesRequest
 from raftnode.replica.requests import statuses
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, GetStatus, MembersChanged, MemberState, MemberStatus, StatusResult
-from tests.replica.failures import ENDS, MOMENTS, three
+from tests.replica.failures import ENDS, MOMENTS, set_back, three, wal_of
 from tests.support.filesystem import SimulatedFilesystem
 from tests.support.full_disk import fill, make_room
-from tests.support.replicas import DATA, SETTINGS, Client, Cluster, Frame, change, failed, put, remove
+from tests.support.replicas import SETTINGS, Client, Cluster, Frame, change, failed, put, remove
 
 
 def members(client: Client, node: int) -> dict[int, MemberStatus]:
@@ -34,20 +34,6 @@ def write(client: Client, leader: int, count: int) -> None:
 def events(cluster: Cluster, node: int, kind: str) -> list[dict[str, object]]:
     """Return the data of a node's events of this type, oldest first."""
     return [dict(r.data) for r in cluster.replica(node).events.after("", kind, limit=100_000)[0]]
-
-
-def set_back(cluster: Cluster, node: int, wal: dict[str, bytes]) -> None:
-    """Give a node that does not run an earlier state of its log."""
-    fs = cluster.nodes[node].fs
-    for path in [path for path in fs.files() if path.startswith(f"{DATA}/wal/")]:
-        fs.remove(path)
-    for path, content in wal.items():
-        fs.put(path, content)
-
-
-def wal_of(cluster: Cluster, node: int) -> dict[str, bytes]:
-    fs = cluster.nodes[node].fs
-    return {path: fs.contents(path) for path in fs.files() if path.startswith(f"{DATA}/wal/")}
 
 
 @pytest.mark.parametrize("end", ENDS, ids=lambda end: end.__name__)

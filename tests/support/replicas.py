@@ -677,6 +677,7 @@ class Cluster:
         """The types of events that nodes leave out."""
         self.undialable: set[tuple[int, int]] = set()
         """(source, target) pairs where `source` cannot connect to `target`; connections that are open work."""
+        self.redial_seconds = RECONNECT_SECONDS
         self.observer = Observer()
         self.nodes: dict[int, Node] = {}
         self.clients: list[Client] = []
@@ -794,7 +795,7 @@ class Cluster:
         if node._boot == boot and node.replica is not None:
             node.guard(lambda replica: replica.peer_disconnected(peer))
             node.schedule_turn(0.0)
-            self.clock.after(RECONNECT_SECONDS, self.dial, node, peer, boot)
+            self.clock.after(self.redial_seconds, self.dial, node, peer, boot)
 
     def dial(self, node: Node, peer: int, boot: int) -> None:
         """Try to connect, with the Hello and its answer as on the wire; try again later where it fails."""
@@ -804,7 +805,7 @@ class Cluster:
             if not node.paused:
                 node.guard(lambda replica: replica.peer_unreachable(peer, "connection refused"))
             is_removed = bool(node.rejections) and node.rejections[-1].code == REJECT_REMOVED
-            pause = REMOVED_SECONDS if is_removed else RECONNECT_SECONDS
+            pause = REMOVED_SECONDS if is_removed else self.redial_seconds
             self.clock.after(pause, self.dial, node, peer, boot)
 
     def _shake_hands(self, node: Node, replica: Replica, peer: int) -> bool:

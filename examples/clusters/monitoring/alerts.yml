@@ -1,10 +1,33 @@
 # Alert rules for Prometheus. If one fires, run `raftctl doctor`, and see ALERTS in raft-operations(7).
-# Clusters may share a name, so every `by` and `on` has the label namespace. The rules also work without that label.
+# Clusters may share a name, so the rules keep them apart by the label namespace. They also work without that label.
 groups:
   - name: raft
     # With the default of 1m, an alert would fire up to two minutes after its `for`.
     interval: 5s
     rules:
+      # The leader's verdict on each member, without the leader's labels, so that an election does not restart a `for`.
+      # A leader of 0.9.0 gives no verdict. Its members are up if they report a leader and room on their disks, and its
+      # voters are down if they report nothing.
+      - record: raft:member_up
+        expr: >
+          min by (namespace, cluster, member, kind) (raftnode_member_up)
+          or group by (namespace, cluster, member, kind) (raftnode_member_lag_entries)
+            * on (namespace, cluster, member) group_left () min by (namespace, cluster, member) (
+              label_replace(raftnode_has_leader * (1 - raftnode_storage_full), "member", "$1", "node", "(.*)")
+            )
+          or 0 * group by (namespace, cluster, member, kind) (raftnode_member_lag_entries{kind="voter"})
+      # Without the label instance, because a pod may restart at another address.
+      - record: raft:member_start_time_seconds
+        expr: max by (namespace, cluster, member) (label_replace(raftnode_start_time_seconds, "member", "$1", "node", "(.*)"))
+      # The members that are not up. During an election, the last verdict holds. A restarted member is left out for 15 s,
+      # so that each step of a rolling restart begins a new `for`. A member that keeps restarting is not left out again.
+      - record: raft:member_down
+        expr: >
+          1 - (raft:member_up or (last_over_time(raft:member_up[1m]) unless on (namespace, cluster) raft:member_up)) > 0
+          unless on (namespace, cluster, member) (
+            changes(raft:member_start_time_seconds[5m]) > 0
+            unless changes(raft:member_start_time_seconds[5m] offset 15s) > 0
+          )
       - alert: RaftNodeDown
         expr: up{job="raft"} == 0
         for: 1m
@@ -24,10 +47,29 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }} has no leader: it takes no writes."
+      - alert: RaftMemberDown
+        expr: raft:member_down
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The {{ $labels.kind }} {{ $labels.member }} of {{ $labels.cluster }} cannot acknowledge entries: run raftctl doctor."
+      - alert: RaftLinkDown
+        # Only between members that are up, because RaftMemberDown covers the others.
+        expr: >
+          raftnode_member_unreachable == 1
+          and on (namespace, cluster, member) max_over_time(raft:member_up[1m]) == 1
+          and on (namespace, cluster, node) label_replace(max_over_time(raft:member_up[1m]), "node", "$1", "member", "(.*)") == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.node }} of {{ $labels.cluster }} cannot connect to {{ $labels.member }}, so an election may fail: run raftctl doctor."
       - alert: RaftToleratesNoFailure
+        # The first half counts the voters that run, and needs no leader. The second counts the voters that are not up.
         expr: >
           count by (namespace, cluster) (raftnode_role{role=~"leader|follower|candidate|pre_candidate"} == 1)
           <= floor(max by (namespace, cluster) (raftnode_voters) / 2) + 1
+          or count by (namespace, cluster) (raft:member_down{kind="voter"})
+          >= ceil(max by (namespace, cluster) (raftnode_voters) / 2) - 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -123,7 +165,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "Of {{ $value }} registered etcd gateways, some are stopped or not scraped: run raftctl doctor."
+          summary: "Of {{ $value }} registered etcd gateways, some are stopped, or not scraped with their nodes' namespace label: run raftctl doctor."
       - alert: RaftGatewayClientEnds
         expr: min by (namespace, client, kind) (raftnode_gateway_client_end_time_seconds) - time() < 14 * 86400
         labels: {severity: warning}
@@ -134,7 +176,17 @@ groups:
     interval: 1m
     rules:
       - alert: RaftBackupOld
-        expr: time() - max by (namespace, cluster) (max_over_time(raftnode_backup_time_seconds[26h])) > 26 * 3600
+        # The exception is a cluster's former namespace: the same node at the same address has also reported with other
+        # labels, and neither that target nor a node of the cluster is left in the namespace.
+        expr: >
+          time() - max by (namespace, cluster) (max_over_time(raftnode_backup_time_seconds[26h])) > 26 * 3600
+          unless on (namespace, cluster) (
+            last_over_time(raftnode_backup_time_seconds{instance!=""}[26h])
+            and on (cluster, node, instance)
+              count by (cluster, node, instance) (last_over_time(raftnode_backup_time_seconds[26h])) > 1
+            unless on (namespace, instance) up
+            unless on (namespace, cluster) raftnode_has_leader
+          )
         labels: {severity: warning}
         annotations:
           summary: "The last backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old."

@@ -1,29 +1,32 @@
 """examples/clusters/monitoring: what Prometheus and Grafana are given fits what the nodes and gateways export."""
 
-import json
 import re
-import shutil
 import subprocess
 from pathlib import Path
 from unittest.mock import MagicMock
 
 import pytest
-import yaml
 
 from raftnode.gateway.server import Server
 from raftnode.gateway.tls import GatewayTls
 from raftnode.metrics import GAUGES, describe
 from raftnode.wire.details import NodeDetails
 from raftnode.wire.gateway import TLS_METRIC
+from tests.monitoring.promtool import (
+    DASHBOARD,
+    GROUPS,
+    MONITORING,
+    PANEL_QUERIES,
+    PANELS,
+    RULES,
+    Series,
+    expect,
+    in_namespace,
+    labels,
+    needs_promtool,
+    replay,
+)
 from tests.support.certificates import authority
-from tests.support.paths import ROOT
-
-MONITORING = ROOT / "examples" / "clusters" / "monitoring"
-GROUPS = yaml.safe_load((MONITORING / "alerts.yml").read_text())["groups"]
-DASHBOARD = json.loads((MONITORING / "dashboard.json").read_text())
-PANEL_QUERIES = [target["expr"] for panel in DASHBOARD["panels"] for target in panel["targets"]]
-
-needs_promtool = pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed")
 
 
 def test_a_gateway_names_its_cluster_beside_its_copy_of_access(tmp_path: Path) -> None:
@@ -34,7 +37,7 @@ def test_a_gateway_names_its_cluster_beside_its_copy_of_access(tmp_path: Path) -
 
 
 def test_the_dashboard_and_the_alerts_ask_only_for_metrics_that_exist() -> None:
-    queries = PANEL_QUERIES + [rule["expr"] for group in GROUPS for rule in group["rules"]]
+    queries = PANEL_QUERIES + [rule["expr"] for rule in RULES]
     asked = {name for query in queries for name in re.findall(r"\braftnode_\w+", query)}
     exported = {name for name, _ in describe()}
     gateway = Server(MagicMock(), MagicMock(), MagicMock())
@@ -51,6 +54,14 @@ def test_each_panel_shows_one_cluster_of_one_namespace() -> None:
     assert variables["namespace"] == 'label_values(raftnode_term{cluster="$cluster"}, namespace)'
 
 
+def test_the_top_panels_show_the_present_and_name_the_leader() -> None:
+    """With a range query, Grafana shows the last sample of each series, however old it is."""
+    targets = [target for panel in PANELS.values() if panel["type"] == "stat" for target in panel["targets"]]
+    assert {(target.get("instant"), target.get("range")) for target in targets} == {(True, False)}
+    leader = PANELS["Leader"]
+    assert (leader["options"]["textMode"], leader["targets"][0]["legendFormat"]) == ("name", "{{node}}")
+
+
 @needs_promtool
 def test_promtool_accepts_the_rules_and_the_configuration() -> None:
     subprocess.run(["promtool", "check", "config", str(MONITORING / "prometheus.yml")], check=True, capture_output=True)
@@ -62,19 +73,15 @@ def test_a_backup_in_the_future_has_no_time_that_could_silence_the_alert(year: i
     assert read(MagicMock(), NodeDetails(clock_ms=1000, backup_at=f"{year}-01-01T00:00:00.000Z")) == expected
 
 
-def series(name: str, values: str, label: str = "") -> dict[str, str]:
+def series(name: str, values: str, label: str = "") -> Series:
     return {"series": f'{name}{{cluster="c",job="raft",{label}}}', "values": values}
 
 
-def gateway_series(name: str, values: str, label: str = "") -> dict[str, str]:
+def gateway_series(name: str, values: str, label: str = "") -> Series:
     return {"series": f'{name}{{job="raft-gateway",{label}}}', "values": values}
 
 
-def in_namespace(namespace: str, inputs: list[dict[str, str]]) -> list[dict[str, str]]:
-    return [each | {"series": each["series"].replace("{", f'{{namespace="{namespace}",')} for each in inputs]
-
-
-def copies_of_access(node: str, gateway: str, label: str) -> list[dict[str, str]]:
+def copies_of_access(node: str, gateway: str, label: str) -> list[Series]:
     """Return the series of a node and a gateway with these digests of access.toml."""
     return [
         series("raftnode_tls_info", "1x1700", f'access="{node}"'),
@@ -92,9 +99,6 @@ HEALTHY = [
     *(series(f"raftnode_{name}_bytes", "100x1700") for name in ("quota", "disk", "disk_free")),
     *(series(f"raftnode_{name}_seconds", "0+60x1700") for name in ("clock", "backup_time")),
     *(series("raftnode_fsync_seconds_bucket", "0+9999x1700", f'le="{le}"') for le in (0.01, 1, "+Inf")),
-    *(series("raftnode_role", "1x1700", f'node="{node}",role="follower"') for node in ("n2", "n3")),
-    series("raftnode_role", "1x1700", 'node="n1",role="leader"'),
-    series("raftnode_voters", "3x1700"),
     series("raftnode_member_lag_entries", "0x1700"),
     series("raftnode_elections_won_total", "0 1x1700"),
     series("raftnode_certificate_end_time_seconds", f"{365 * 86400}x1700"),
@@ -104,8 +108,6 @@ HEALTHY = [
 """A cluster for which no alert fires."""
 
 TIMINGS = [
-    ("RaftNodeDown", 60, [series("up", "0x9")]),
-    ("RaftAllNodesDown", 60, [series("up", "0x9")]),
     # The chart is installed twice in one namespace.
     ("RaftAllNodesDown", 60, [series("up", "0x9", 'statefulset="a"'), series("up", "1x9", 'statefulset="b"')]),
     ("RaftGatewayDown", 60, [gateway_series("up", "0x9")]),
@@ -118,12 +120,6 @@ TIMINGS = [
     ),
     ("RaftGatewayClientEnds", 65, [gateway_series("raftnode_gateway_client_end_time_seconds", f"{14 * 86400 + 60}x9")]),
     ("RaftNoLeader", 10, [series("raftnode_has_leader", "0x9")]),
-    (
-        "RaftToleratesNoFailure",
-        300,
-        [series("raftnode_role", "1x9", f'role="{role}"') for role in ("leader", "follower")]
-        + [series("raftnode_voters", "3x9")],
-    ),
     ("RaftDiskFull", 60, [series("raftnode_storage_full", "0 1")]),
     ("RaftDamagedFiles", 60, [series("raftnode_damaged_files", "0 1")]),
     ("RaftSnapshotsFail", 120, [series("raftnode_snapshot_failed", "0 1x9")]),
@@ -160,32 +156,23 @@ TIMINGS = [
 """An alert, the second at which it fires, and its series, with one sample a minute."""
 
 
-def check_alert(folder: Path, alert: str, inputs: list[dict[str, str]], firing: dict[int, list[str]]) -> None:
+def check_alert(folder: Path, alert: str, inputs: list[Series], firing: dict[int, list[str]]) -> None:
     """Check in which namespaces an alert fires at each of some seconds. "" stands for an alert without that label."""
-    ((group, rule),) = ((group, rule) for group in GROUPS for rule in group["rules"] if rule["alert"] == alert)
-    (folder / "rule.yml").write_text(json.dumps({"groups": [{"name": "one", "rules": [rule]}]}))
+    ((group, rule),) = ((group, rule) for group in GROUPS for rule in group["rules"] if rule.get("alert") == alert)
     query = 'count by (namespace) (ALERTS{alertstate="firing"})'
-    checks = []
-    for second, namespaces in firing.items():
-        samples = [{"labels": f'{{namespace="{name}"}}' if name else "{}", "value": 1} for name in namespaces]
-        checks.append({"expr": query, "eval_time": f"{second}s", "exp_samples": samples})
-    test = {"interval": "1m", "input_series": inputs, "promql_expr_test": checks}
-    # promtool ignores the interval of a group. Prometheus's default is a minute.
-    file = {"rule_files": ["rule.yml"], "evaluation_interval": group.get("interval", "1m"), "tests": [test]}
-    (folder / "test.yml").write_text(json.dumps(file))
-    subprocess.run(["promtool", "test", "rules", "test.yml"], cwd=folder, check=True)
+    checks = [expect(query, second, {labels(namespace=name): 1 for name in names}) for second, names in firing.items()]
+    replay(folder, [rule], inputs, checks, scrape="1m", evaluate=group["interval"])
 
 
 def test_every_alert_has_a_timing() -> None:
-    assert {rule["alert"] for group in GROUPS for rule in group["rules"]} == {timing[0] for timing in TIMINGS}
+    in_test_incidents = {"RaftNodeDown", "RaftMemberDown", "RaftLinkDown", "RaftToleratesNoFailure"}
+    assert {rule["alert"] for rule in RULES if "alert" in rule} == {timing[0] for timing in TIMINGS} | in_test_incidents
 
 
 @needs_promtool
 @pytest.mark.parametrize("namespace", ["", "prod"], ids=["alone", "beside a namesake"])
 @pytest.mark.parametrize(("alert", "second", "inputs"), TIMINGS, ids=[timing[0] for timing in TIMINGS])
-def test_an_alert_fires_on_time(
-    tmp_path: Path, alert: str, second: int, inputs: list[dict[str, str]], namespace: str
-) -> None:
+def test_an_alert_fires_on_time(tmp_path: Path, alert: str, second: int, inputs: list[Series], namespace: str) -> None:
     if namespace:
         inputs = in_namespace(namespace, inputs) + in_namespace("staging", HEALTHY)
     check_alert(tmp_path, alert, inputs, {second - 1: [], second: [namespace]})
@@ -201,3 +188,46 @@ def test_copies_of_access_are_compared_only_within_a_cluster(tmp_path: Path, lab
         *in_namespace("nodes-down", [gateway_series("raftnode_gateway_tls_info", "1x9", label)]),
     ]
     check_alert(tmp_path, "RaftAccessDiffers", inputs, {480: []})
+
+
+def backup_node(namespace: str, instance: str, up: str, backup: str) -> list[Series]:
+    """Return the series of a target with these values of `up` and of the backup's time."""
+    target = f'instance="{instance}"' + (f',namespace="{namespace}"' if namespace else "")
+    return [series("up", up, target), series("raftnode_backup_time_seconds", backup, f'node="n1",{target}')]
+
+
+@needs_promtool
+@pytest.mark.parametrize("former", ["", "former"])
+@pytest.mark.parametrize(("next_backup", "firing"), [(86400, []), (0, ["prod"])])
+def test_after_a_change_of_the_namespace_only_the_new_one_can_have_an_old_backup(
+    tmp_path: Path, former: str, next_backup: int, firing: list[str]
+) -> None:
+    before = backup_node(former, "a", "1x600", "0x600")
+    after = backup_node("prod", "a", "_x600 1x1100", f"_x600 0x840 {next_backup}x260")
+    check_alert(tmp_path, "RaftBackupOld", before + after, {27 * 3600: firing})
+
+
+@needs_promtool
+@pytest.mark.parametrize("namespace", ["", "prod"])
+@pytest.mark.parametrize(
+    ("instance", "up", "other_node"),
+    [("b", "1x600", "1x600"), ("a", "1x600 0x1100", "1x600"), ("a", "1x600", "1x1700")],
+    ids=["no longer scraped", "down, with the same address", "staging has taken over an address"],
+)
+def test_the_backups_of_a_namesake_do_not_hide_an_old_backup(
+    tmp_path: Path, namespace: str, instance: str, up: str, other_node: str
+) -> None:
+    inputs = [
+        *backup_node(namespace, "a", up, "0x600"),
+        series("raftnode_has_leader", other_node, f'namespace="{namespace}"' if namespace else ""),
+        *backup_node("staging", instance, "_x600 1x1100", "_x600 36000+60x1100"),
+    ]
+    check_alert(tmp_path, "RaftBackupOld", inputs, {27 * 3600: [namespace]})
+
+
+@needs_promtool
+def test_a_gateway_counts_only_in_the_namespace_of_its_nodes(tmp_path: Path) -> None:
+    """A gateway in a namespace without nodes may belong to any cluster."""
+    inputs = in_namespace("prod", [series("raftnode_gateways", "1x9")])
+    inputs += in_namespace("apps", [gateway_series("raftnode_gateway_healthy", "1x9")])
+    check_alert(tmp_path, "RaftGatewayMissing", inputs, {300: ["prod"]})
