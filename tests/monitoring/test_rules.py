@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+from collections import defaultdict
 from pathlib import Path
 from unittest.mock import MagicMock
 
@@ -9,9 +10,10 @@ import pytest
 
 from raftnode.gateway.server import Server
 from raftnode.gateway.tls import GatewayTls
-from raftnode.metrics import GAUGES, describe
+from raftnode.metrics import GAUGES, NodeFigures, NodeMetrics, describe
 from raftnode.wire.details import NodeDetails
 from raftnode.wire.gateway import TLS_METRIC
+from raftnode.wire.limits import RECENT_S, Limit
 from tests.monitoring.promtool import (
     DASHBOARD,
     GROUPS,
@@ -27,6 +29,7 @@ from tests.monitoring.promtool import (
     replay,
 )
 from tests.support.certificates import authority
+from tests.support.fake_node import make_status
 
 
 def test_a_gateway_names_its_cluster_beside_its_copy_of_access(tmp_path: Path) -> None:
@@ -165,8 +168,14 @@ def check_alert(folder: Path, alert: str, inputs: list[Series], firing: dict[int
 
 
 def test_every_alert_has_a_timing() -> None:
-    in_test_incidents = {"RaftNodeDown", "RaftMemberDown", "RaftLinkDown", "RaftToleratesNoFailure"}
-    assert {rule["alert"] for rule in RULES if "alert" in rule} == {timing[0] for timing in TIMINGS} | in_test_incidents
+    with_real_metrics = {
+        "RaftClientsRefused",
+        "RaftNodeDown",
+        "RaftMemberDown",
+        "RaftLinkDown",
+        "RaftToleratesNoFailure",
+    }
+    assert {rule["alert"] for rule in RULES if "alert" in rule} == {timing[0] for timing in TIMINGS} | with_real_metrics
 
 
 @needs_promtool
@@ -231,3 +240,26 @@ def test_a_gateway_counts_only_in_the_namespace_of_its_nodes(tmp_path: Path) -> 
     inputs = in_namespace("prod", [series("raftnode_gateways", "1x9")])
     inputs += in_namespace("apps", [gateway_series("raftnode_gateway_healthy", "1x9")])
     check_alert(tmp_path, "RaftGatewayMissing", inputs, {300: ["prod"]})
+
+
+@needs_promtool
+@pytest.mark.parametrize("job", ["raft", "raft-gateway"])
+def test_one_refusal_alerts_for_ten_minutes_with_its_server_and_limit(tmp_path: Path, job: str) -> None:
+    gateway = Server(MagicMock(), MagicMock(), MagicMock())
+    counter = gateway._refusals
+    values = defaultdict(list)
+    for minute in range(14):
+        if minute == 2:
+            counter.count(Limit.CONNECTIONS)
+        node = NodeMetrics([NodeFigures(make_status(1, []), NodeDetails(refusals=counter.report()))])
+        for family in (node if job == "raft" else gateway).collect():
+            if "refusals" in family.name:
+                for sample in family.samples:
+                    values[sample.name + labels(job=job, instance="a", **sample.labels)].append(str(sample.value))
+    inputs = [{"series": name, "values": " ".join(samples)} for name, samples in values.items()]
+    query = 'count by (alertname, instance, limit) (ALERTS{alertstate="firing"})'
+    alert = {labels(alertname="RaftClientsRefused", instance="a", limit="connections"): 1}
+    # The refusal came between the scrapes at 60 s and 120 s.
+    firing = {60: {}, 120: alert, RECENT_S: alert, 120 + RECENT_S: {}}
+    checks = [expect(query, second, samples) for second, samples in firing.items()]
+    replay(tmp_path, RULES, inputs, checks, scrape="1m", evaluate="1m")

@@ -119,6 +119,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.cluster }} refuses writes that add data: delete keys or add memory; run raftctl doctor."
+      - alert: RaftClientsRefused
+        expr: increase(raftnode_limit_refusals_total[10m]) > 0 or increase(raftnode_gateway_limit_refusals_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ or $labels.node `The etcd gateway` }} at {{ $labels.instance }} has refused clients at its limit on {{ $labels.limit }}: run raftctl doctor."
       - alert: RaftSlowDisk
         expr: histogram_quantile(0.99, rate(raftnode_fsync_seconds_bucket[5m])) > 0.25
         for: 5m
