@@ -22,6 +22,8 @@ def test_a_full_node_is_a_warning_that_names_the_client_and_the_setting():
     assert (found.severity, found.code, found.subject) == ("warning", "limit.reached", "n2")
     assert found.text == "n2 has refused clients 3 times in the last 10 minutes, at its limit of connections"
     assert "job at 10.0.0.7 held the most connections: 9990" in found.evidence[0]
+    assert "raise limits.connections" in found.evidence[1]
+    assert "open files" in found.evidence[2]
     assert found.next.endswith("node.toml")
     assert diagnose(facts, HEALTH) == []
 
@@ -29,6 +31,7 @@ def test_a_full_node_is_a_warning_that_names_the_client_and_the_setting():
 def test_a_limit_of_a_later_version_is_reported_too():
     (found,) = diagnose(with_n2(refusals={"new_things": LimitRefusals(1, 1)}))
     assert found.text.endswith("limit of new things")
+    assert "fewer at once" in found.evidence[0]
     assert found.next == "raftctl top"
 
 

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+import socket
 import subprocess
 import threading
 from pathlib import Path
@@ -14,7 +15,6 @@ from tests.raftctl.conftest import Cli, interrupt_the_command
 from tests.support.certificates import Authority, authority
 from tests.support.fake_node import make_status
 from tests.support.fake_raftnode import fixed_node
-from tests.support.processes import neighboring_ports
 
 pytestmark = pytest.mark.usefixtures("fake_raftnode")
 
@@ -115,9 +115,13 @@ def test_a_node_that_ends_at_once_was_not_started(cli: Cli, made: Path) -> None:
 
 def test_a_node_is_awaited_where_it_listens(cli: Cli, made: Path) -> None:
     """After `member update`, the cluster file has its old address."""
-    port = neighboring_ports(1)
-    (made.parent / "data" / "n2" / "node.toml").write_text(f'[node]\nlisten = "0.0.0.0:{port}"\n')
-    got = cli("cluster up --timeout 10s -f", str(made))
+    # A port that is free on 127.0.0.1 may be in use on another address.
+    with socket.socket() as holder:
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("0.0.0.0", 0))
+        port = holder.getsockname()[1]
+        (made.parent / "data" / "n2" / "node.toml").write_text(f'[node]\nlisten = "0.0.0.0:{port}"\n')
+        got = cli("cluster up --timeout 10s -f", str(made))
     assert got.code == 0, got.err
     assert f",127.0.0.1:{port}," in got.err
 
