@@ -11,7 +11,7 @@ from raftnode.gateway import messages as m
 from raftnode.gateway.caller import Caller
 from raftnode.gateway.connection import Connection
 from raftnode.gateway.errors import Code, EtcdError, no_leader, too_many_requests, unavailable
-from raftnode.gateway.limits import CALLS_MAX, HEALTH_CHECKS_RESERVED
+from raftnode.gateway.limits import CALLS_MAX, CALLS_RESERVED
 from raftnode.gateway.service import Service
 from raftnode.gateway.store import Store
 from raftnode.wire.identity import Right
@@ -45,6 +45,9 @@ async def _authenticate(store: Store, caller: Caller, request: m.AuthenticateReq
     """Return the password, which `Connection.log_in()` has checked. So the token works at every gateway."""
     return m.AuthenticateResponse(store.header(), request.password)
 
+
+_PRELIMINARY: Final = (_authenticate, health.check)
+"""The handlers that use no keys, and that a client calls before its own work."""
 
 CALLS: Final = (
     Call("KV/Range", "kv/range", m.RangeRequest, keyspace.read, only_reads=True),
@@ -96,6 +99,8 @@ class Calls:
             else:
                 caller = _ANYONE if call.is_public else connection.caller(token)
             response: m.Message = await call.handler(store, caller, request)
+            if type(response) is m.LeaseGrantResponse:
+                connection.note_lease(response.TTL)
             return response
 
     async def stream(
@@ -108,6 +113,8 @@ class Calls:
                 async with aclosing(responses):
                     next_of = self.service.outage.interrupting if needs_leader else lambda each: anext(each, None)
                     while (response := await next_of(responses)) is not None:
+                        if type(response) is m.LeaseKeepAliveResponse:
+                            connection.note_lease(response.TTL)
                         yield response
         except EtcdError as error:
             if error.text == no_leader().text and not (needs_leader and self.service.outage.has_begun):
@@ -131,6 +138,8 @@ class Calls:
             if self._drained is not None:
                 raise EtcdError(Code.UNAVAILABLE, "server stopped")
             self._require_room(call, connection)
+            if call.handler not in _PRELIMINARY:
+                connection.may_have_written = True
             yield
             status = "OK"
         except EtcdError as error:
@@ -146,7 +155,6 @@ class Calls:
     def _require_room(self, call: Call, connection: Connection) -> None:
         if not call.is_public and not connection.take_slot():
             raise unavailable()
-        reserved = HEALTH_CHECKS_RESERVED if call.is_public and not call.is_stream else 0
-        if self.in_progress > CALLS_MAX + reserved:
+        if self.in_progress > CALLS_MAX + (CALLS_RESERVED if call.handler in _PRELIMINARY else 0):
             connection.count_refusal(Limit.CALLS)
             raise unavailable() if call.is_stream else too_many_requests()

@@ -14,7 +14,7 @@ from raftnode.daemon.network.connection_limit import NO_ROOM
 from raftnode.daemon.tls.security import ends_soon
 from raftnode.gateway.caller import ANONYMOUS, Caller
 from raftnode.gateway.errors import Code, EtcdError, denied, invalid, too_many_requests, unidentified
-from raftnode.gateway.limits import HELD_BYTES_MAX, SMALL_BYTES, STALLED_S, UNIDENTIFIED_S, UNREAD_S
+from raftnode.gateway.limits import HELD_BYTES_MAX, LEASE_KEEPS_S, SMALL_BYTES, STALLED_S, UNIDENTIFIED_S, UNREAD_S
 from raftnode.gateway.memory import Memory
 from raftnode.gateway.slots import Slots
 from raftnode.gateway.tls import GatewayTls
@@ -24,6 +24,8 @@ from raftnode.wire.tls import TlsError, TlsStream
 
 _CHECKS: Final = 5
 """UNREAD_S is counted in this many waits, so that a pause of the gateway is not blamed on the client."""
+_GOAWAY_UNPROCESSED: Final = b"\0\0\x08\x07\0\0\0\0\0" + bytes(8)
+"""HTTP/2's GOAWAY with the last stream 0, after which gRPC repeats its calls at another endpoint, even writes."""
 _NO_PASSWORDS: Final = (
     "without TLS, the gateway checks no password, and every client may do everything; "
     "to require a login, start it with --credentials DIR and without --no-tls"
@@ -60,8 +62,10 @@ class Connection:
         """The callers so far, with their proofs, by token. The certificate's owner has the token ""."""
         self._anonymous = ANONYMOUS._replace(remote=self.remote, count_refusal=slots.refusals.count)
         self.is_identified = self.is_grpc = False
-        self.opened_at = self._held_at = self._used_at = time.monotonic()
+        self.opened_at = self._held_at = self._used_until = time.monotonic()
         self._calls = 0
+        self.may_have_written = False
+        """Whether any call other than a login or a health check has begun."""
         self.failure: Failure | None = None
         self.is_evicted = False
         self._held = self._written = 0
@@ -230,14 +234,18 @@ class Connection:
     def end_call(self) -> None:
         """Note that its response is written, or that it was canceled."""
         self._calls -= 1
-        self._used_at = time.monotonic()
+        self._used_until = max(self._used_until, time.monotonic())
+
+    def note_lease(self, ttl_s: int) -> None:
+        """Stay in use until the next renewal. If a leaking program took the slot, this client would lose its locks."""
+        self._used_until = max(self._used_until, time.monotonic() + min(ttl_s, LEASE_KEEPS_S))
 
     @property
     def idle_since(self) -> float | None:
-        """When its last call ended; None: it is in use. No use keeps a reserved slot, because probes need those."""
+        """When its use ends; None: it has a call. No use keeps a reserved slot, because probes need those."""
         if self._slots.limiter.has_client_slot(self) and (self._calls or self.buffered):
             return None
-        return self._used_at
+        return self._used_until
 
     def take_slot(self) -> bool:
         """Return whether it may make a call; if not, it is closed. An unidentified client needs and gets no slot."""
@@ -250,6 +258,8 @@ class Connection:
         self.failure = Failure(counter, reason)
         if self.is_grpc and counter == NO_ROOM:
             self._slots.note_replaced(self)
+        if self.is_grpc and not self.may_have_written:
+            self.write(_GOAWAY_UNPROCESSED)
         self.close()
 
     def count_refusal(self, limit: Limit) -> None:

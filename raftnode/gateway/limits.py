@@ -8,12 +8,15 @@ from raftnode.config.memory_limit import memory_limit
 _BUDGET: Final = gateway_budget(memory_limit())
 
 CONNECTIONS_MAX: Final = 4096
+LEASE_KEEPS_S: Final = 60
+"""A connection that has granted or renewed a lease is in use for that TTL, but for at most this long."""
 STREAMS_MAX: Final = 12_288
 """Calls in progress on one HTTP/2 connection."""
 CALLS_MAX: Final = 16_384
 """Calls in progress on all connections."""
-HEALTH_CHECKS_RESERVED: Final = 256
-"""Further calls that may check the health. A failing check would send a leaking client to the next gateway."""
+CALLS_RESERVED: Final = 256
+"""Further calls for health checks, whose failure would send a leaking client to the next gateway, and for logins,
+without which a client's refusal would not count."""
 HANDLED_AT_ONCE: Final = 256
 """Unary calls of one connection that use the store. Further ones wait before their timeout begins."""
 UNIDENTIFIED_CALLS_MAX: Final = 256

@@ -39,12 +39,18 @@ class Rig:
         self.options = DEFAULTS
         self.puts = self.lease_count = 0
         self.mirror = Mirror([], 0)
-        self.watches = Watches(self.mirror, lambda revision: m.ResponseHeader(revision=revision))
+        self.watches = Watches(self.mirror, self.header)
         self.is_refused = False
         self._stack = stack
 
     def problem(self) -> str:
         return ""
+
+    def header(self, revision=0):
+        return m.ResponseHeader(revision=revision)
+
+    async def grant(self, caller, request):
+        return m.LeaseGrantResponse(TTL=request.TTL)
 
     async def try_sync(self):
         """The mirror never changes."""
@@ -103,7 +109,12 @@ def play(story: Callable[[Rig], Awaitable[None]], tls=None) -> str:
             await story(rig)
         return rig.log.getvalue()
 
-    handlers = {m.PutRequest: Rig.put, m.RangeRequest: Rig.range, m.LeaseKeepAliveRequest: Rig.keep_alive}
+    handlers = {
+        m.PutRequest: Rig.put,
+        m.RangeRequest: Rig.range,
+        m.LeaseKeepAliveRequest: Rig.keep_alive,
+        m.LeaseGrantRequest: Rig.grant,
+    }
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(server, "CHECK_S", 0.01)
         for protocol in (http1, http2):

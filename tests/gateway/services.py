@@ -37,7 +37,9 @@ class Service(service_module.Service):
 
         def method(caller: Caller, request: Any, needs_leader: bool = False) -> Any:
             serve = Calls(self).stream if call.is_stream else Calls(self).answer
-            return serve(call, SimpleNamespace(caller=lambda _: caller), "", request, needs_leader)
+            return serve(
+                call, SimpleNamespace(caller=lambda _: caller, note_lease=lambda ttl_s: None), "", request, needs_leader
+            )
 
         return method
 

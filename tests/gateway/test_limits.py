@@ -7,6 +7,7 @@ from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
+from h2.events import ConnectionTerminated
 
 from raftctl.cluster.gateway_health import Gateway, _ask
 from raftnode.daemon.network import connection_limit
@@ -143,6 +144,40 @@ def test_a_connection_is_idle_only_two_seconds_after_its_call_has_ended(one_slot
     play(story)
 
 
+def test_a_displaced_client_is_not_told_to_repeat_its_earlier_calls(one_slot, clock):
+    async def story(rig):
+        reader, writer = await rig.connect()
+        await use(client := GrpcClient(reader, writer))
+        assert await status(rig, READY) == 200
+        clock.now += 5
+        await idle_client(rig)
+        assert ConnectionTerminated not in map(type, client.frames.receive_data(await reader.read()))
+
+    play(story)
+
+
+@pytest.mark.parametrize(("path", "kept_s"), [("lease/keepalive", 10), ("lease/grant", 60)])
+def test_the_holder_of_a_lease_keeps_its_connection_between_renewals(one_slot, clock, path, kept_s):
+    async def story(rig):
+        assert await status(rig, post(path, b'{"TTL": 3600}')) == 200
+        assert await status(rig, READY) == 200
+        clock.now += kept_s
+        assert await status(rig, post("kv/range")) is None
+        clock.now += connection_limit.EVICT_IDLE_SECONDS
+        assert await status(rig, post("kv/range")) == 200
+
+    play(story)
+
+
+def test_a_login_succeeds_at_the_limit_of_calls_so_that_the_next_call_counts(monkeypatch, tls):
+    async def story(rig):
+        login = post("auth/authenticate", f'{{"name": "job", "password": "{TOKEN}"}}'.encode())
+        assert await status(rig, login, ssl=tls.client) == 200
+
+    monkeypatch.setattr(calls, "CALLS_MAX", 0)
+    play(story, tls.server)
+
+
 def test_strangers_neither_displace_a_client_nor_count(monkeypatch, one_slot, clock, tls):
     async def story(rig):
         reader, writer = await rig.connect(ssl=tls.client)
@@ -167,8 +202,10 @@ def test_a_grpc_client_with_a_token_is_counted_and_then_sent_to_other_gateways(o
     async def story(rig):
         await keep_busy(rig, post("kv/put", token=TOKEN), ssl=tls.client)
         assert await gets_preface(rig, ssl=tls.client)
-        call = Frames().call("KV/Put", bytes(5), ("token", TOKEN)).data_to_send()
-        await (await rig.send(call, ssl=tls.client, **LEAKER)).read()
+        frames = Frames().call("KV/Put", bytes(5), ("token", TOKEN))
+        *_, last = frames.receive_data(await (await rig.send(frames.data_to_send(), ssl=tls.client, **LEAKER)).read())
+        assert isinstance(last, ConnectionTerminated)
+        assert (last.last_stream_id, last.error_code) == (0, 0)
         assert not await gets_preface(rig, ssl=tls.client)
         assert (refusals(rig), rig.puts) == ({"connections": 1}, 1)
 
