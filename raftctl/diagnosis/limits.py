@@ -12,6 +12,8 @@ from raftnode.wire.counted import counted
 from raftnode.wire.limits import RECENT_S, Holder, Limit
 
 _MINUTES: Final = counted(RECENT_S // 60, "minute")
+_AFTER_CHANGE: Final = "a changed setting applies when the node reloads or restarts"
+_IN_PROGRAM: Final = "the program's settings= override the file; restart the program after a change"
 _ENDS: Final = f"this warning ends {_MINUTES} after the last refusal"
 
 
@@ -25,6 +27,7 @@ def find_full_nodes(facts: Facts) -> Iterator[Finding]:
             if limit == Limit.CONNECTIONS:
                 evidence.append("if a client leaks connections, restart it; otherwise raise limits.connections")
                 evidence.append("if the node has logged limits.lowered, raise its limit of open files instead")
+                evidence.append(_IN_PROGRAM if facts.view.is_embedded else _AFTER_CHANGE)
                 step = facts.change_settings(name)
             else:
                 evidence.append("clients retry until their timeout; if their calls fail, let them make fewer at once")
@@ -52,10 +55,19 @@ def find_full_gateways(facts: Facts) -> Iterator[Finding]:
 
 def find_unchecked_limits(facts: Facts) -> Iterator[Finding]:
     """Servers whose refusals are not known. Those that do not answer have other findings."""
-    gateways = {f"the gateway of {each.member}": each for each in facts.gateways if each.member}
     old = [name for name, node in facts.nodes.items() if not node.details.refusals]
-    old += [name for name, each in gateways.items() if each.answers and not each.refusals]
-    unasked = [name for name, each in gateways.items() if each.state == UNKNOWN]
+    unasked = []
+    gateways = {each.member_id: each for each in facts.gateways}
+    for member in facts.view.members:
+        name, gateway = f"the gateway of {member.name}", gateways.get(member.id)
+        if gateway is None:
+            # A bundle has no answers of gateways.
+            if member.id in facts.view.gateway_urls:
+                unasked.append(name)
+        elif gateway.state == UNKNOWN:
+            unasked.append(name)
+        elif gateway.answers and not gateway.refusals:
+            old.append(name)
     for servers, reason in (old, "their version does not count them"), (unasked, "they cannot be asked from here"):
         if servers:
             text = f"refusals at the limits of these servers were not checked, because {reason}: {name_list(servers)}"

@@ -19,7 +19,7 @@ class Limit(enum.StrEnum):
     RESULT_BYTES = "result_bytes"
 
 
-NODE_LIMITS: Final = (Limit.CONNECTIONS, Limit.CALLS, Limit.REQUEST_BYTES, Limit.RESULT_BYTES)
+NODE_LIMITS: Final = (Limit.CONNECTIONS, Limit.CALLS, Limit.RESULT_BYTES)
 GATEWAY_LIMITS: Final = (Limit.CONNECTIONS, Limit.CALLS, Limit.WATCHES, Limit.REQUEST_BYTES)
 
 

@@ -1201,16 +1201,15 @@ def test_the_read_index_travels_between_nodes_and_a_report_to_a_client(run: Run)
     run(main())
 
 
-@pytest.mark.parametrize(("limit", "share"), [(Limit.CALLS, 3), (Limit.REQUEST_BYTES, 120_000)])
-def test_a_refusal_of_the_replica_names_the_client_that_holds_the_most(run, limit, share):
+def test_a_refusal_of_the_replica_names_the_client_that_holds_the_most(run):
     async def main():
         async with running() as node:
             wire = await client(node)
-            for number, size in enumerate((10_000, 10_000, 100_000)):
-                wire.writer.write(encode_frame(Write(number, 0, 0, 0, bytes(size))))
+            for number in range(3):
+                wire.writer.write(encode_frame(GetStatus(number)))
             await until(lambda: len(node.replica.requests) == 3)
-            node.runtime.count_refusal(limit)
-            assert node.runtime.refusals.report()[limit].top.holds == pytest.approx(share, rel=0.01)
+            node.runtime.count_refusal(Limit.CALLS)
+            assert node.runtime.refusals.report()["calls"].top.holds == 3
             await wire.close()
 
     run(main())

@@ -323,7 +323,6 @@ def test_long_renewals_that_no_quorum_stores_are_limited(monkeypatch: pytest.Mon
     cluster.run_for(0.5)
     assert failed(client.answer(requests[-1])).code is ErrorCode.BUSY
     assert cluster.replica(leader).node.last_log_index < token + 10
-    assert ("refusal", "request_bytes") in cluster.nodes[leader].journal
 
 
 def test_with_a_full_disk_a_lock_is_renewed_and_ends_when_there_is_room() -> None:

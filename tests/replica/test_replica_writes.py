@@ -323,7 +323,7 @@ def test_too_much_under_way_is_refused_as_busy(monkeypatch: pytest.MonkeyPatch) 
     cluster.run_for(0.1)
     busy = [at for at in sent if (answer := client.answer(at)) and failed(answer).code is ErrorCode.BUSY]
     assert len(busy) in (7, 8, 9)
-    assert cluster.nodes[leader].journal.count(("refusal", "request_bytes")) == len(busy)
+    assert all(entry[0] != "refusal" for entry in cluster.nodes[leader].journal), "backpressure raises no alert"
     # The first have timed out; their entries still wait in the log, and still count.
     cluster.run_for(1.0)
     assert failed(client.ask(leader, put(client, b"k"))).code is ErrorCode.BUSY
@@ -346,7 +346,6 @@ def test_requests_that_wait_for_a_leader_are_bounded() -> None:
     cluster.run_for(0.1)
     busy = [at for at in sent if (answer := client.answer(at)) and failed(answer).code is ErrorCode.BUSY]
     assert len(busy) in (3, 4, 5)
-    assert sum(node.journal.count(("refusal", "request_bytes")) for node in cluster.nodes.values()) == len(busy)
     cluster.run_for(4.0)
     assert all(client.answer(at) for at in sent)
 

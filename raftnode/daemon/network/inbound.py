@@ -463,8 +463,6 @@ class InboundConnection(FramedConnection):
 
     def share_of(self, limit: Limit) -> int:
         """Return how much it holds of what a limit counts. Results belong to sessions, and not to a connection."""
-        if limit is Limit.REQUEST_BYTES:
-            return self._inflight_limiter.size_bytes
         if limit is Limit.CALLS:
             return len(self._inflight_limiter)
         return 1 if limit is Limit.CONNECTIONS else 0

@@ -14,7 +14,7 @@ LARGE_REQUEST_BYTES: Final = 64 * 1024
 class InflightLimiter:
     """Passes on a client's requests while not too many of them are unanswered."""
 
-    __slots__ = ("_in_flight", "_large", "_large_bytes", "_small_bytes", "_waiting", "is_full")
+    __slots__ = ("_in_flight", "_large", "_large_bytes", "_waiting", "is_full")
 
     def __init__(self) -> None:
         self.is_full = False
@@ -23,15 +23,9 @@ class InflightLimiter:
         self._in_flight = 0
         self._large: dict[int, int] = {}
         self._large_bytes = 0
-        self._small_bytes = 0
 
     def __len__(self) -> int:
         return self._in_flight + len(self._waiting)
-
-    @property
-    def size_bytes(self) -> int:
-        """About how many bytes are under way. Each small request counts as much as the latest one."""
-        return self._large_bytes + (self._in_flight - len(self._large)) * self._small_bytes
 
     def take(
         self,
@@ -62,8 +56,6 @@ class InflightLimiter:
             if len(body) >= LARGE_REQUEST_BYTES:
                 self._large[request.id] = self._large.get(request.id, 0) + len(body)
                 self._large_bytes += len(body)
-            else:
-                self._small_bytes = len(body)
             requests.append(request)
         self._in_flight += len(requests)
         taken = len(requests) + unknown

@@ -49,7 +49,6 @@ from raftnode.wire.kv import (
     encode,
 )
 from raftnode.wire.leases import NEEDS_LOG, lease_key, lease_named
-from raftnode.wire.limits import Limit
 
 STEP_MAX: Final = 0.5
 """The most seconds that pass for keys between two turns."""
@@ -271,7 +270,6 @@ class Expiry(Component):
             raise LogFullError("the renewal of a long TTL needs a log entry")
         self._renewing_bytes.release(self._node.commit_index)
         if (waiting := self._renewing_bytes.total) >= RENEWING_BYTES_MAX:
-            self._transport.count_refusal(Limit.REQUEST_BYTES)
             raise ProposalRejected(f"{waiting} bytes of renewals are already waiting for a quorum", temporary=True)
         index = max(self._propose(Renew(part)) for part in _in_entries(keys))
         self._renewing_bytes.add(index, sum(map(len, keys)) + ENTRY_OVERHEAD_BYTES * len(keys))

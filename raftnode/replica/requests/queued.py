@@ -146,7 +146,7 @@ class QueuedRequests(PendingRequests[QueuedRequest]):
         size = _size_of(request)
         if self.size_bytes and self.size_bytes + size > self._bytes_max:
             message = f"{self.size_bytes} bytes of requests are already waiting for {awaited}"
-            self._replies.fail_at_limit(client, request.id, Limit.REQUEST_BYTES, message)
+            self._replies.fail(client, request.id, ErrorCode.BUSY, message)
             return
         self.size_bytes += size
         self._wait(QueuedRequest(client, request.id, request, self._clock(), size), deadline)

@@ -160,7 +160,10 @@ class Replies(Component):
         self.answer(client, refused(request_id, refusal, message))
 
     def fail_at_limit(self, client: Hashable, request_id: int, limit: Limit, message: str) -> None:
-        """Answer BUSY, because the clients together have reached a limit, and count that for the operator."""
+        """Answer BUSY at a limit that other clients can keep full, and count that for the operator.
+
+        Backpressure that ends with the next commit or election is not counted: to its caller, that request only waits.
+        """
         self.fail(client, request_id, ErrorCode.BUSY, message)
         self._transport.count_refusal(limit)
 

@@ -272,7 +272,7 @@ class Writes(Component):
             waiting = self._uncommitted_bytes.total + self._batch_bytes
             if waiting >= self._uncommitted_bytes_max:
                 message = f"{waiting} bytes of writes are already waiting for a quorum"
-                self._replies.fail_at_limit(client, request_id, Limit.REQUEST_BYTES, message)
+                self._replies.fail(client, request_id, ErrorCode.BUSY, message)
                 return False
         return True
 
@@ -283,7 +283,7 @@ class Writes(Component):
         self._slow_commands.release(self._node.last_applied)
         if self._slow_commands.total + self._batch_slow_commands >= SLOW_COMMANDS_MAX:
             message = "other commands that change many keys are already in progress"
-            self._replies.fail_at_limit(client, request_id, Limit.CALLS, message)
+            self._replies.fail(client, request_id, ErrorCode.BUSY, message)
             return False
         self._batch_slow_commands += result_bytes // SLOW_COMMAND
         return True

@@ -9,7 +9,7 @@ from raftctl.cluster.gateway_health import Gateway
 from raftctl.diagnosis.diagnose import HEALTH, diagnose
 from raftctl.diagnosis.remedies import Kubernetes, Local
 from raftnode.wire.limits import Holder, LimitRefusals
-from tests.raftctl.facts import MEMBERS, file, healthy, with_n2
+from tests.raftctl.facts import MEMBERS, file, healthy, make_view, with_n2
 
 
 def with_gateway(state="healthy", **fields):
@@ -70,3 +70,9 @@ def test_unknown_refusals_are_a_note(facts, end):
     (found,) = diagnose(facts)
     assert (found.severity, found.code) == ("note", "limit.unchecked")
     assert found.text.endswith(end)
+
+
+def test_a_bundle_says_that_it_lacks_the_refusals_of_gateways():
+    facts = replace(healthy(), view=make_view(1, gateways={1: "http://n1:2379"}))
+    (found,) = [each for each in diagnose(facts) if each.code == "limit.unchecked"]
+    assert found.text.endswith("the gateway of n1")
