@@ -242,7 +242,7 @@ class Connection:
 
     @property
     def idle_since(self) -> float | None:
-        """When its use ends; None: it has a call. No use keeps a reserved slot, because probes need those."""
+        """When its use ends; None: it has a call. A call does not protect a reserved slot, which probes need."""
         if self._slots.limiter.has_client_slot(self) and (self._calls or self.buffered):
             return None
         return self._used_until

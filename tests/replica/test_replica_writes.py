@@ -418,6 +418,16 @@ def test_a_leader_forgets_old_results_although_nobody_asks_for_anything() -> Non
     assert machine.result_bytes <= 400_000
 
 
+def test_a_write_without_room_for_its_result_counts_as_a_refusal():
+    cluster = Cluster(1)
+    leader, client = cluster.leader(), cluster.client()
+    cluster.replica(leader).machine._results_bytes_max = 100_000
+    client.ask(leader, put(client, b"k", bytes(100_000)))
+    session, conflict = open_session(cluster, client, leader), encode(CompareAndSet(b"k", b"other", b"new"))
+    assert failed(client.ask(leader, wire.Write(client.next_id(), session, 1, 0, conflict))).code is ErrorCode.BUSY
+    assert ("refusal", "result_bytes") in cluster.nodes[leader].journal
+
+
 @pytest.mark.parametrize(("spare", "code"), [(40, ErrorCode.TOO_LARGE), (70_000, None)])
 def test_a_command_that_fits_a_request_but_no_message_between_nodes_is_refused(
     spare: int, code: ErrorCode | None
