@@ -1,4 +1,4 @@
-"""A full gateway: whom it serves, whom it closes, and what the operator sees."""
+"""A full gateway closes idle connections, answers probes, and reports its refusals."""
 
 import asyncio
 import hashlib
@@ -65,7 +65,7 @@ def refusals(rig):
 
 @pytest.fixture
 def clock(monkeypatch):
-    """The time of the connections, which stands still."""
+    """Give the connections a clock that only the test advances."""
     clock = SimpleNamespace(now=0.0, monotonic=lambda: clock.now)
     monkeypatch.setattr(slots, "time", clock)
     monkeypatch.setattr(connection, "time", clock)
