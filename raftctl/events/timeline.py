@@ -19,9 +19,9 @@ from textwrap import wrap
 from typing import Final
 
 from raftctl.events.activity import Activity, Span, find_activities, with_ends
-from raftctl.events.fields import INF
+from raftctl.events.fields import INF, seconds_of, text_of
 from raftctl.events.incident import describe_outages, lasting
-from raftctl.events.leaderships import Leadership, find_leaderships
+from raftctl.events.leaderships import Leadership, Period, find_leaderships
 from raftctl.events.members import Members, with_names
 from raftctl.events.outages import Outage, blind_times, find_outages
 from raftctl.output.table import cell_width
@@ -60,7 +60,6 @@ def draw(events: Sequence[EventRecord], begin: float, end: float, *, columns: in
     events = with_names(events)
     members, leaderships, activities = Members(events), find_leaderships(events), find_activities(events)
     outages = [o for o in find_outages(leaderships, members) if o.begun <= end and o.ended >= begin]
-    blind = [(-INF, INF)] if members.is_minority(begin) or members.is_minority(end) else blind_times(leaderships)
     missing = [] if members.is_minority() else members.missing()
     activities |= {node: _as_seen_by_followers(node, leaderships) for node in missing}
     nodes = sorted(activities, key=lambda node: (len(node), node))
@@ -79,6 +78,7 @@ def draw(events: Sequence[EventRecord], begin: float, end: float, *, columns: in
         times = [*(begin + step * column for column in range(width - 1)), end, end + MOMENT_S]
     rows = [_row(activities[node], times) for node in nodes]
     cut = [(outage.begun, max(outage.ended, outage.begun + MOMENT_S)) for outage in outages]
+    blind = blind_times(leaderships) + _minority_times(events, members, leaderships, times)
     signs = (_SIGN if _overlaps(cut, a, b) else _BLIND if _overlaps(blind, a, b) else " " for a, b in pairwise(times))
     rows.append("".join(signs))
     # Tenths of a second are too coarse for the width of a column.
@@ -97,6 +97,23 @@ def draw(events: Sequence[EventRecord], begin: float, end: float, *, columns: in
         notes.append(f"the events of {escape_text(name_list(missing))} are missing: only leadership is drawn")
     width = max(columns, NOTES_WIDTH_MIN)
     return "\n".join([*lines, *(line for note in notes for line in wrap(note, width, break_on_hyphens=False))])
+
+
+def _minority_times(
+    events: Sequence[EventRecord], members: Members, leaderships: Sequence[Leadership], times: Sequence[float]
+) -> list[tuple[float, float]]:
+    """Return the periods in which too few voters have events to show an outage. `times` are the columns' edges."""
+    # The nodes of a new cluster start one by one, but no outage can precede the first election.
+    first_term = (event for event in events if event.type == "role.changed" and event.term == 1)
+    founded = min((seconds_of(event) for event in first_term if text_of(event, "now") == "candidate"), default=-INF)
+    unseen = {at for at in times if at >= founded and members.is_minority(at)}
+    found = [(begin, end) for begin, end in pairwise(times) if begin in unseen or end in unseen]
+    # An outage that began unseen may have lasted until the next leader.
+    periods = [period for leadership in leaderships for period in leadership.periods]
+    for last, following in pairwise([*periods, Period(INF, INF)]):
+        if members.is_minority(last.ended):
+            found.append((last.ended, following.begun))
+    return found
 
 
 def _as_seen_by_followers(node: str, leaderships: Iterable[Leadership]) -> list[Span]:

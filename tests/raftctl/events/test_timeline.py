@@ -11,7 +11,15 @@ from raftctl.events.fields import seconds_of
 from raftctl.events.timeline import draw
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import EventRecord
-from tests.raftctl.scenarios import QUIET_S, all_killed, killed, killed_for_good, quiet_cluster, timeline
+from tests.raftctl.scenarios import (
+    QUIET_S,
+    all_killed,
+    killed,
+    killed_for_good,
+    quiet_cluster,
+    scripted_events,
+    timeline,
+)
 from tests.support.replicas import Cluster
 
 DAY_S = 86400.0
@@ -145,3 +153,45 @@ def test_a_picture_that_ends_with_a_change_shows_the_new_state(node: str, sign: 
     lines = picture([event for event in own if seconds_of(event) <= end], end)
     assert f" to {rfc3339(end)}," in lines[0]
     assert f"{node:11}{'?' * 68}{sign}" in lines
+
+
+def writes_row(script: str, *nodes: str) -> str:
+    """Return the last row from second 100 on. A column is a second."""
+    lines = picture(scripted_events(script, *nodes), 169.0, begin=100.0)
+    return next(line[11:] for line in lines if line.startswith("no writes"))
+
+
+def test_nothing_is_unknown_if_the_nodes_of_a_new_cluster_start_one_by_one() -> None:
+    script = """
+        100 n1 0 node.started after=first
+        105 n2 0 node.started after=first
+        106 n1 1 role.changed was=pre_candidate now=candidate
+        107 n1 2 role.changed was=candidate now=leader
+        107 n1 2 leader.ready
+        107 n2 2 leader.changed from=null to=n1
+        110 n3 0 node.started after=first
+        110 n3 2 leader.changed from=null to=n1
+    """
+    assert writes_row(script) == ""
+    assert writes_row(script, "n3") == "~" * 69
+
+
+OLD_EVENTS_OF_ONE_NODE = """
+    100 n1 7 role.changed was=candidate now=leader
+    100 n1 7 leader.ready
+    {}
+    110.5 n2 7 peer.connected peer=n3
+    110.5 n3 7 peer.connected peer=n2
+    {}
+"""
+
+
+def test_only_the_time_for_which_a_majority_has_no_events_is_unknown() -> None:
+    events = "105 n1 7 peer.connected peer=n2", "120 n1 7 peer.connected peer=n3"
+    assert writes_row(OLD_EVENTS_OF_ONE_NODE.format(*events)) == "~" * 11
+
+
+def test_a_leader_that_was_lost_in_that_time_leaves_it_unknown_until_the_next_one() -> None:
+    lost = "105 n1 7 role.changed was=leader now=follower"
+    elected = "120 n2 8 role.changed was=candidate now=leader\n120 n2 8 leader.ready"
+    assert writes_row(OLD_EVENTS_OF_ONE_NODE.format(lost, elected)) == "~" * 20
