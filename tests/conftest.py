@@ -10,13 +10,20 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from hypothesis import HealthCheck, settings
 
-from raftnode.testing.nodes import reserved_ports
-from tests.support.clock import Clock
-from tests.support.idle_time import idle_seconds
-from tests.support.parts import PARTS, is_slow, parts_of
-from tests.support.scale import scaled
+MISSING = "error: the module {} is missing. Use tests/run, which installs what the tests need and runs them."
+
+try:
+    import pytest_timeout  # noqa: F401 - pyproject.toml has a setting for it
+    from hypothesis import HealthCheck, settings
+
+    from raftnode.testing.nodes import reserved_ports
+    from tests.support.clock import Clock
+    from tests.support.idle_time import idle_seconds
+    from tests.support.parts import PARTS, is_slow, parts_of
+    from tests.support.scale import scaled
+except ModuleNotFoundError as error:
+    sys.exit(MISSING.format(error.name))
 
 pytest_plugins = ["tests.compatibility.plugin"]
 
@@ -58,6 +65,13 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if part is None or not collection_path.match("test_*.py"):
         return None
     return part not in parts_of(collection_path) or None
+
+
+def pytest_exception_interact(call: pytest.CallInfo, report: pytest.CollectReport | pytest.TestReport) -> None:
+    """Name tests/run also for a module that only some test files import."""
+    cause = call.excinfo.value.__cause__
+    if call.when == "collect" and isinstance(cause, ModuleNotFoundError):
+        report.sections.append(("advice", MISSING.format(cause.name)))
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

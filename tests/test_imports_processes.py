@@ -1,5 +1,6 @@
 """What a new interpreter has loaded after an import."""
 
+import os
 import subprocess
 import sys
 
@@ -55,3 +56,14 @@ def test_the_package_itself_loads_nothing_until_it_is_asked() -> None:
     loaded = _loaded_by("import raftnode")
     assert {name for name in loaded if name.startswith("raftnode")} == {"raftnode", "raftnode.lazy", "raftnode.moved"}
     assert "raftnode.core.types" in _loaded_by("import raftnode; raftnode.LogEntry")
+
+
+@pytest.mark.parametrize("module", ["hypothesis", "msgspec", "pytest_timeout", "pyte"])
+def test_pytest_names_the_script_that_installs_a_missing_module(module: str) -> None:
+    code = f"import sys, pytest; sys.modules[{module!r}] = None; sys.exit(pytest.main())"
+    plugins = [] if module == "pytest_timeout" else ["-p", "pytest_timeout"]
+    command = [sys.executable, "-c", code, *plugins, "--collect-only", "tests/raftctl/cluster/test_top_processes.py"]
+    environment = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1", "RAFT_TEST_SKIPPED": ""}
+    done = subprocess.run(command, cwd=ROOT, env=environment, capture_output=True, text=True)
+    assert done.returncode != 0
+    assert any(module in line and "tests/run" in line for line in (done.stdout + done.stderr).splitlines())
