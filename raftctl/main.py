@@ -167,7 +167,7 @@ def _print_help(arguments: Sequence[str]) -> bool:
 
     group = " ".join(arguments)
     if group in ("", *registry.GROUPS):
-        sys.stderr.write(group_help(group))
+        sys.stderr.write(group_help(group, brief=True))
         raise UsageError("a command is missing", "nothing was done", f"see: {f'raftctl {group}'.strip()} --help")
     text = asked_help(arguments)
     sys.stdout.write(text or "")

@@ -12,6 +12,7 @@ parser.py reads a command line by these parameters, and `Command.bind()` convert
 the same parameters to explain a mistake (typer_app.py).
 """
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from typing import Any, Final, NamedTuple, get_args, get_origin
@@ -40,8 +41,8 @@ Bounds = tuple[int, int]
 class Arg(NamedTuple):
     """A positional argument. `is_program`: it is the second and last one, a program to run that follows `--`.
 
-    `default_text` and `convert` are as in `Opt`. The `internal` choices are for our own scripts: they are accepted, but
-    never shown. An argument without `help` is not shown either.
+    `default_text`, `convert` and `too_low` are as in `Opt`. The `internal` choices are for our own scripts: they are
+    accepted, but never shown. An argument without `help` is not shown either.
     """
 
     metavar: str
@@ -52,6 +53,7 @@ class Arg(NamedTuple):
     default_text: str = ""
     internal: tuple[str, ...] = ()
     convert: Callable[[str], Any] | None = None
+    too_low: str = ""
 
 
 class Opt(NamedTuple):
@@ -59,7 +61,8 @@ class Opt(NamedTuple):
 
     `bare` is the value of the option if it is given without one (`--watch` means `--watch=2s`). `once`: a second value
     is an error. Otherwise the last value counts. `default_text` describes a default that the command finds at run time.
-    If --help does not fit on a screen, it only names the `minor` options.
+    If --help does not fit on a screen, it only names the `minor` options. `too_low` is the advice for a number below
+    the `bounds`.
     """
 
     flags: str
@@ -73,6 +76,7 @@ class Opt(NamedTuple):
     once: bool = False
     default_text: str = ""
     minor: bool = False
+    too_low: str = ""
 
     @property
     def names(self) -> list[str]:
@@ -136,12 +140,24 @@ class Param(NamedTuple):
         if declaration.metavar in FILES:
             return expand_home(text)
         if self.kind is int:
-            try:
-                return parse_whole(text, *declaration.bounds)
-            except ValueError as error:
-                shown = text if len(text) <= SHOWN_MAX else f"{text[:SHOWN_MAX]}..."
-                raise UsageError(f"{label} cannot be {shown!r}", f"it {error}", "use digits only") from None
+            return whole_number(label, text, declaration.bounds, declaration.too_low)
         return text
+
+
+def whole_number(label: str, text: str, bounds: Bounds, too_low: str = "") -> int:
+    """Return the number that was typed for `label`. Raises UsageError. `too_low` is as in `Opt`."""
+    least, most = bounds
+    try:
+        return parse_whole(text, least, most)
+    except ValueError as error:
+        if not re.fullmatch(r"[+-]?[0-9]+", text):
+            advice = "use digits only"
+        elif float(text) <= least:  # int() refuses thousands of digits.
+            advice = too_low or f"use {least} or more"
+        else:
+            advice = f"use {most} or less"
+        shown = text if len(text) <= SHOWN_MAX else f"{text[:SHOWN_MAX]}..."
+        raise UsageError(f"{label} cannot be {shown!r}", f"it {error}", advice) from None
 
 
 class Command:

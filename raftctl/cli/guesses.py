@@ -2,8 +2,8 @@
 
 The words are rewritten by `OTHER_NAMES` until no entry matches. Then each unknown option is replaced. The commands'
 declarations supply a missing verb, and the option for an extra argument. The result is suggested only if every word has
-found a place and the whole line parses. It is never run. If the words lead to one of the `TASKS`, the suggestion has
-several commands.
+found a place and the whole line parses. It is never run. If the words lead to one of the `TASKS`, its function makes
+the suggestion, which may have several commands.
 """
 
 import os
@@ -65,16 +65,21 @@ OTHER_NAMES: Final = {
     "member drain": ("cordon", "member cordon"),
     "member undrain": ("uncordon", "member uncordon"),
     "member transfer": (
-        "move-leader|step-down",
+        "move-leader",
         "switchover|failover $",
-        "member|cluster move-leader|step-down|switchover|failover|transfer-leader",
+        "member|cluster move-leader|switchover|failover|transfer-leader",
         "operator raft transfer-leader",
         "member transfer --force",
     ),
     "member transfer *": ("member transfer --candidate=*|-id=*|--to=*", "switchover|failover * --candidate=*"),
     # patronictl's argument is the cluster, not the new leader.
     "member transfer --help": ("switchover|failover *",),
-    "log range": ("log list|ls|show|get",),
+    "member step-down": ("step-down", "cluster step-down"),
+    "log range": (
+        "log list|ls|show|get|entries|entries_range|entries-range|log_entries_range",
+        "log entries range",
+        "log_entries_range|log-entries-range",
+    ),
     "log info": ("log status",),
     "log tail --follow": ("log follow|watch",),
     "snapshot": ("snap",),
@@ -290,7 +295,15 @@ def _restart_member(given: list[str], literal: Sequence[str]) -> str:
     return join("; ", steps)
 
 
-TASKS: Final = {"snapshot create": _create_snapshot, "member restart": _restart_member}
+def _step_down(given: list[str], literal: Sequence[str]) -> str:
+    """Return the advice for `member step-down`. Its member is the old leader, but `transfer` takes the new one."""
+    arguments = _valid_arguments("member transfer", given, literal)
+    if arguments is None or sort_words(registry.load("member transfer").params, arguments).positional:
+        return advise("see", "member transfer", "--help")
+    return advise("did you mean", "member transfer", *arguments)
+
+
+TASKS: Final = {"snapshot create": _create_snapshot, "member restart": _restart_member, "member step-down": _step_down}
 """Guesses that no single command stands for. Each function returns its advice, or "" if the arguments do not fit."""
 
 
@@ -440,6 +453,7 @@ def _translate_options(command: Command, given: Sequence[str], literal: Sequence
 def _as_option(command: Command, word: str, options: Sequence[str]) -> list[str] | None:
     """Return an extra argument as the value of the first unused option that it fits, or None if it fits none."""
     used = sort_words(command.params, fill_bare(command, options)).raw
+    has_own_option = any(param.name in used for param in command.own_params)
     for param in command.own_params:
         option = param.declaration
         if not isinstance(option, Opt) or (param.name in used and not param.many):
@@ -448,7 +462,10 @@ def _as_option(command: Command, word: str, options: Sequence[str]) -> list[str]
         if option.metavar == "HOST:PORT" and ":" in word and (address := correct_address(word)):
             return [name, address]
         # Other options that take a member, such as --remove, change what the command does.
-        if name in ("--node", "--up") and _may_be_member(command, word):
+        if name == "--node" and "--all" not in options and _may_be_member(command, word):
+            return [name, word]
+        # Beside another condition, the member may belong to that one, as in `wait --leader n2`.
+        if name == "--up" and not has_own_option and _may_be_member(command, word):
             return [name, word]
     return None
 

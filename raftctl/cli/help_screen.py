@@ -36,8 +36,11 @@ def asked_help(arguments: Sequence[str]) -> str | None:
     return group_help(words.positional[0] if words.positional else "")
 
 
-def group_help(group: str) -> str:
-    """Return the commands of a group with their summaries; for "", all groups, and the commands without one."""
+def group_help(group: str, *, brief: bool = False) -> str:
+    """Return the commands of a group with their summaries; for "", all groups, and the commands without one.
+
+    With `brief`, rare commands share a line. `--help` has one line for each, because scripts read it.
+    """
     rows = [
         (path.rpartition(" ")[2], entry.summary)
         for path, entry in registry.COMMANDS.items()
@@ -48,7 +51,10 @@ def group_help(group: str) -> str:
         return "\n".join([f"Usage: raftctl {group} COMMAND", option, "", "Commands:", *_table(rows), MANUAL]) + "\n"
     summaries = dict(rows) | registry.GROUPS
     names = dict.fromkeys([*registry.LISTED_FIRST, *summaries])
-    *table, _ = _table([(name, summaries[name]) for name in names])
+    rare = registry.BRIEFLY_LISTED if brief else ()
+    *table, _ = _table([(name, summaries[name]) for name in names if name not in rare])
+    if rare:
+        table.append(INDENT + ", ".join(rare))
     first = "Usage: raftctl COMMAND, for example: raftctl cluster init demo"
     cluster = f"{INDENT}Name a cluster with -e HOST:PORT, --context CONTEXT or RAFTCTL_ENDPOINTS."
     return "\n".join([first, f"{option}. {MANUAL}", cluster, "Commands:", *table]) + "\n"

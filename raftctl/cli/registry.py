@@ -123,6 +123,9 @@ GROUPS: Final = {
 LISTED_FIRST: Final = ("status", "top", "doctor", "member", "log", "snapshot", "events", "cluster")
 """The commands and groups with which `raftctl --help` begins, because they inspect and manage a cluster."""
 
+BRIEFLY_LISTED: Final = ("whoami", "elect", "metrics", "completion", "version", "bundle", "lease", "context", "config")
+"""The commands and groups that `raftctl` without arguments only names, so that its screen fits."""
+
 
 def load(path: str) -> Command:
     """Return the command `path`, such as "kv get"."""

@@ -10,13 +10,14 @@ warning. A `delete` right after an unquoted value is refused.
 from collections.abc import Callable, Iterable, Sized
 from typing import Final
 
+from raftctl.cli.command import whole_number
 from raftctl.commands.kv.txn_lines import InputError, Word
 from raftctl.output.text import duration
 from raftctl.store.values import decode_key, decode_text
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
-from raftnode.config.values import WHOLE_MAX, parse_whole
+from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
 
 CONDITIONS: Final = {"=": "VALUE", "absent": "", "revision": "N", "created": "N"}
@@ -176,10 +177,7 @@ def _check_count(found: Sized, noun: str) -> None:
 
 
 def _number(text: str, least: int) -> int:
-    try:
-        return parse_whole(text, least)
-    except ValueError as error:
-        raise UsageError(f"N cannot be {text[:40]!r}", f"it {error}", "use digits only") from None
+    return whole_number("N", text, (least, WHOLE_MAX))
 
 
 def _mistake(what: str, why: str, hint: str = "") -> UsageError:

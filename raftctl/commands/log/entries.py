@@ -54,8 +54,12 @@ from raftnode.config.values import WHOLE_MAX
 from raftnode.wire.client import LogEntryView, LogResult
 from raftnode.wire.counted import counted
 
-LO: Final = Arg("LO", "The first index; without it, the beginning of the log.", bounds=(1, WHOLE_MAX))
-HI: Final = Arg("HI", "The last index, capped at the log's end; without it, the end.", bounds=(1, 2**64 - 1))
+FROM_ONE: Final = "the log begins at 1, so use 1 or more"
+LO: Final = Arg("LO", "The first index; without it, the beginning of the log.", bounds=(1, WHOLE_MAX), too_low=FROM_ONE)
+HI: Final = Arg(
+    "HI", "The last index, capped at the log's end; without it, the end.", bounds=(1, 2**64 - 1), too_low=FROM_ONE
+)
+FROM: Final = Opt("--from", "Begin at this index instead.", "INDEX", bounds=(1, WHOLE_MAX), too_low=FROM_ONE)
 LINES: Final = Opt("-n/--lines", "Begin with the last N entries. With --since, the default is all.", "N")
 
 
@@ -84,7 +88,7 @@ def range_(
     node: Annotated[str | None, NODE] = None,
     data_dir: Annotated[str | None, DATA_DIR] = None,
 ) -> None:
-    """Show the committed log entries LO to HI, both included.
+    """Show the committed log entries LO to HI, both included (log_entries_range).
 
     If entry LO was replaced by a snapshot, the exit code is 3. If it does not exist yet, the result is empty and the
     exit code is 0, so that a script can poll.
@@ -189,7 +193,7 @@ def tail(
     *,
     follow: Annotated[bool, FOLLOW] = False,
     lines: Annotated[int, LINES] = LINES_DEFAULT,
-    from_: Annotated[int | None, Opt("--from", "Begin at this index instead.", "INDEX", bounds=(1, WHOLE_MAX))] = None,
+    from_: Annotated[int | None, FROM] = None,
     where: Annotated[str | None, WHERE] = None,
     term: Annotated[TermRange | None, TERM] = None,
     key: Annotated[str | None, KEY] = None,

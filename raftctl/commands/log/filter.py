@@ -50,14 +50,19 @@ def parse_terms(text: str) -> TermRange:
 WHERE_KINDS: Final = {KIND + kind: kind for kind in KINDS} | {KIND + short: kind for kind, short in SHORT_KINDS.items()}
 WHERE_CHOICES: Final = tuple(WHERE_KINDS)
 WHERE: Final = Opt(
-    "--where", f"One of {', '.join(WHERE_CHOICES)}. Only such entries are included.", "KIND", WHERE_CHOICES, minor=True
+    "--where",
+    "Only kind=command, kind=config, kind=noop or kind=level. A command is a client's write or session, a "
+    "config changes the members, a noop begins a leader's term, and a level raises the feature level. "
+    f"One of: {', '.join(WHERE_CHOICES)}.",
+    "KIND",
+    WHERE_CHOICES,
 )
 TERM: Final = Opt("--term", "Only this term, or a range such as 5-7.", "TERM", convert=parse_terms, minor=True)
 KEY: Final = Opt("--key", "Only entries that write or delete this key, or end its lease.", "KEY")
 PREFIX: Final = Opt("--prefix", "Like --key, for all keys with this prefix.", "PREFIX")
 BY: Final = Opt("--by", "Only entries of this caller, or of this client of a gateway.", "NAME")
 SINCE: Final = Opt("--since", "Only entries since a time or age, such as 03:10 or 10m.", "WHEN")
-UNTIL: Final = Opt("--until", "Only entries before a time or age.", "WHEN")
+UNTIL: Final = Opt("--until", "Only entries before a time or age.", "WHEN", minor=True)
 SESSION: Final = Opt(
     "--session", "Only the entry that opened this session, and its writes.", "ID", bounds=(1, WHOLE_MAX), minor=True
 )

@@ -67,6 +67,24 @@ def test_a_list_of_commands_fits_on_one_screen(group: str, capsys: pytest.Captur
             assert [name, entry.summary] in rows
 
 
+@pytest.mark.parametrize("group", ["", *sorted(registry.GROUPS)])
+def test_a_missing_command_and_all_choices_fit_on_one_screen(group: str, capsys: pytest.CaptureFixture[str]) -> None:
+    assert run(group.split()) == 2
+    shown = capsys.readouterr().err
+    assert len(shown.splitlines()) <= 23
+    assert max(map(len, shown.splitlines())) <= 80
+    names = {path.removeprefix(group).split()[0] for path in registry.COMMANDS if group in ("", path.split()[0])}
+    table = shown.partition("Commands:")[2].partition("error:")[0]
+    without_summaries = re.sub(r"[A-Z].*", "", table)
+    assert sorted(without_summaries.replace(",", "").split()) == sorted(names)
+
+
+def test_the_help_of_log_range_names_the_method_of_the_core_and_explains_where() -> None:
+    shown = help_screen.command_help(registry.load("log range"))
+    assert "log_entries_range" in shown
+    assert re.search(r"--where KIND  .*kind=noop", shown)
+
+
 def test_the_first_help_begins_with_the_commands_that_inspect_a_cluster() -> None:
     names = [line.split()[0] for line in help_screen.group_help("").partition("Commands:\n")[2].splitlines()]
     assert names[:8] == ["status", "top", "doctor", "member", "log", "snapshot", "events", "cluster"]

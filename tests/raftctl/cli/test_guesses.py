@@ -206,6 +206,17 @@ MISPLACED = {
     "log tail 20": "log tail --help",
     "log verify n2": "log verify --help",
     "snapshot trigger all": "snapshot trigger --help",
+    "snapshot trigger --all n2": "snapshot trigger --help",
+    "wait n2 --timeout 5s": "wait --up n2 --timeout 5s",
+    "wait --leader n2": "wait --help",
+    "wait n2 --leader": "wait --help",
+    "wait n2 --health degraded": "wait --help",
+    "wait n2 down": "wait --help",
+    "step-down": "member transfer",
+    "step-down n1": "member transfer --help",
+    "member step-down n1": "member transfer --help",
+    "member step-down --node n1": "member transfer --help",
+    "step-down --dry-run n1": "member transfer --help",
     "events -f": "events tail -f",
     "kv --hex a": "kv --help",
 }
@@ -218,6 +229,13 @@ TYPOS = {
     "snapshots": "snapshot list",
     "clutser": "cluster --help",
     "logs tail": "log tail",
+    "log_entries_range": "log range",
+    "log_entries_range 1 5": "log range 1 5",
+    "log-entries-range --lo 1 --hi 5": "log range 1 5",
+    "log log_entries_range 1 5": "log range 1 5",
+    "log entries_range 1 5": "log range 1 5",
+    "log entries range 1 5": "log range 1 5",
+    "log entries 1 5": "log range 1 5",
     "kv lst app/": "kv list app/",
     "kv put a b --dryrun": "kv put a b --dry-run",
     "kv list --keysonly": "kv list --keys-only",
@@ -245,6 +263,26 @@ def test_a_wrong_value_without_a_guess_keeps_its_own_advice(cluster: FakeCluster
     done = cli(line)
     assert (done.error, done.advice) == ("E_USAGE", [])
     assert done.err.splitlines()[-1].startswith("  use ")
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        ("log range 0 5", "the log begins at 1"),
+        ("log export 1 0", "the log begins at 1"),
+        ("log tail --from=-1", "the log begins at 1"),
+        ("log range x", "use digits only"),
+        ("cluster bench --keys 0", "use 1 or more"),
+        ("tls client ci --role reader --days 3651", "use 3650 or less"),
+        ("kv incr a --by " + "9" * 5000, f"use {2**63 - 1} or less"),
+        ("kv txn add a " + "9" * 20, f"use {2**63 - 1} or less"),
+    ],
+    ids=lambda text: text[:30],
+)
+def test_a_number_out_of_range_is_told_from_a_word(cluster: FakeCluster, cli: Cli, line: str, advice: str) -> None:
+    done = cli(line)
+    assert done.error == "E_USAGE"
+    assert advice in done.err.splitlines()[-1]
 
 
 def test_every_name_in_the_table_leads_to_an_end() -> None:
