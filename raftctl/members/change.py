@@ -35,9 +35,9 @@ WAIT: Final = Opt("--wait", "Wait until every member that is up has the change (
 FORCE: Final = Opt("--force", "Do not check whether the members have caught up, and have room for the data.")
 ACCEPT: Final = Opt(
     "--accept-quorum-loss",
-    "Make the change even if fewer voters than a quorum will answer, so that writes become impossible. NAME "
-    "is the cluster's name. This needs confirmation on a terminal, or --yes.",
-    "NAME",
+    "Give the cluster's name to make the change even if the quorum is lost and all writes stop. This needs "
+    "confirmation on a terminal, or --yes.",
+    "CLUSTER",
 )
 CHECK_MEMBERS: Final = advise("list the members", "member list") + "; repeating the command is safe"
 FOLLOW: Final = advise("follow it", "status --watch")

@@ -183,6 +183,7 @@ def test_each_value_can_be_offered_or_cannot_be_known() -> None:
     }
     numbers = {"N", "I", "LO", "HI", "INDEX", "TERM", "REVISION", "PORT", "COMPARISON"}
     assert others == numbers | {"NAME", "NEW", "ID", "LOGIN", "HOST", "HOST:PORT", "DURATION", "WHEN"} | {
+        "CLUSTER",
         "VALUE",
         "EXPECTED",
         "TEXT",
