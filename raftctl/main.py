@@ -12,6 +12,7 @@ from itertools import takewhile
 from raftctl.cli import registry
 from raftctl.cli.command import Command, explain_bundle_option
 from raftctl.cli.context import run_command
+from raftctl.cli.options import check_file_argument
 from raftctl.cli.parser import (
     check_program_words,
     check_replaced,
@@ -140,6 +141,7 @@ def dispatch(arguments: Sequence[str]) -> None:
     if command.runs_program:
         check_program_words(command, words)
     try:
+        check_file_argument(command, raw)
         values = command.bind(raw)
     except UsageError as error:
         from raftctl.cli.guesses import guess

@@ -6,7 +6,6 @@ found a place and the whole line parses. It is never run. If the words lead to o
 the suggestion, which may have several commands.
 """
 
-import os
 import re
 import time
 from collections.abc import Iterator, Sequence
@@ -14,7 +13,7 @@ from typing import Final, NamedTuple
 
 from raftctl.cli import registry
 from raftctl.cli.command import COMMON_PARAMS, CONNECT_PARAMS, Arg, Command, Opt, Param
-from raftctl.cli.options import cluster_file_at
+from raftctl.cli.options import FILE_ARGUMENT, check_file_argument, names_cluster_file
 from raftctl.cli.parser import fill_bare, parse, sort_words
 from raftctl.cli.time_range import parse_range
 from raftnode.cli_common.advice import advise, advise_shell, join
@@ -443,6 +442,11 @@ def _translate_options(command: Command, given: Sequence[str], literal: Sequence
     if command.runs_program:
         # Without --, an option may belong to the program, and a second key would be run.
         return None if len(arguments) > 1 else [*arguments, *options, *(["--", *literal] if literal else [])]
+    if places and places[0].declaration is FILE_ARGUMENT:
+        # Only an existing file takes this place. Other words may be nodes.
+        arguments.sort(key=names_cluster_file, reverse=True)
+        if not any(map(names_cluster_file, arguments)):
+            places = []
     while len(arguments) > len(places) and not any(param.many for param in places):
         if (option := _as_option(command, arguments.pop(), options)) is None:
             return None
@@ -477,7 +481,7 @@ def _may_be_member(command: Command, word: str) -> bool:
             return False
         if (param.kind is int and word.isdigit()) or (name == "--since" and _is_valid(command, [name, word])):
             return False
-        if name == "--cluster-file" and os.path.isfile(cluster_file_at(word)):
+        if name == "--cluster-file" and (names_cluster_file(word) or word.endswith(".toml")):
             return False
     return re.fullmatch(r"\w[\w.-]*", word) is not None or (":" in word and correct_address(word) == word)
 
@@ -552,6 +556,7 @@ def _is_valid(command: Command, arguments: Sequence[str]) -> bool:
     if raw is None or (command.path in _NEEDS_ONE_OF and _NEEDS_ONE_OF[command.path].isdisjoint(raw)):
         return False
     try:
+        check_file_argument(command, raw)
         values = command.bind(raw)
         parse_range(values.get("since"), values.get("until"), time.time())
     except UsageError:

@@ -2,9 +2,10 @@
 
 import os
 import sys
+from collections.abc import Mapping
 from typing import Final
 
-from raftctl.cli.command import Opt
+from raftctl.cli.command import Arg, Command, Opt, RawValue
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.interrupts import Interrupted
 from raftnode.wire.files import expand_home
@@ -19,6 +20,36 @@ def cluster_file_at(text: str) -> str:
     return os.path.join(path, "cluster.toml") if os.path.isdir(path) else path
 
 
+def names_cluster_file(text: str) -> bool:
+    """Return whether an argument names a file, or a directory with a cluster.toml."""
+    try:
+        os.stat(cluster_file_at(text))
+    except (OSError, ValueError) as error:
+        # The file may exist, and reading it reports the denial.
+        return isinstance(error, PermissionError)
+    return True
+
+
+def check_file_argument(command: Command, raw: Mapping[str, RawValue]) -> None:
+    """Raise UsageError if FILE_ARGUMENT names no file, or another file than FILE_OPTION."""
+    given = {param.declaration: str(raw[param.name]) for param in command.own_params if param.name in raw}
+    if FILE_ARGUMENT not in given:
+        return
+    path = cluster_file_at(given[FILE_ARGUMENT])
+    if not names_cluster_file(path):
+        why = "FILE must be a cluster file or its directory; cluster init creates both"
+        raise UsageError(f"there is no cluster file {path!r}", why, "check the path")
+    other = cluster_file_at(given.get(FILE_OPTION, path))
+    if _place(path) != _place(other):
+        raise UsageError(f"two cluster files are given: {path} and {other}", "nothing was done", "give only one")
+
+
+def _place(path: str) -> tuple[str, str]:
+    """Return a file's real directory and its name. A link to the file differs, because its paths are relative."""
+    directory, name = os.path.split(path)
+    return os.path.realpath(directory), name
+
+
 FOLLOW: Final = Opt("-f/--follow", "Keep running, and show new ones as they arrive.")
 CHECK: Final = Opt("--check", "Print one line, and use the exit codes of Nagios and Icinga plugins.")
 YES: Final = Opt("-y/--yes", "Do not ask for confirmation.")
@@ -27,6 +58,8 @@ FILE_MODE: Final = Opt(
     "--mode", "Who may read FILE, as for chmod(1).", "MODE", ("600", "640", "644"), default_text="600", minor=True
 )
 CLUSTER_FILE: Final = Opt("-f/--cluster-file", "The cluster file, or its directory.", "FILE", convert=cluster_file_at)
+FILE_ARGUMENT: Final = Arg("FILE", CLUSTER_FILE.help, convert=cluster_file_at)
+FILE_OPTION: Final = CLUSTER_FILE._replace(help="The same as the argument FILE.")
 ONLY_NODES: Final = Opt("--node", "Only this node; may be repeated.", "NODE")
 DATA_DIR: Final = Opt("--data-dir", "Read this data directory instead of asking a node; it may be in use.", "DIR")
 

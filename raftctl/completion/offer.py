@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
 from raftctl.cli import registry
 from raftctl.cli.command import BUNDLE_PARAM, COMMON_PARAMS, CONNECT_PARAMS, FILES, Arg, Command, Opt, Param, RawValue
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import cluster_file_at
+from raftctl.cli.options import FILE_ARGUMENT, cluster_file_at
 from raftctl.cli.parser import fill_bare, leading_options, sort_words
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.output.text import common_prefix, duration
@@ -86,10 +86,11 @@ CERTIFICATES: Final = {"node.crt", "client.crt"}
 
 
 class Line(NamedTuple):
-    """The command line so far: the command, if it is one of raftctl's, and the values of its options."""
+    """The command line so far: the command, if it is one of raftctl's, the values of its options, and its arguments."""
 
     command: Command | None
     raw: Mapping[str, RawValue]
+    arguments: Sequence[str]
 
     def text(self, name: str) -> str:
         """Return an option's value, or its default; "" without either."""
@@ -106,6 +107,8 @@ def _nodes(line: Line, _begun: str) -> Iterable[str]:
     from raftnode.config.cluster_file import ClusterFile
 
     path = cluster_file_at(line.text("cluster_file"))
+    if line.arguments and line.command and any(param.declaration is FILE_ARGUMENT for param in line.command.params):
+        path = cluster_file_at(line.arguments[0])
     return [node.name for node in ClusterFile.load(Path(path), tolerate=lambda _flaw: None).nodes] if path else ()
 
 
@@ -296,7 +299,7 @@ def _complete(
 ) -> Offer:
     """Return the candidates for the last word. The caller removes those that do not begin like it."""
     words = sort_words(typed.params, typed.before)
-    line = Line(typed.command, words.raw)
+    line = Line(typed.command, words.raw, words.positional)
 
     def values(param: Param, begun: str) -> Offer:
         declaration = param.declaration

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import CLUSTER_FILE, YES, require_yes
+from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, YES, require_yes
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import POLL_S, view_with_leader
 from raftctl.cluster.quota import falling_quota
@@ -168,7 +168,12 @@ def step_commands(ctx: CommandContext, file: ClusterFile, view: View, step: Step
 
 
 @command("cluster plan", connects=True, from_bundle=True, from_file=True, timeout=10.0)
-def plan(ctx: CommandContext, *, cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml") -> None:
+def plan(
+    ctx: CommandContext,
+    path: Annotated[str | None, FILE_ARGUMENT] = None,
+    *,
+    cluster_file: Annotated[str, FILE_OPTION] = "cluster.toml",
+) -> None:
     """Show the steps that make the cluster's members match the cluster file.
 
     Each step has its command and its effect on voters, quorum and fault tolerance. New voters are added before others
@@ -178,8 +183,9 @@ def plan(ctx: CommandContext, *, cluster_file: Annotated[str, CLUSTER_FILE] = "c
     variable or the current context names others. The exit code is 0 even if there are steps; in a script, -o name
     prints one line for each step.
 
-    Example: raftctl cluster plan -f demo/cluster.toml
+    Example: raftctl cluster plan demo
     """
+    cluster_file = path or cluster_file
     file = open_cluster_file(ctx, cluster_file)
     with ctx.cluster() as cluster:
         view = settled_view(ctx, cluster, file)
@@ -192,8 +198,9 @@ def plan(ctx: CommandContext, *, cluster_file: Annotated[str, CLUSTER_FILE] = "c
 @command("cluster apply", connects=True, from_file=True, timeout=300.0)
 def apply(
     ctx: CommandContext,
+    path: Annotated[str | None, FILE_ARGUMENT] = None,
     *,
-    cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
+    cluster_file: Annotated[str, FILE_OPTION] = "cluster.toml",
     yes: Annotated[bool, YES] = False,
     dry_run: Annotated[
         bool, Opt("--dry-run", "Show the steps and let the leader evaluate them, but change nothing.")
@@ -212,8 +219,9 @@ def apply(
       Or a new voter's quota is too small for the data.
     - 7: The command timed out, or you must start a new or moved node on its machine; the output says how.
 
-    Example: raftctl cluster apply -f demo/cluster.toml --dry-run
+    Example: raftctl cluster apply demo --dry-run
     """
+    cluster_file = path or cluster_file
     file = open_cluster_file(ctx, cluster_file)
     done: list[Step] = []
     with ctx.cluster() as cluster:

@@ -7,7 +7,7 @@ from typing import Annotated, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import CLUSTER_FILE, ONLY_NODES
+from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, ONLY_NODES
 from raftctl.local.cluster_files import (
     is_surely_here,
     load_cluster_file,
@@ -36,8 +36,9 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode
 @command("cluster down", timed=True, timeout=30.0)
 def down(
     ctx: CommandContext,
+    path: Annotated[str | None, FILE_ARGUMENT] = None,
     *,
-    cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
+    cluster_file: Annotated[str, FILE_OPTION] = "cluster.toml",
     node: Annotated[tuple[str, ...], ONLY_NODES] = (),
     wait: Annotated[
         bool, Opt("--wait", "Wait until the nodes have exited (the default).", negative="--no-wait")
@@ -52,9 +53,9 @@ def down(
 
     It sends SIGTERM. If a running node's process is not visible, for example in another container, it stops no node.
 
-    Example: raftctl cluster down -f demo/cluster.toml
+    Example: raftctl cluster down demo
     """
-    file = load_cluster_file(cluster_file, warn=ctx.note)
+    file = load_cluster_file(path or cluster_file, warn=ctx.note)
     chosen = _to_stop(ctx, file, node)
     deadline = Deadline(ctx.timeout)
     gateways = {n.name: gateway_of(file, n) for n in chosen}
@@ -130,14 +131,19 @@ COLUMNS: Final = (
 
 
 @command("cluster list")
-def list_nodes(ctx: CommandContext, *, cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml") -> None:
+def list_nodes(
+    ctx: CommandContext,
+    path: Annotated[str | None, FILE_ARGUMENT] = None,
+    *,
+    cluster_file: Annotated[str, FILE_OPTION] = "cluster.toml",
+) -> None:
     """List the nodes of a cluster file and the processes that run for them on this machine.
 
     RUNS is "-" for a node of another machine.
 
-    Example: raftctl cluster list -f demo/cluster.toml
+    Example: raftctl cluster list demo
     """
-    file = load_cluster_file(cluster_file, data_dirs=False, warn=ctx.note)
+    file = load_cluster_file(path or cluster_file, data_dirs=False, warn=ctx.note)
     here = nodes_here(file, [n for n in file.nodes if n.data_dir])
     running = {n.name for n in here if lock_held(n.data_path)}
     pids = {n.name: locked_by(n.data_path) if n.name in running else None for n in file.nodes}

@@ -12,7 +12,7 @@ from typing import Annotated
 
 from raftctl.cli.command import CREDENTIALS, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import CLUSTER_FILE, ONLY_NODES
+from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, ONLY_NODES
 from raftctl.cluster.connection import Cluster
 from raftctl.local.cluster_files import (
     answering_for,
@@ -74,8 +74,9 @@ from raftnode.wire.files import expand_home
 @command("cluster up", timed=True, timeout=30.0)
 def up(
     ctx: CommandContext,
+    path: Annotated[str | None, FILE_ARGUMENT] = None,
     *,
-    cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
+    cluster_file: Annotated[str, FILE_OPTION] = "cluster.toml",
     node: Annotated[tuple[str, ...], ONLY_NODES] = (),
     wait: Annotated[
         bool, Opt("--wait", "Wait until the nodes answer and one leads (the default).", negative="--no-wait")
@@ -104,8 +105,9 @@ def up(
 
     Gateways log to gateways/NODE next to the cluster file. With TLS, their certificates come from pki.
 
-    Example: raftctl cluster up -f demo/cluster.toml
+    Example: raftctl cluster up demo
     """
+    cluster_file = path or cluster_file
     file = load_cluster_file(cluster_file, warn=ctx.note)
     picked = _on_this_machine(ctx, file, file.pick(node), is_named=bool(node))
     chosen = _startable(picked)

@@ -189,8 +189,6 @@ OTHERS = {
 MISPLACED = {
     "cluster down n1": "cluster down --node n1",
     "stop n1 n2 --kill": "cluster down --node n1 --node n2 --kill",
-    "cluster down n1,n2": "cluster down --help",
-    "cluster down ''": "cluster down --help",
     "cluster --kill": "cluster --help",
     "deploy cluster.toml n1": "deploy --help",
     "member remove n1 --node n2": "member remove --help",

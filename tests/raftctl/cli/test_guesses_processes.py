@@ -93,11 +93,10 @@ def test_each_suggestion_keeps_the_endpoints_and_works(endpoints: str, cli: Cli)
 
 
 def test_the_suggestion_for_one_node_leaves_the_others_alone(endpoints: str, cli: Cli) -> None:
-    assert cli("cluster down demo").advice == ["cluster down --help"]
     assert "in your cluster's directory" in cli(*cli("cluster down n1").advice).err
     for guess, running in {
         "cluster down n1 -f demo": ["n2", "n3"],
-        "cluster up n1 -f demo": ["n1", "n2", "n3"],
+        "cluster up demo n1": ["n1", "n2", "n3"],
     }.items():
         (command,) = cli(guess).advice
         assert cli(command).code == 0

@@ -50,7 +50,7 @@ def test_init_never_replaces_a_cluster(cli: Cli, made: Path) -> None:
     """Exit 6; with --if-not-exists it is changed false; data without a file is not touched either."""
     before = made.read_bytes()
     refused = cli("cluster init", str(made.parent))
-    assert (refused.code, f"raftctl cluster up -f {shlex.quote(str(made))};" in refused.err) == (6, True)
+    assert (refused.code, f"raftctl cluster up {shlex.quote(str(made.parent))};" in refused.err) == (6, True)
     assert cli("cluster init --if-not-exists -o json", str(made.parent)).json["changed"] is False
     assert made.read_bytes() == before
     made.unlink()

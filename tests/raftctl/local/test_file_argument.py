@@ -1,0 +1,66 @@
+"""The cluster commands take the cluster file, or its directory, as an argument."""
+
+from pathlib import Path
+
+import pytest
+
+from raftctl.completion.offer import offer
+from tests.raftctl.conftest import Cli
+from tests.support.processes import neighboring_ports
+
+VERBS = ("up --dry-run", "down --dry-run", "list", "plan --timeout 1s", "apply --timeout 1s")
+
+
+@pytest.fixture(autouse=True)
+def _demo(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    Path("n1").mkdir()
+    assert cli(f"cluster init demo --base-port {neighboring_ports(3)}").code == 0
+
+
+@pytest.mark.parametrize("verb", VERBS)
+@pytest.mark.parametrize("words", ["demo", "demo/cluster.toml", "demo -f ./demo/cluster.toml"])
+def test_the_argument_means_the_same_as_the_option(cli: Cli, verb: str, words: str) -> None:
+    got, expected = cli(f"cluster {verb} {words}"), cli(f"cluster {verb} -f demo")
+    assert (got.code, got.out) == (expected.code, expected.out)
+
+
+@pytest.mark.parametrize("verb", VERBS)
+def test_two_different_files_are_refused(cli: Cli, verb: str) -> None:
+    """The option names its default. The link has the same content, but other data directories."""
+    Path("cluster.toml").symlink_to("demo/cluster.toml")
+    got = cli(f"cluster {verb} demo -f cluster.toml")
+    assert (got.code, "demo/cluster.toml and cluster.toml" in got.err) == (2, True), got
+
+
+@pytest.mark.parametrize(
+    ("line", "meant"),
+    [
+        ("down n1", "down --node n1"),
+        ("down demo n1", "down demo --node n1"),
+        ("down n1 demo n2", "down demo --node n1 --node n2"),
+        ("down n1 -f demo", "down --node n1 -f demo"),
+        ("down demo demo", "down --help"),
+        ("start demo", "up demo"),
+    ],
+)
+def test_a_word_without_a_cluster_file_may_be_a_node(cli: Cli, line: str, meant: str) -> None:
+    got = cli(f"cluster {line}")
+    assert (got.error, got.advice) == ("E_USAGE", [f"cluster {meant}"])
+
+
+@pytest.mark.parametrize("line", ["up missing.toml", "up missing/demo", "list missing", "down n1,n2", "down ''"])
+def test_a_missing_file_is_not_replaced_by_the_default(cli: Cli, monkeypatch: pytest.MonkeyPatch, line: str) -> None:
+    monkeypatch.chdir("demo")
+    got = cli(f"cluster {line}")
+    assert (got.error, got.advice, "there is no cluster file" in got.err) == ("E_USAGE", [], True)
+
+
+@pytest.mark.parametrize("directory", ["other", ".", "./-x"])
+def test_init_advises_the_short_form(cli: Cli, directory: str) -> None:
+    assert cli("cluster init", directory).advice == [f"cluster up {directory}"]
+
+
+def test_completion_offers_files_and_then_the_nodes_of_the_argument() -> None:
+    assert offer("raftctl", ["cluster", "up", "de"]).files
+    assert offer("raftctl", ["cluster", "up", "demo", "--node", ""]).words == ["n1", "n2", "n3"]
