@@ -8,7 +8,7 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -61,10 +61,13 @@ class Gateway(NamedTuple):
         return known | {"reason": self.reason or None, "ending": ending}
 
 
-def ask_gateways(view: View, authorities: str | None, within_s: float = ASK_S) -> list[Gateway]:
+def ask_gateways(
+    view: View, authorities: str | None, within_s: float = ASK_S, stopped: Collection[str] = ()
+) -> list[Gateway]:
     """Return the gateways of the members, and those of removed nodes that still answer. All are asked at once.
 
-    `authorities` is the file with the cluster's CAs; None: the caller has none.
+    `authorities` is the file with the cluster's CAs; None: the caller has none. `stopped` has the URLs of the gateways
+    that were found stopped on this machine.
     """
     members, urls = {m.id: m for m in view.members}, view.gateway_urls
     current = {url for node, url in urls.items() if node in members}
@@ -96,7 +99,9 @@ def ask_gateways(view: View, authorities: str | None, within_s: float = ASK_S) -
     for node, gateway in found.items():
         if gateway.is_silent and node in dials:
             dials[node].join(max(0.0, until - time.monotonic()))
-        if gateway.is_silent and node in hidden:
+        if gateway.is_silent and gateway.member and gateway.url in stopped:
+            gateways.append(gateway._replace(state=DOWN, reason="it is not running"))
+        elif gateway.is_silent and node in hidden:
             reason = "neither it nor its member's own address can be reached from here"
             gateways.append(gateway._replace(state=UNKNOWN, reason=reason))
         elif gateway.member or gateway.answers:

@@ -1,6 +1,6 @@
 """Judges the health of a cluster from the states of its members and the nodes' reports, without I/O."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -78,7 +78,7 @@ def build_view(
     voters = [m for m in members if m.kind == "voter"]
     up = sum(m.up for m in voters)
     quorum = len(voters) // 2 + 1
-    found = _reported_problems(statuses, survey, members, attempts.failures, now)
+    found = _reported_problems(statuses, survey, members, attempts, now)
     if survey.lone_member:
         health, problems = "no-quorum", tuple(_cut_off_problems(survey.lone_member, members, quorum, attempts, found))
     else:
@@ -111,18 +111,18 @@ def _reported_problems(
     statuses: Sequence[NodeStatus],
     survey: Survey,
     members: Sequence[Member],
-    failures: Mapping[str, str],
+    attempts: Attempts,
     now: float | None,
 ) -> list[Problem]:
     """Return the problems that the nodes report, beyond the states of the members."""
     # Leave out wiped and removed nodes: the others refuse them, which says nothing about the network.
     welcome = {m.id for m in members if m.state != REJECTED and not m.waiting}
-    listed = [m for m in survey.source.members if m.id in welcome]
+    listed = [m for m in survey.source.members if m.id in welcome and m.id not in attempts.stopped]
     reporting = [s for s in statuses if s.node_id in welcome]
     # A member that is cut off fails to reach each of the others, which is not their problem.
     cut_off = {m.id for m in members if _is_cut_off(m, members)}
     dialing = [replace(s, cannot_dial={}, cannot_dial_codes={}) if s.node_id in cut_off else s for s in reporting]
-    connections = connection_problems(listed, dialing, _with_forwarding(members, failures), survey.leader_id)
+    connections = connection_problems(listed, dialing, _with_forwarding(members, attempts.failures), survey.leader_id)
     # Nodes with the old data refuse those of a new cluster, so this is not a network problem.
     causes = replaced_problems(statuses) or connections
     found = [*forming_problems(survey.leader), *copy_problems(statuses), *causes, *damage_problems(reporting)]
@@ -150,8 +150,16 @@ def _waiting_outside(members: Sequence[Member], waiting: Mapping[str, Waiting]) 
     return outside
 
 
-def view_of(statuses: Sequence[NodeStatus], answers: Answers[StatusResult], now: float | None = None) -> View:
-    """Return the view from the answers and the failures of the silent addresses; `now` is that of `build_view`."""
+def view_of(
+    statuses: Sequence[NodeStatus],
+    answers: Answers[StatusResult],
+    now: float | None = None,
+    stopped: Collection[int] = (),
+) -> View:
+    """Return the view from the answers and the failures of the silent addresses.
+
+    `now` is that of `build_view`, and `stopped` that of `Attempts`.
+    """
     answered_at = {}
     for member in newest_list(statuses).members:
         if (address := address_of_member(answers, member.id, member.address)) != member.address:
@@ -166,6 +174,7 @@ def view_of(statuses: Sequence[NodeStatus], answers: Answers[StatusResult], now:
         waiting=answers.waiting,
         heard=answers.heard,
         answered_at=answered_at,
+        stopped=stopped,
     )
     # `statuses` has one node for each id, but two clusters may use the same ids.
     others = [*(answer.status for answer in answers.answers.values()), *answers.foreign_statuses]
@@ -199,9 +208,10 @@ def _judge(
         left = sum(m.kind == "voter" and m.state not in _MAYBE_LOST for m in members)
         lost = _majority_lost(members) if left < quorum else ()
         text = f"{count_up(up)} and {quorum} are needed"
-        if leader is None and may_work_unseen(members, quorum):
+        may_run = [m for m in members if m.id not in attempts.stopped]
+        if leader is None and may_work_unseen(may_run, quorum):
             text += "; the voters that cannot be reached from here may have a quorum"
-        elif leader is None and sum(_may_be_behind_firewall(m) for m in members) >= quorum:
+        elif leader is None and sum(_may_be_behind_firewall(m) for m in may_run) >= quorum:
             text += "; if a firewall rejects the connections to the others, they may have a quorum"
         return "no-quorum", (Problem("quorum.lost", "", text), *problems, *lost)
     if leader is None:

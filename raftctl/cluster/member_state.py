@@ -54,6 +54,8 @@ class Attempts(NamedTuple):
     """The ids of the silent nodes that a peer has heard from since they were asked."""
     answered_at: Mapping[int, str] = {}
     """The members that have answered only at another address than their own, by id."""
+    stopped: Collection[int] = ()
+    """The ids of the silent members that were found stopped on this machine. Only `doctor` looks for them."""
 
 
 class Evidence(NamedTuple):
@@ -134,6 +136,8 @@ class Survey:
         if self.leader is not None:
             return self.leader.node_id
         followed = followed_leader(self._statuses)
+        if followed in self._attempts.stopped:
+            return None
         return None if any(known.listed.id == followed and known.waiting for known in self._evidence) else followed
 
     def _own_addresses_fail(self) -> bool:

@@ -21,8 +21,6 @@ NOTE_S: Final = 30 * 86400.0
 LISTED_MAX: Final = 3
 """The most files that a finding lists."""
 
-CHECK_DISK: Final = "journalctl --dmesg --priority warning"
-
 
 def find_damaged_files(facts: Facts) -> Iterator[Finding]:
     """Members whose status has damaged files."""
@@ -99,7 +97,7 @@ def _healed(facts: Facts, name: str, own: Sequence[Damage]) -> Iterator[Finding]
     if age < WARNING_S:
         severity = Severity.WARNING
         evidence += ("this warning becomes a note one day after the repair",)
-    step = facts.remedies.on_host(name, Step(CHECK_DISK, facts.machine_of(name)))
+    step = facts.remedies.on_host(name, Step(facts.remedies.kernel_warnings, facts.machine_of(name)))
     finding = Finding(severity, "storage.healed", name, text, evidence=evidence).with_step(step)
     yield finding.shared("{} had damaged files")
 

@@ -9,7 +9,6 @@ from types import MappingProxyType
 from typing import Final
 
 from raftctl.cluster.waiting import WAITING
-from raftctl.diagnosis.damage import CHECK_DISK
 from raftctl.diagnosis.findings import (
     AT_AUTHORITY,
     Finding,
@@ -160,7 +159,8 @@ def _past(directory: NodeDirectory) -> Iterator[Finding]:
     if past.damage:
         text = f"the retained past of {name} is damaged: {past.damage[0]}"
         evidence = (*past.damage[1:], ONLY_THE_PAST)
-        step = _remedies(directory).on_host(name, Step(CHECK_DISK))
+        remedies = _remedies(directory)
+        step = remedies.on_host(name, Step(remedies.kernel_warnings))
         yield Finding(Severity.WARNING, "past.damaged", name, text, evidence=evidence).with_step(step)
 
 

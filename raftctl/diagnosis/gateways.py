@@ -13,10 +13,13 @@ from raftnode.cli_common.text import name_list
 def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
     """Gateways that do not serve, and those that still run for a removed node."""
     may_serve = any(each.member and each.state in (HEALTHY, UNKNOWN) for each in facts.gateways)
-    for problem in gateway_problems(facts.gateways):
+    for gateway in facts.gateways:
+        problem = next(gateway_problems([gateway]), None)
+        if problem is None:
+            continue
         code, name, fact = problem.code, problem.subject, problem.fact
         if code == REMOVED:
-            stop = facts.remedies.stop_removed_gateway()
+            stop = facts.remedies.stop_removed_gateway(gateway.url)
             revoke = "it can still read and write all keys: revoke its certificate, if it has one"
             yield Finding(Severity.WARNING, code, name, fact, evidence=(revoke,)).with_step(stop)
             continue
@@ -25,7 +28,7 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
         step = facts.remedies.start_gateway(node) if is_down else facts.remedies.examine_gateway(node)
         evidence = ["if it was retired on purpose: " + problem.command] if problem.command else []
         if is_down and facts.is_on_one_machine:
-            evidence += facts.remedies.start_test_gateway()
+            evidence += facts.remedies.start_test_gateway(node)
         # A firewall may keep only this machine from the gateways.
         severity = Severity.WARNING if may_serve or code == f"gateway.{UNREACHABLE}" else Severity.CRITICAL
         finding = Finding(severity, code, name, fact, evidence=tuple(evidence)).with_step(step)

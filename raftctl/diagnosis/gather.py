@@ -70,6 +70,8 @@ def gather(
     # A bundle may be from another machine, or old.
     machine = "" if cluster.is_recorded else machine_id()
     processes = dict(_find_processes(view, nodes, machine, cluster_file)) if machine else {}
+    if stopped := _stopped_members(view, processes, asked):
+        view = view_of(statuses, asked, cluster.now, stopped)
     described = {name: node.details for name, node in nodes.items()}
     described |= {s.node_name: found[address].details for address, s in removed.items() if address in found}
     here = {name: (d.process, d.data_dir) for name, d in described.items() if machine and d.machine == machine}
@@ -85,6 +87,7 @@ def gather(
         deployment=deployment,
         with_credentials=nodes_with_credentials(view, found),
         view=view,
+        cluster_file=cluster_file,
     )
     old_addresses = set(unstopped)
     for node in nodes.values():
@@ -114,7 +117,9 @@ def gather(
         gone=frozenset(refused) - {str(status.node_id) for status in removed.values()},
         cluster_file=cluster_file,
         access=access,
-        gateways=() if cluster.is_recorded else ask_gateways(view, cluster.authorities),
+        gateways=()
+        if cluster.is_recorded
+        else ask_gateways(view, cluster.authorities, stopped=remedies.stopped_gateways()),
         replaced=replaced.running,
         replaced_unchecked=replaced.unchecked,
     )
@@ -263,6 +268,19 @@ def _find_processes(
             if found.process is not None or is_surely_here(member.address):
                 yield member.name, found
                 break
+
+
+def _stopped_members(view: View, processes: Mapping[str, NodeProcess], asked: Answers[StatusResult]) -> set[int]:
+    """Return the ids of the members whose silence has nothing to do with the network."""
+    stopped = set()
+    for member in view.members:
+        found = processes.get(member.name)
+        # A peer may still hear from a process that is hidden in a container.
+        if found is None or member.id in asked.heard:
+            continue
+        if found.is_stopped or (found.process is None and member.address in asked.not_listening):
+            stopped.add(member.id)
+    return stopped
 
 
 def _likely_directories(member: Member, beside: Sequence[tuple[str, str]], file: ClusterFile | None) -> Iterator[str]:

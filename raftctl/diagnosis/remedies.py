@@ -25,11 +25,11 @@ from raftctl.cluster.health import SAVE_FIRST
 from raftctl.cluster.problems import REPLACED, Problem
 from raftctl.cluster.view import REJECTED, View
 from raftctl.cluster.waiting import FORMING, JOINING
+from raftctl.diagnosis.local_gateways import started_gateways
 from raftctl.local import node as installed
 from raftctl.local.cluster_files import holder_of
 from raftctl.local.deployment import local_cluster_of
-from raftctl.local.gateways import gateway_of
-from raftctl.local.processes import LOG_FILE
+from raftctl.local.processes import LOG_FILE, locked_by
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, completed, raftctl
 from raftnode.cli_common.text import path_word, quote, quote_path
 from raftnode.config import data_files
@@ -81,6 +81,8 @@ class Manual:
     """Daemons that were set up by hand or by a script. A `pid` is given for a node that shares its machine."""
 
     has_fixed_addresses: ClassVar[bool] = False
+    kernel_warnings: ClassVar[str] = "journalctl --dmesg --priority warning"
+    """The command that shows the errors of disks."""
 
     def examine(self, node: Target) -> Step:
         """Find out why a node does not answer."""
@@ -133,6 +135,10 @@ class Manual:
     def save_backup(self) -> Step:
         return Step(raftctl("snapshot save backup.snap"))
 
+    def stopped_gateways(self) -> list[str]:
+        """Return the URLs of the gateways that are known not to run."""
+        return []
+
     def examine_gateway(self, node: Target) -> Step:
         return Step("journalctl -u raftnode-gateway -n 50", node.on)
 
@@ -140,7 +146,7 @@ class Manual:
         """Show a gateway's last log lines of one event."""
         return Step(_last_lines("journalctl -u raftnode-gateway --since -1h", event), node.on)
 
-    def stop_removed_gateway(self) -> Step:
+    def stop_removed_gateway(self, url: str) -> Step:
         return Step("", instructions=(advise_shell("on its machine", "systemctl disable --now raftnode-gateway"),))
 
     def rotate_authority(self, by_hand: Step) -> Step:
@@ -162,7 +168,7 @@ class Manual:
     def start_gateway(self, node: Target) -> Step:
         return Step("systemctl start raftnode-gateway", node.on)
 
-    def start_test_gateway(self) -> list[str]:
+    def start_test_gateway(self, node: Target) -> list[str]:
         """Return another way to start a gateway, for a cluster on one machine."""
         return ["in a test cluster, start it by cluster up with --gateway"]
 
@@ -257,7 +263,9 @@ class Manual:
 
 @dataclass(frozen=True)
 class Local(Manual):
-    """The nodes of `cluster up`."""
+    """The nodes of `cluster up`. A node or gateway that was started in another way gets the remedies of `Manual`."""
+
+    kernel_warnings: ClassVar[str] = "dmesg --level emerg,alert,crit,err,warn"
 
     file: ClusterFile
 
@@ -270,11 +278,48 @@ class Local(Manual):
             return super().start(node)
         return Step(raftctl("cluster up -f", self.file.path, "--node", node.name, "--no-wait"))
 
+    def restart(self, node: Target, pid: int = 0) -> Step:
+        # `cluster down` would also stop the node's gateway.
+        return super().restart(node, pid or self._process(node))
+
+    def stop_removed(self, node: Target, pid: int = 0, rejoining: Iterable[str] = ()) -> Step:
+        return super().stop_removed(node, pid or self._process(node), rejoining)
+
+    def _process(self, node: Target) -> int:
+        if node.on or node.is_service or not _has_log(node.data_dir):
+            return 0
+        return locked_by(node.data_dir) or 0
+
+    def stopped_gateways(self) -> list[str]:
+        return [gateway.url for gateway in started_gateways(self.file).values() if gateway.process is None]
+
+    def start_gateway(self, node: Target) -> Step:
+        gateway, known = started_gateways(self.file).get(node.name), self.file.node(node.name)
+        if gateway is None or known is None:
+            return super().start_gateway(node)
+        # The option is the port of the file's first node. Clients must find the gateway at its former URL.
+        first_port = gateway.port - self.file.nodes.index(known)
+        options = ("--node", node.name, "--gateway", "--gateway-port", str(first_port))
+        return Step(raftctl("cluster up -f", self.file.path, *options))
+
+    def start_test_gateway(self, node: Target) -> list[str]:
+        return [] if node.name in started_gateways(self.file) else super().start_test_gateway(node)
+
+    def examine_gateway(self, node: Target) -> Step:
+        if gateway := started_gateways(self.file).get(node.name):
+            return Step(f"tail -n 50 {quote(gateway.log)}")
+        return super().examine_gateway(node)
+
     def search_gateway_log(self, node: Target, event: str) -> Step:
-        known = self.file.node(node.name)
-        if known is None or not os.path.exists(log := os.path.join(gateway_of(self.file, known).data_path, LOG_FILE)):
-            return super().search_gateway_log(node, event)
-        return Step(_last_lines(f"cat {quote(log)}", event))
+        if gateway := started_gateways(self.file).get(node.name):
+            return Step(_last_lines(f"cat {quote(gateway.log)}", event))
+        return super().search_gateway_log(node, event)
+
+    def stop_removed_gateway(self, url: str) -> Step:
+        for gateway in started_gateways(self.file).values():
+            if gateway.url == url and gateway.process:
+                return Step(f"kill {gateway.process}")
+        return super().stop_removed_gateway(url)
 
 
 @dataclass(frozen=True)
@@ -318,7 +363,7 @@ class Deployed(Manual):
     def start_gateway(self, node: Target) -> Step:
         return self.deploy()
 
-    def start_test_gateway(self) -> list[str]:
+    def start_test_gateway(self, node: Target) -> list[str]:
         return []
 
     def join(self, by_hand: Iterable[str]) -> list[str]:
@@ -499,7 +544,7 @@ class Kubernetes(Manual):
     def search_gateway_log(self, node: Target, event: str) -> Step:
         return Step(_last_lines(self.examine_gateway(node).command, event))
 
-    def stop_removed_gateway(self) -> Step:
+    def stop_removed_gateway(self, url: str) -> Step:
         return self._upgrade("lower replicas if its pod is the last one")
 
     def rotate_authority(self, by_hand: Step) -> Step:
@@ -512,7 +557,7 @@ class Kubernetes(Manual):
         # The kubelet restarts it.
         return self.examine_gateway(node)
 
-    def start_test_gateway(self) -> list[str]:
+    def start_test_gateway(self, node: Target) -> list[str]:
         return []
 
     def join(self, by_hand: Iterable[str]) -> list[str]:
@@ -629,10 +674,12 @@ def find_remedies(
     deployment: str = "",
     with_credentials: Iterable[str] = (),
     view: View | None = None,
+    cluster_file: ClusterFile | None = None,
 ) -> Manual:
     """Return the remedies for a cluster that has these directories on this machine, or this deployed file.
 
     `with_credentials` names the nodes that are known to run with --credentials, besides those of the directories.
+    `cluster_file` is the file of -f, which need not have the name or the place that `cluster init` gives it.
     """
     if is_embedded:
         return Embedded()
@@ -642,7 +689,18 @@ def find_remedies(
         holders = [holder_of(path) for path in data_dirs if tls_dir_of(path) != Path(path, data_files.TLS)]
         here = [name for _, name in filter(None, holders)]
         return Deployed(file, frozenset((*with_credentials, *here)))
-    return Local(local) if (local := local_cluster_of(data_dirs)) else Manual()
+    if local := local_cluster_of(data_dirs):
+        return Local(local)
+    if cluster_file is not None:
+        listed = {os.path.abspath(node.data_path) for node in cluster_file.nodes if node.data_dir}
+        if any(map(_has_log, listed.intersection(data_dirs))):
+            return Local(cluster_file)
+    return Manual()
+
+
+def _has_log(data_dir: str) -> bool:
+    """Return whether `cluster up` has started a node on this directory. Only that command makes the log file."""
+    return os.path.exists(os.path.join(data_dir, LOG_FILE))
 
 
 def nodes_with_credentials(view: View, reports: Mapping[str, NodeReport]) -> list[str]:

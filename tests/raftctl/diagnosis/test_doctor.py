@@ -1220,3 +1220,15 @@ def test_versions_are_listed_by_their_numbers() -> None:
     view = build_view([msgspec.structs.replace(status, version=version) for status, version in versions])
     (mixed,) = [found for found in diagnose(Facts(0, view)) if found.code == "version.mixed"]
     assert mixed.text.endswith("0.9.0 on n2, n3; 0.10.0 on n1")
+
+
+@pytest.mark.parametrize(("stopped", "asked"), [(1, 2), (3, 1)])
+def test_a_member_that_has_just_stopped_here_is_no_network_problem(stopped: int, asked: int) -> None:
+    """Its peers still follow it, or have heard from it a moment ago."""
+    status = make_view().members[asked - 1].status
+    status = msgspec.structs.replace(status, cannot_dial={stopped: "connection refused"})
+    attempts = Attempts(refused={f"10.0.0.{stopped}:1"})
+    assert "firewall" in str(build_view([status], attempts).reasons)
+    view = build_view([status], attempts._replace(stopped={stopped}))
+    assert "firewall" not in str(view.reasons)
+    assert view.members[stopped - 1].state == "down"

@@ -50,6 +50,7 @@ def test_the_advice_finds_the_line_in_the_log_of_a_test_cluster_or_a_pod(tmp_pat
     assert advice(Kubernetes("db", "raft", "raft")).startswith("kubectl logs n2 -c gateway -n db | grep")
     assert advice(Local(file(*MEMBERS))).startswith("journalctl")
     (tmp_path / "gateways/n2").mkdir(parents=True)
+    (tmp_path / "gateways/n2/url").write_text("http://n2:2379\n")
     (tmp_path / "gateways/n2/raftnode.log").write_text("event=limits.reached\n" + "event=other\n" * 100)
     assert subprocess.check_output(["sh", "-c", advice(Local(file(*MEMBERS)))]) == b"event=limits.reached\n"
 

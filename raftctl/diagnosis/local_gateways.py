@@ -1,0 +1,34 @@
+"""Finds the gateways that `cluster up --gateway` has started on this machine."""
+
+from pathlib import Path
+from typing import NamedTuple
+
+from raftctl.local.gateways import URL_FILE, gateway_of
+from raftctl.local.processes import LOG_FILE, locked_by
+from raftnode.config.cluster_file import ClusterFile
+
+
+class LocalGateway(NamedTuple):
+    """A gateway as it was last started."""
+
+    url: str
+    port: int
+    log: str
+    process: int | None
+    """None if it does not run."""
+
+
+def started_gateways(file: ClusterFile) -> dict[str, LocalGateway]:
+    """Return the gateways by the names of their nodes, including nodes that were deleted from the file."""
+    parent = Path(gateway_of(file, file.nodes[0]).data_path).parent
+    found = {}
+    for path in parent.glob(f"*/{URL_FILE}"):
+        try:
+            url = path.read_text(encoding="utf-8").strip()
+            port = int(url.rpartition(":")[2])
+        except (OSError, ValueError):
+            # Nothing is known about this gateway, so it gets the general advice.
+            continue
+        directory = path.parent
+        found[directory.name] = LocalGateway(url, port, str(directory / LOG_FILE), locked_by(str(directory)))
+    return found
