@@ -60,7 +60,7 @@ MANUALS: Final = (
         "raftctl",
         1,
         "operate a Raft cluster from the terminal and from scripts",
-        ("reference/raftctl", "reference/conventions", "reference/errors", "reference/locks"),
+        ("reference/raftctl", "reference/conventions", "reference/errors", "reference/findings", "reference/locks"),
     ),
     Manual(
         "node.toml",

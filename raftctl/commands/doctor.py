@@ -63,7 +63,8 @@ def doctor(
     A terminal shows a finding that several members share once, and folds notes beside a critical finding. If the
     findings do not fit on the screen, notes and the details of later warnings are folded. -o wide shows all.
 
-    Without findings, it says so on a terminal, and prints nothing elsewhere, so cron sends no mail.
+    Without findings, it says so on a terminal, and prints nothing elsewhere, so cron sends no mail. For scripts, see
+    FINDING CODES in raftctl(1).
 
     With --data-dir, it checks the local node's data, settings, certificate, disk and connections, and asks no other
     machine. For a stopped node, it says why it exited and what prevents a restart. It leaves a retained past of more

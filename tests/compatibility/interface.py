@@ -154,6 +154,12 @@ def events() -> list[str]:
     )
 
 
+def findings() -> list[str]:
+    """Return the codes of the findings of `doctor`. Many are put together, so the source's strings do not show them."""
+    cases = "tests.raftctl.diagnosis.cases"
+    return importlib.import_module(cases).codes() if has(cases) else []
+
+
 def texts(pattern: str) -> list[str]:
     """Return what the source holds between quotes that has this form."""
     return sorted({text for source in sources() for text in re.findall(rf'"({pattern})"', source)})
@@ -179,6 +185,7 @@ def interface(further_names: Iterable[str]) -> dict[str, Any]:
         "settings": settings(),
         "metrics": metrics(),
         "events": events(),
+        "findings": findings(),
         "exit codes": exit_codes(),
         "error codes": texts(r"E_[A-Z_]+"),
         "environment": texts(r"RAFT(?:CTL|NODE)_[A-Z_]+"),

@@ -59,6 +59,8 @@ def differences(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:
     """Give what worked with `old` and does not with `new`."""
     for kind in ("metrics", "events", "error codes", "environment"):
         yield from (f"{name} is gone" for name in old[kind] if name not in new[kind])
+    # They are recorded from 0.9.0 on.
+    yield from (f"the finding {code} is gone" for code in old.get("findings", ()) if code not in new["findings"])
     for kind in ("exit codes", "settings"):
         for name, value in old[kind].items():
             if new[kind].get(name) != value:
@@ -147,6 +149,7 @@ def test_a_difference_of_each_kind_is_found() -> None:
         "metrics": ["m"],
         "events": ["a.b"],
         "error codes": ["E_A"],
+        "findings": ["c.d"],
         "environment": [],
         "exit codes": {"EXIT_A": 1},
         "settings": {"a.b": "1"},
@@ -162,6 +165,7 @@ def test_a_difference_of_each_kind_is_found() -> None:
         "metrics": ["n"],
         "events": ["a.c"],
         "error codes": [],
+        "findings": ["c.e"],
         "environment": ["V"],
         "exit codes": {"EXIT_A": 2},
         "settings": {"a.b": "2"},
@@ -181,6 +185,7 @@ def test_a_difference_of_each_kind_is_found() -> None:
         "m is gone",
         "a.b is gone",
         "E_A is gone",
+        "the finding c.d is gone",
         "EXIT_A was 1",
         "a.b was 1",
         "m.f(): a is gone",
