@@ -8,6 +8,7 @@ deployment.py      finds the cluster file that a node was deployed from
 processes.py       starts and stops nodes, and waits until they answer
 gateways.py        starts the gateways of `cluster up --gateway`
 removed_nodes.py   finds the nodes that are no longer members
+taken_ports.py     advises a new cluster if the ports of an unused one are taken
 programs.py        what the commands that run a program share
 process_tree.py    runs a program so that all its processes can be stopped in time
 atomic_write.py    writes a file completely or not at all

@@ -77,7 +77,7 @@ def _wrong_cluster(file: ClusterFile, view: View) -> UsageError:
     """Return the error for a file whose cluster name or id differs from that of the cluster that answers."""
     what = f"{file.path} describes cluster {file.name}, but the nodes belong to cluster {view.name}"
     why = f"the id of {view.name} is {view.cluster_id}{f', and not {file.given_id}' if file.given_id else ''}"
-    next_step = f"pass a node of {file.name} with -e, or the file of {view.name} with -f"
+    next_step = f"pass a node of {file.name} with -e, or the file of {view.name}"
     correct = f'write name = "{view.name}" under [cluster] in {file.path}'
     if file.given_id == view.cluster_id:
         what = f"{file.path} calls the cluster {file.name}, but its name is {view.name}"

@@ -42,6 +42,7 @@ from raftctl.local.processes import (
     wait_for_start,
 )
 from raftctl.local.removed_nodes import non_members, unlisted_nodes
+from raftctl.local.taken_ports import init_command, is_unused
 from raftctl.output.progress import reported
 from raftctl.output.report import Report
 from raftctl.pki.local_cluster import gateway_credentials
@@ -127,6 +128,7 @@ def up(
         ctx.output.emit(Report("cluster.up", *record, names=started))
         return
     children: list[Child] = []
+    gateways: list[Child] = []
     here = {n.name: n.address for n in chosen}
     addresses = {n.name: here.get(n.name, n.address) for n in file.nodes if n.name not in removed}
     cluster_id = cluster_id_here(file)
@@ -160,6 +162,10 @@ def up(
             running = still_running(stopped, cluster_id, children, deadline, trust)
             if isinstance(error, NotAllowedError):
                 _offer_other_credentials(error, file, credentials)
+            elif error.exit_code == EXIT_CONFLICT and any(child.poll() == EXIT_CONFLICT for child in gateways):
+                # The gateway's own advice names an option that this command lacks.
+                error.details = error.details[:-1]
+                error.next_step = "stop that program, or repeat the command with another --gateway-port"
             elif error.exit_code == EXIT_CONFLICT:
                 _offer_other_addresses(error, file, stopped, removed)
             _say_what_runs(error, running, cluster_file)
@@ -202,8 +208,10 @@ def _skip_removed(
     if not skipped:
         return []
     names = [node.name for node in skipped]
-    next_step = f"delete {name_list(names)} from {file.path}; or see how a node joins as a new member: "
-    next_step += raftctl("cluster plan -f", file.path)
+    delete = f"delete {name_list(names)} from {file.path}"
+    joining = advise("see how a node joins as a new member", "cluster plan -f", file.path)
+    may_be_new = any(is_without_data(Path(node.data_path)) for node in skipped)
+    next_step = join("; or ", [joining, delete] if may_be_new else [delete, joining])
     if len(skipped) == len(chosen):
         what = f"{name_list(names)} cannot start"
         raise RefusedError(
@@ -227,13 +235,16 @@ def _say_what_runs(error: CommandError, running: Sequence[Child], cluster_file: 
 def _offer_other_addresses(
     error: CommandError, file: ClusterFile, started: Sequence[ClusterNode], removed: Sequence[str]
 ) -> None:
-    """Say how to move the nodes that have ended because other programs have their addresses."""
+    """Say what to do about the nodes that have ended because other programs have their addresses."""
     blocked = [node for node in started if not lock_held(node.data_path) and is_taken(node.address)]
     if not blocked:
         return
     free = f"stop the program that has {name_list(node.address for node in blocked)}"
     if not file.is_on_one_machine or any(map(_has_listen, blocked)):
         error.next_step = f"{free}, or {HOW_TO_MOVE}"
+        return
+    if all(map(is_unused, file.nodes)):
+        _offer_new_cluster(error, file, blocked)
         return
     members = [n for n in file.nodes if n.name not in removed and not is_without_data(Path(n.data_path))]
     directories = [word for node in members for word in ("--data-dir", node.data_path)]
@@ -245,6 +256,21 @@ def _offer_other_addresses(
     error.next_step = (
         f"{free}; or move {name_list(node.name for node in blocked)}, which editing {file.path} alone does not: "
     ) + join("; then: ", moves)
+
+
+def _offer_new_cluster(error: CommandError, file: ClusterFile, blocked: Sequence[ClusterNode]) -> None:
+    """Advise a new cluster in place of an unused one. Its files stay, because its running nodes may get a write."""
+    taken = name_list(node.address for node in blocked)
+    if error.code == "E_NODE_EXITED":
+        # The node's own advice is for a cluster with data.
+        error.why, error.details = "its address is already in use", ()
+    if any(node not in file.nodes for node in blocked):
+        error.details = (f"editing an address in {file.path} does not move its node",)
+    steps = [init_command(file)]
+    if any(lock_held(node.data_path) for node in file.nodes):
+        steps.insert(0, raftctl("cluster down -f", file.path))
+    error.next_step = f"stop the program that has {taken}; or create another cluster, because this one is empty: "
+    error.next_step += join("; then: ", steps)
 
 
 def _left_running(children: Sequence[Child], cluster_file: str, reach: Arguments) -> tuple[str, str, str]:
@@ -274,7 +300,9 @@ def _etcdctl_line(gateways: Sequence[ClusterNode], credentials: str) -> str:
     """Return the shell command that makes etcdctl talk to these gateways."""
     files = {"CACERT": "ca.crt", "CERT": "client.crt", "KEY": "client.key"} if credentials else {}
     tls = "".join(f" ETCDCTL_{name}={quote(os.path.abspath(Path(credentials, file)))}" for name, file in files.items())
-    return f"export ETCDCTL_ENDPOINTS={quote(','.join(map(url_of, gateways)))}{tls}"
+    # With http://, `endpoint status` of etcdctl 3.4 sends an invalid header.
+    endpoints = ",".join(url_of(gateway).removeprefix("http://") for gateway in gateways)
+    return f"export ETCDCTL_ENDPOINTS={quote(endpoints)}{tls}"
 
 
 def _startable(nodes: Sequence[ClusterNode]) -> list[ClusterNode]:

@@ -6,6 +6,7 @@ import pytest
 
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.processes import loading_s, wait_for_answers
+from raftctl.local.taken_ports import is_unused
 from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 
@@ -31,3 +32,10 @@ def test_the_time_to_load_grows_with_the_data(made, mib, seconds):
     with Path(nodes[0].data_path, "sparse").open("wb") as file:
         file.truncate(mib * 2**20)
     assert loading_s(nodes) == pytest.approx(seconds, abs=5)
+
+
+def test_a_missing_or_damaged_directory_does_not_count_as_unused(made: Path) -> None:
+    nodes = load_cluster_file(str(made)).nodes
+    Path(nodes[1].data_path).rename(made.parent / "unmounted")
+    next(Path(nodes[2].data_path).glob("wal/*.wal")).write_bytes(b"damage" * 100)
+    assert [is_unused(node) for node in nodes] == [True, False, False]

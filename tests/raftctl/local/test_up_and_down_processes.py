@@ -1,6 +1,7 @@
 """cluster up and down with real nodes whose addresses are taken, or that were removed."""
 
 import json
+import re
 import shlex
 import shutil
 import socket
@@ -14,7 +15,7 @@ from raftnode import commands
 from raftnode.client.deadline import Deadline
 from raftnode.testing.nodes import READY_SECONDS
 from tests.raftctl.conftest import Cli
-from tests.support.processes import free_ports
+from tests.support.processes import free_ports, neighboring_ports
 
 
 def running(file: Path) -> list[str]:
@@ -30,8 +31,11 @@ def delete_n3(file: Path) -> None:
 
 
 def test_the_advice_for_a_taken_port_moves_the_node(cli: Cli, made: Path) -> None:
-    """Editing the file alone does not, and the other nodes keep running."""
+    """Editing the file alone does not, and the other nodes keep running. Only they have the data."""
     old, new = load_cluster_file(str(made)).nodes[0].address, f"127.0.0.1:{free_ports(1)[0]}"
+    assert cli("cluster up --node n2 --node n3", str(made)).code == 0
+    assert cli("kv put k v -e", endpoints(made)).code == 0
+    assert cli("cluster down", str(made)).code == 0
     with socket.create_server(("127.0.0.1", int(old.rpartition(":")[2]))):
         got = cli("cluster up -f", str(made))
         assert (got.code, running(made), "started and running: n2, n3;" in got.err) == (7, ["n2", "n3"], True), got
@@ -44,6 +48,50 @@ def test_the_advice_for_a_taken_port_moves_the_node(cli: Cli, made: Path) -> Non
         got = cli("cluster up -f", str(made))
         assert (got.code, running(made)) == (0, ["n1", "n2", "n3"]), got
         assert cli("wait --health healthy -e", new).code == 0
+
+
+@pytest.mark.parametrize(("options", "leads"), [("--nodes 1 --tls", False), ("--nodes 3", True)])
+def test_an_unused_cluster_is_created_again_on_free_ports(
+    cli: Cli, made: Path, monkeypatch: pytest.MonkeyPatch, options: str, leads: bool
+) -> None:
+    """The other nodes may elect a leader after the first attempt, but that stores no data."""
+    monkeypatch.chdir(made.parent)
+    Path("trial-2").mkdir()
+    port = neighboring_ports(3)
+    assert cli(f"cluster init trial {options} --base-port {port}").code == 0
+    with socket.create_server(("127.0.0.1", port)):
+        first = cli("cluster up trial")
+        if leads:
+            assert cli(f"wait --leader -e 127.0.0.1:{port + 1}").code == 0
+        second = cli("cluster up trial")
+    for got in first, second:
+        assert re.fullmatch(rf"cluster init trial-3 {options} --base-port \d+", got.advice[-1]), got
+    assert (second.code, len(second.err.splitlines())) == (8, 3)
+    for command in second.advice:
+        assert cli(command).code == 0
+    assert running(Path("trial/cluster.toml")) == []
+    assert f"127.0.0.1:{port}" not in endpoints(Path("trial-3/cluster.toml")).split(",")
+
+
+def test_a_gateway_needs_a_free_port_and_etcdctl_an_endpoint_without_http(cli: Cli, made: Path) -> None:
+    (port,) = free_ports(1)
+    up = f"cluster up --node n1 --gateway --gateway-port {port}"
+    assert cli("cluster up", str(made)).code == 0
+    with socket.create_server(("127.0.0.1", port)):
+        got = cli(up, str(made))
+    assert (got.code, "--gateway-port" in got.err, "--listen" in got.err) == (8, True, False), got
+    try:
+        assert f"export ETCDCTL_ENDPOINTS=127.0.0.1:{port}\n" in cli(up, str(made)).err
+    finally:
+        assert cli("cluster down", str(made)).code == 0
+
+
+def test_a_node_that_is_only_in_the_file_is_first_advised_to_join(cli: Cli, made: Path) -> None:
+    assert cli("cluster up", str(made)).code == 0
+    n4 = f'[[node]]\nid = 4\nname = "n4"\naddress = "127.0.0.1:{free_ports(1)[0]}"\ndata_dir = "data/n4"\n'
+    made.write_text(made.read_text() + n4)
+    said = cli("cluster up", str(made)).err
+    assert said.index("cluster plan") < said.index("delete n4")
 
 
 def test_exit_code_8_means_that_nothing_runs(cli: Cli, made: Path, tmp_path: Path) -> None:

@@ -1,0 +1,50 @@
+"""The advice of `cluster up` if other programs have the ports of a cluster without data."""
+
+import os
+from itertools import count
+
+from raftctl.local.cluster_files import is_taken, local_credentials, path_argument
+from raftnode.cli_common.advice import raftctl
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.storage.inspect import DataDirError, DataDirReader, SerializationError, StorageError
+from raftnode.wire.address import is_loopback, parse_address
+
+
+def is_unused(node: ClusterNode) -> bool:
+    """Return whether a node's directory proves that it has stored no write and no change of the members.
+
+    Elections do not count: if only one port is taken, the other nodes start and elect a leader.
+    """
+    try:
+        with DataDirReader(node.data_path) as reader:
+            if reader.damage or reader.snapshots:
+                return False
+            entries = reader.entries(1, reader.wal.last_index)
+            return all(entry.kind.name in ("NOOP", "LEVEL") for entry in entries)
+    except (DataDirError, SerializationError, StorageError):
+        return False
+
+
+def init_command(file: ClusterFile) -> str:
+    """Return the command that creates a cluster of the same size, host and TLS, in a new directory on free ports."""
+    candidates = (file.path.parent.parent / f"{file.name}-{number}" for number in count(2))
+    directory = next(path for path in candidates if not os.path.lexists(path))
+    host, _ = parse_address(file.nodes[0].address)
+    options = ["--nodes", str(len(file.nodes))]
+    if host != "127.0.0.1":
+        options += ["--host", host]
+    if local_credentials(file):
+        options.append("--tls")
+    elif not is_loopback(host):
+        options.append("--no-tls")
+    return raftctl("cluster init", path_argument(directory), *options, "--base-port", _free_base_port(file))
+
+
+def _free_base_port(file: ClusterFile) -> str:
+    """Return the first of enough free ports, or a placeholder. The gap leaves room for nodes that join later."""
+    host, _, port = file.nodes[0].address.rpartition(":")
+    size = len(file.nodes)
+    for base in range(int(port) + 100, 65536 - size, 100):
+        if not any(is_taken(f"{host}:{base + offset}") for offset in range(size)):
+            return str(base)
+    return "PORT"
