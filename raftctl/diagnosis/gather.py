@@ -89,6 +89,7 @@ def gather(
         view=view,
         cluster_file=cluster_file,
     )
+    stopped_gateways = remedies.stopped_gateways()
     old_addresses = set(unstopped)
     for node in nodes.values():
         old_addresses.update(node.details.unstopped)
@@ -117,9 +118,7 @@ def gather(
         gone=frozenset(refused) - {str(status.node_id) for status in removed.values()},
         cluster_file=cluster_file,
         access=access,
-        gateways=()
-        if cluster.is_recorded
-        else ask_gateways(view, cluster.authorities, stopped=remedies.stopped_gateways()),
+        gateways=() if cluster.is_recorded else ask_gateways(view, cluster.authorities, stopped=stopped_gateways),
         replaced=replaced.running,
         replaced_unchecked=replaced.unchecked,
     )
