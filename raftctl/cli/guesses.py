@@ -66,19 +66,25 @@ OTHER_NAMES: Final = {
     "member transfer": (
         "move-leader",
         "switchover|failover $",
-        "member|cluster move-leader|switchover|failover|transfer-leader",
+        "member|cluster switchover|failover $",
+        "member|cluster move-leader|transfer-leader",
         "operator raft transfer-leader",
         "member transfer --force",
     ),
-    "member transfer *": ("member transfer --candidate=*|-id=*|--to=*", "switchover|failover * --candidate=*"),
+    "member transfer *": (
+        "member transfer --candidate=*|-id=*|--to=*",
+        "switchover|failover * --candidate=*",
+        "member|cluster switchover|failover * --candidate=*",
+    ),
     # patronictl's argument is the cluster, not the new leader.
-    "member transfer --help": ("switchover|failover *",),
+    "member transfer --help": ("switchover|failover *", "member|cluster switchover|failover *"),
     "member step-down": ("step-down", "cluster step-down"),
     "log range": (
         "log list|ls|show|get|entries|entries_range|entries-range|log_entries_range",
         "log entries range",
         "log_entries_range|log-entries-range",
     ),
+    "log range * *": ("log get|show * $",),
     "log info": ("log status",),
     "log tail --follow": ("log follow|watch",),
     "snapshot": ("snap",),
