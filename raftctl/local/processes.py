@@ -300,10 +300,12 @@ def wait_for_answers(
     """Wait until every node answers at its address. Raises CommandError if one ended, or another node answers there."""
     settled = Deadline(SETTLE_S if children else 0.0)
     while True:
+        if is_launching := _is_launching(children):
+            settled = Deadline(SETTLE_S)
         check_alive(children)
         found = ask_all([n.address for n in nodes], GetStatus(0), deadline.capped(1.0), trust=trust)
         for failure in found.failures.values():
-            if isinstance(failure, ConnectionDenied) and settled.passed:
+            if isinstance(failure, ConnectionDenied) and settled.passed and not is_launching:
                 raise command_error(denied_error(failure))
         answering = {address: a.status for address, a in found.answers.items()}
         for node in nodes:
@@ -348,10 +350,19 @@ def wait_for_start(
         wait_for_answers(nodes, cluster_id, children, deadline.capped(SETTLE_S), trust)
     except (NotAllowedError, UnknownOutcomeError):
         # A node may refuse this command's credentials. On a busy machine, it may still be loading.
-        while any(c.poll() is None and not lock_held(os.path.dirname(c.log_path)) for c in children):
-            if not deadline.pause(POLL_S):
-                break
+        _wait_for_launch(children, deadline)
         check_alive(children)
+
+
+def _wait_for_launch(children: Sequence[Child], deadline: Deadline) -> None:
+    while _is_launching(children):
+        if not deadline.pause(POLL_S):
+            break
+
+
+def _is_launching(children: Sequence[Child]) -> bool:
+    """Return whether a child has not locked its directory yet. If many start at once, that takes seconds."""
+    return any(c.poll() is None and not lock_held(os.path.dirname(c.log_path)) for c in children)
 
 
 def check_identity(node: ClusterNode, cluster_id: str, status: NodeStatus) -> None:
@@ -378,6 +389,7 @@ def still_running(
     trust: TlsConfig | None,
 ) -> list[Child]:
     """Return the children that keep running after a failure. Waits until each started node has ended or answers."""
+    _wait_for_launch(children, deadline)
     settled = Deadline(SETTLE_S)
     while True:
         running = {child.name for child in children if child.poll() is None}

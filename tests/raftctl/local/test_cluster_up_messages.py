@@ -1,14 +1,18 @@
 """How long raftctl cluster up waits for nodes, and what it says about them."""
 
+from itertools import chain, repeat
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from raftctl.local import processes
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.processes import loading_s, wait_for_answers
+from raftctl.local.processes import Child, loading_s, still_running, wait_for_answers
 from raftctl.local.taken_ports import is_unused
-from raftnode.cli_common.errors import UnknownOutcomeError
+from raftnode.cli_common.errors import CommandError, UnknownOutcomeError
 from raftnode.client.deadline import Deadline
+from raftnode.client.errors import ConnectionDenied
 
 
 def test_a_node_that_was_running_at_the_start_has_ended(made: Path) -> None:
@@ -39,3 +43,22 @@ def test_a_missing_or_damaged_directory_does_not_count_as_unused(made: Path) -> 
     Path(nodes[1].data_path).rename(made.parent / "unmounted")
     next(Path(nodes[2].data_path).glob("wal/*.wal")).write_bytes(b"damage" * 100)
     assert [is_unused(node) for node in nodes] == [True, False, False]
+
+
+def test_a_denial_is_not_blamed_on_a_node_that_is_still_launching(made: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Another cluster has its port, and answers long before the node finds that out."""
+    node = load_cluster_file(str(made)).nodes[0]
+    log = Path(node.data_path, "raftnode.log")
+    log.touch()
+    denied = Mock(answers={}, failures={node.address: Mock(spec=ConnectionDenied)})
+    monkeypatch.setattr(processes, "ask_all", Mock(return_value=denied))
+    monkeypatch.setattr(processes, "SETTLE_S", 0.0)
+    children = [Child(node.name, 0, str(log), 0)]
+
+    monkeypatch.setattr(Child, "poll", Mock(side_effect=chain([None] * 6, repeat(8))))
+    with pytest.raises(CommandError) as raised:
+        wait_for_answers([node], "", children, Deadline(60.0), None)
+    assert raised.value.code == "E_NODE_EXITED"
+
+    monkeypatch.setattr(Child, "poll", Mock(side_effect=chain([None] * 6, repeat(8))))
+    assert still_running([node], "", children, Deadline(60.0), None) == []
