@@ -25,7 +25,7 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
             continue
         is_down = code == f"gateway.{DOWN}"
         node = facts.target(name)
-        step = facts.remedies.start_gateway(node) if is_down else facts.remedies.examine_gateway(node)
+        step = facts.remedies.start_gateway(node, gateway.url) if is_down else facts.remedies.examine_gateway(node)
         evidence = ["if it was retired on purpose: " + problem.command] if problem.command else []
         if is_down and facts.is_on_one_machine:
             evidence += facts.remedies.start_test_gateway(node)

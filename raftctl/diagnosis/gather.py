@@ -89,7 +89,7 @@ def gather(
         view=view,
         cluster_file=cluster_file,
     )
-    stopped_gateways = remedies.stopped_gateways()
+    stopped_gateways = remedies.stopped_gateways(view)
     old_addresses = set(unstopped)
     for node in nodes.values():
         old_addresses.update(node.details.unstopped)

@@ -12,10 +12,17 @@ class LocalGateway(NamedTuple):
     """A gateway as it was last started."""
 
     url: str
-    port: int
     log: str
     process: int | None
     """None if it does not run."""
+
+    def port_in(self, registered: str) -> int | None:
+        """Return the port of the URL that the cluster has for this gateway; None if that URL is of another host.
+
+        After a failed start, `url` has another port than the one that clients know.
+        """
+        host, _, port = registered.rpartition(":")
+        return int(port) if host == self.url.rpartition(":")[0] and port.isdecimal() else None
 
 
 def started_gateways(file: ClusterFile) -> dict[str, LocalGateway]:
@@ -25,10 +32,9 @@ def started_gateways(file: ClusterFile) -> dict[str, LocalGateway]:
     for path in parent.glob(f"*/{URL_FILE}"):
         try:
             url = path.read_text(encoding="utf-8").strip()
-            port = int(url.rpartition(":")[2])
         except (OSError, ValueError):
             # Nothing is known about this gateway, so it gets the general advice.
             continue
         directory = path.parent
-        found[directory.name] = LocalGateway(url, port, str(directory / LOG_FILE), locked_by(str(directory)))
+        found[directory.name] = LocalGateway(url, str(directory / LOG_FILE), locked_by(str(directory)))
     return found

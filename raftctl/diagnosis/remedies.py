@@ -28,8 +28,8 @@ from raftctl.cluster.waiting import FORMING, JOINING
 from raftctl.diagnosis.local_gateways import started_gateways
 from raftctl.local import node as installed
 from raftctl.local.cluster_files import holder_of
-from raftctl.local.deployment import local_cluster_of
-from raftctl.local.processes import LOG_FILE, locked_by
+from raftctl.local.deployment import local_cluster_of, ran_under_cluster_up
+from raftctl.local.processes import locked_by
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, completed, raftctl
 from raftnode.cli_common.text import path_word, quote, quote_path
 from raftnode.config import data_files
@@ -135,7 +135,7 @@ class Manual:
     def save_backup(self) -> Step:
         return Step(raftctl("snapshot save backup.snap"))
 
-    def stopped_gateways(self) -> list[str]:
+    def stopped_gateways(self, view: View) -> list[str]:
         """Return the URLs of the gateways that are known not to run."""
         return []
 
@@ -165,7 +165,7 @@ class Manual:
         """Examine all machines, and start their stopped nodes. None: no single command does that."""
         return None
 
-    def start_gateway(self, node: Target) -> Step:
+    def start_gateway(self, node: Target, url: str) -> Step:
         return Step("systemctl start raftnode-gateway", node.on)
 
     def start_test_gateway(self, node: Target) -> list[str]:
@@ -286,19 +286,24 @@ class Local(Manual):
         return super().stop_removed(node, pid or self._process(node), rejoining)
 
     def _process(self, node: Target) -> int:
-        if node.on or node.is_service or not _has_log(node.data_dir):
+        if node.on or node.is_service or not ran_under_cluster_up(node.data_dir):
             return 0
         return locked_by(node.data_dir) or 0
 
-    def stopped_gateways(self) -> list[str]:
-        return [gateway.url for gateway in started_gateways(self.file).values() if gateway.process is None]
+    def stopped_gateways(self, view: View) -> list[str]:
+        started, stopped = started_gateways(self.file), []
+        for member in view.members:
+            gateway, url = started.get(member.name), view.gateway_urls.get(member.id, "")
+            if gateway is not None and gateway.process is None and gateway.port_in(url):
+                stopped.append(url)
+        return stopped
 
-    def start_gateway(self, node: Target) -> Step:
+    def start_gateway(self, node: Target, url: str) -> Step:
         gateway, known = started_gateways(self.file).get(node.name), self.file.node(node.name)
-        if gateway is None or known is None:
-            return super().start_gateway(node)
+        if gateway is None or known is None or not (port := gateway.port_in(url)):
+            return super().start_gateway(node, url)
         # The option is the port of the file's first node. Clients must find the gateway at its former URL.
-        first_port = gateway.port - self.file.nodes.index(known)
+        first_port = port - self.file.nodes.index(known)
         options = ("--node", node.name, "--gateway", "--gateway-port", str(first_port))
         return Step(raftctl("cluster up -f", self.file.path, *options))
 
@@ -360,7 +365,7 @@ class Deployed(Manual):
     def start_all(self) -> Step:
         return self.deploy()
 
-    def start_gateway(self, node: Target) -> Step:
+    def start_gateway(self, node: Target, url: str) -> Step:
         return self.deploy()
 
     def start_test_gateway(self, node: Target) -> list[str]:
@@ -553,7 +558,7 @@ class Kubernetes(Manual):
     def start(self, node: Target) -> Step:
         return Step(self._kubectl("delete", "pod", node.name))
 
-    def start_gateway(self, node: Target) -> Step:
+    def start_gateway(self, node: Target, url: str) -> Step:
         # The kubelet restarts it.
         return self.examine_gateway(node)
 
@@ -689,18 +694,11 @@ def find_remedies(
         holders = [holder_of(path) for path in data_dirs if tls_dir_of(path) != Path(path, data_files.TLS)]
         here = [name for _, name in filter(None, holders)]
         return Deployed(file, frozenset((*with_credentials, *here)))
-    if local := local_cluster_of(data_dirs):
-        return Local(local)
     if cluster_file is not None:
         listed = {os.path.abspath(node.data_path) for node in cluster_file.nodes if node.data_dir}
-        if any(map(_has_log, listed.intersection(data_dirs))):
+        if any(map(ran_under_cluster_up, listed.intersection(data_dirs))):
             return Local(cluster_file)
-    return Manual()
-
-
-def _has_log(data_dir: str) -> bool:
-    """Return whether `cluster up` has started a node on this directory. Only that command makes the log file."""
-    return os.path.exists(os.path.join(data_dir, LOG_FILE))
+    return Local(local) if (local := local_cluster_of(data_dirs)) else Manual()
 
 
 def nodes_with_credentials(view: View, reports: Mapping[str, NodeReport]) -> list[str]:

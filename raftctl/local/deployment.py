@@ -6,6 +6,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from raftctl.local.cluster_files import load_cluster_file
+from raftctl.local.processes import LOG_FILE
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.deployed import deployed_from
@@ -28,10 +29,17 @@ def deployment_of(credentials: str) -> str:
 def local_cluster_of(data_dirs: Iterable[str]) -> ClusterFile | None:
     """Return the file of `cluster init` that has made one of these directories on this machine."""
     for path in map(os.path.abspath, data_dirs):
-        for file in _cluster_files([Path(path).parent.parent / "cluster.toml"]):
+        home = Path(path).parent.parent
+        renamed = sorted(home.glob("*.toml")) if ran_under_cluster_up(path) else []
+        for file in _cluster_files([home / "cluster.toml", *renamed]):
             if any(node.data_dir and os.path.abspath(node.data_path) == path for node in file.nodes):
                 return file
     return None
+
+
+def ran_under_cluster_up(data_dir: str) -> bool:
+    """Return whether `cluster up` has started a node on this directory. Only that command makes the log file."""
+    return os.path.exists(os.path.join(data_dir, LOG_FILE))
 
 
 def _cluster_files(paths: Iterable[Path]) -> Iterator[ClusterFile]:

@@ -79,7 +79,7 @@ def test_the_advised_names_are_those_of_the_chart(stateful_set: dict) -> None:
     assert "kubectl delete pod locks-2 -n prod" in crashed
     assert f"kubectl delete pvc {claim}-locks-2 --wait=false -n prod" in advice(UP, MemberState.REJECTED)
     remedies, pod = find_remedies(is_embedded=False), Target("locks-2", "/data")
-    assert remedies.start_gateway(pod).command == f"kubectl logs locks-2 -c {gateway} -n prod"
+    assert remedies.start_gateway(pod, "").command == f"kubectl logs locks-2 -c {gateway} -n prod"
     assert remedies.change_settings(pod).command.endswith("helm upgrade db CHART -f values.yaml -n prod")
     assert remedies.on_member(Step("a | b", pod.name)) == Step("kubectl exec locks-2 -n prod -- sh -c 'a | b'")
 

@@ -3,6 +3,7 @@
 import re
 import shlex
 import signal
+import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -52,6 +53,11 @@ def finding(cli: Cli, code: str, subject: str | None = None, options: str = "") 
 @pytest.mark.usefixtures("trial")
 def test_the_advice_brings_back_what_was_stopped(cli: Cli) -> None:
     urls = serving(cli)
+    send_signal("gateways/n2", signal.SIGKILL)
+    wait_until(lambda: not lock_held("gateways/n2"))
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        # The port of this failed start must not get into the advice.
+        assert cli(f"cluster up --gateway --gateway-port {taken.getsockname()[1] - 1}").code == 8
     assert cli("cluster down --node n2 --node n3").code == 0
     finding(cli, "quorum.lost")
     assert b"gateway.serving" in subprocess.check_output(["sh", "-c", finding(cli, "gateway.unhealthy", "n1")["next"]])
@@ -71,6 +77,7 @@ def test_a_restart_a_renamed_file_and_a_removal_need_no_service(cli: Cli) -> Non
     renamed = Path("cluster.toml").rename("other.toml")
     try:
         assert "other.toml" in finding(cli, "gateway.down", "n2", "-f other.toml")["next"]
+        assert "other.toml" in finding(cli, "gateway.down", "n2")["next"]
     finally:
         renamed.rename("cluster.toml")
 
