@@ -35,7 +35,7 @@ EXPIRING = Opt(
 )
 OVERWRITE_EXPIRING = Opt(
     "--overwrite-expiring",
-    "Also write held locks, and shorten or remove TTLs.",
+    "Also write held locks, and shorten TTLs.",
 )
 
 
@@ -81,8 +81,8 @@ def import_(
     minutes or less from the cluster, and a key that has a lease there is never written. If that leaves a key stale, the
     exit code is 8. In JSON, held_locks counts the skipped locks, and unchanged_expiring the unchanged keys with a TTL.
 
-    --overwrite-expiring also writes held locks, shortens and removes TTLs, and detaches leased keys. A lock can then
-    get a second holder.
+    --overwrite-expiring also writes held locks, shortens TTLs, detaches leased keys, and lets --expiring permanent
+    remove short TTLs. A lock can then get a second holder.
 
     An import creates no leases: a key that was exported with a lease gets that lease's TTL. The gateways' own keys are
     skipped.
