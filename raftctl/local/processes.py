@@ -362,7 +362,8 @@ def _wait_for_launch(children: Sequence[Child], deadline: Deadline) -> None:
 
 def _is_launching(children: Sequence[Child]) -> bool:
     """Return whether a child has not locked its directory yet. If many start at once, that takes seconds."""
-    return any(c.poll() is None and not lock_held(os.path.dirname(c.log_path)) for c in children)
+    # `lock_held()` would take the lock for a moment, and a node exits if it finds it taken.
+    return any(c.poll() is None and not locked_by(os.path.dirname(c.log_path)) for c in children)
 
 
 def check_identity(node: ClusterNode, cluster_id: str, status: NodeStatus) -> None:

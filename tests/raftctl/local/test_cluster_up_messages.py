@@ -53,6 +53,8 @@ def test_a_denial_is_not_blamed_on_a_node_that_is_still_launching(made: Path, mo
     denied = Mock(answers={}, failures={node.address: Mock(spec=ConnectionDenied)})
     monkeypatch.setattr(processes, "ask_all", Mock(return_value=denied))
     monkeypatch.setattr(processes, "SETTLE_S", 0.0)
+    Path(node.data_path, "LOCK").touch()
+    monkeypatch.setattr("fcntl.flock", flock := Mock())
     children = [Child(node.name, 0, str(log), 0)]
 
     monkeypatch.setattr(Child, "poll", Mock(side_effect=chain([None] * 6, repeat(8))))
@@ -60,5 +62,7 @@ def test_a_denial_is_not_blamed_on_a_node_that_is_still_launching(made: Path, mo
         wait_for_answers([node], "", children, Deadline(60.0), None)
     assert raised.value.code == "E_NODE_EXITED"
 
+    flock.reset_mock()
     monkeypatch.setattr(Child, "poll", Mock(side_effect=chain([None] * 6, repeat(8))))
     assert still_running([node], "", children, Deadline(60.0), None) == []
+    assert not flock.called, "a node exits if a probe has its lock at the wrong moment"
