@@ -278,6 +278,7 @@ def test_a_wrong_value_without_a_guess_keeps_its_own_advice(cluster: FakeCluster
         ("cluster bench --keys 0", "use 1 or more"),
         ("tls client ci --role reader --days 3651", "use 3650 or less"),
         ("kv incr a --by " + "9" * 5000, f"use {2**63 - 1} or less"),
+        (f"kv incr a --by={-(2**63) - 1}", "or more"),
         ("kv txn add a " + "9" * 20, f"use {2**63 - 1} or less"),
     ],
     ids=lambda text: text[:30],

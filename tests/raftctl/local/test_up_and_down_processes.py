@@ -80,6 +80,7 @@ def test_a_gateway_needs_a_free_port_and_etcdctl_an_endpoint_without_http(cli: C
     with socket.create_server(("127.0.0.1", port)):
         got = cli(up, str(made))
     assert (got.code, "--gateway-port" in got.err, "--listen" in got.err) == (8, True, False), got
+    assert "already in use" in got.err
     try:
         assert f"export ETCDCTL_ENDPOINTS=127.0.0.1:{port}\n" in cli(up, str(made)).err
     finally:
