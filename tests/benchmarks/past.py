@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
+from statistics import median
 from unittest.mock import patch
 
 from raftnode import __version__
@@ -34,6 +35,9 @@ from tests.support.processes import ProcessCluster, running_cluster
 ENTRIES = 500_000
 KEYS = 10_000
 ROUNDS = 3
+START_ROUNDS = 15
+START_S = 900
+"""A first start reads and applies millions of entries, which takes minutes."""
 DAY_ENTRIES = 30 * 86_400
 SPECIAL = {2: Revoke(7), ENTRIES: kv.Delete(b"key/1")}
 BEGIN_MS = round(time.time() - 3600) * 1000
@@ -87,7 +91,7 @@ def node_with_log(
 
 
 def node_seconds(cluster: ProcessCluster) -> float:
-    with Client(cluster.endpoints, timeout=120) as client:
+    with Client(cluster.endpoints, timeout=START_S) as client:
         client.get("key/0")
         return decode_details(client.call(GetDetails(0)).details).cpu_ms / 1000
 
@@ -97,7 +101,8 @@ def start(cluster: ProcessCluster) -> float:
     if cluster.running:
         cluster.stop("n1")
     cluster.start()
-    cluster.wait_started()
+    with patch("raftnode.testing.nodes.READY_SECONDS", START_S):
+        cluster.wait_started()
     return node_seconds(cluster)
 
 
@@ -132,12 +137,16 @@ def measure_reading() -> None:
 
 def measure_full_budget(entries: int, per_fsync: int) -> None:
     with node_with_log(entries, per_fsync, {}) as full, node_with_log(entries, per_fsync, {"retain": 0}) as plain:
-        with_past, without = map(min, *([start(full), start(plain)] for _ in range(ROUNDS)))
+        # One lucky start would decide a ratio of the least times, so neighboring starts are compared.
+        pairs = [(start(full), start(plain)) for _ in range(START_ROUNDS)]
+        seconds = median(with_past for with_past, _ in pairs)
+        ratios = [with_past / without for with_past, without in pairs]
         status = full.statuses()["n1"]
         kept = entries - status.first_log_index + 1
         size = sum(path.stat().st_size for path in (full.data_dir("n1") / "wal").iterdir()) >> 20
         print(f"{per_fsync} per fsync, {kept:,} entries in {size} MiB")
-        print(f"  start: {with_past:.2f} s, {with_past / without:.2f} times as long as without a past")
+        print(f"  start: {seconds:.2f} s, {median(ratios):.2f} times as long as without a past")
+        print(f"  single pairs of starts: {min(ratios):.2f} to {max(ratios):.2f}")
 
         oldest = status.first_log_index
         search = f"log range {oldest} {oldest + 200_000} --key none"
