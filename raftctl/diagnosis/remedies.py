@@ -322,8 +322,8 @@ class Local(Manual):
 
     def stop_removed_gateway(self, url: str) -> Step:
         for gateway in started_gateways(self.file).values():
-            if gateway.url == url and gateway.process:
-                return Step(f"kill {gateway.process}")
+            if gateway.url == url and (pid := gateway.process):
+                return Step(f"kill {pid}")
         return super().stop_removed_gateway(url)
 
 
