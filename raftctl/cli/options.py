@@ -33,7 +33,8 @@ def names_cluster_file(text: str) -> bool:
 def check_file_argument(command: Command, raw: Mapping[str, RawValue]) -> None:
     """Raise UsageError if FILE_ARGUMENT names no file, or another file than FILE_OPTION."""
     given = {param.declaration: str(raw[param.name]) for param in command.own_params if param.name in raw}
-    if FILE_ARGUMENT not in given:
+    # `deploy` has an equal declaration, but its file may be missing.
+    if not any(declaration is FILE_ARGUMENT for declaration in given):
         return
     path = cluster_file_at(given[FILE_ARGUMENT])
     if not names_cluster_file(path):

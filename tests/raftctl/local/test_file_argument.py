@@ -1,6 +1,7 @@
 """The cluster commands take the cluster file, or its directory, as an argument."""
 
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -64,3 +65,11 @@ def test_init_advises_the_short_form(cli: Cli, directory: str) -> None:
 def test_completion_offers_files_and_then_the_nodes_of_the_argument() -> None:
     assert offer("raftctl", ["cluster", "up", "de"]).files
     assert offer("raftctl", ["cluster", "up", "demo", "--node", ""]).words == ["n1", "n2", "n3"]
+
+
+def test_the_file_of_deploy_may_be_missing_because_an_adoption_writes_it(
+    cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftctl.main.run_command", run_command := Mock())
+    assert cli("deploy --adopt 127.0.0.1", str(tmp_path / "new/cluster.toml")).code == 0
+    run_command.assert_called_once()
