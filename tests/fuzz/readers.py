@@ -201,6 +201,7 @@ NO_READERS = {
     "raftctl.pki.rotation:_is_newest_key": "makes text of any bytes",
     "raftctl.deploy.ssh:SshCall.exchange": "passes on any bytes",
     "raftctl.local.gateways:url_of": "reads what cluster up has written",
+    "raftctl.diagnosis.local_gateways:started_gateways": "reads what cluster up has written, and skips other bytes",
     "raftctl.cluster.gateways:read_metrics": "gives the metrics of a gateway to Prometheus's parser",
     "raftnode.wire.gateway:registered_gateways": "makes text of any bytes",
     "raftctl.local.node:_candidates": "makes a path of any bytes",
