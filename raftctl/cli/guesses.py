@@ -6,10 +6,11 @@ found a place and the whole line parses. It is never run. If the words lead to o
 the suggestion, which may have several commands.
 """
 
+import os
 import re
 import time
 from collections.abc import Iterator, Sequence
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from raftctl.cli import registry
 from raftctl.cli.command import COMMON_PARAMS, CONNECT_PARAMS, Arg, Command, Opt, Param
@@ -507,7 +508,8 @@ def _take_index(names: Sequence[str], words: list[str]) -> list[str]:
 
 def _split_range(arguments: list[str]) -> list[str]:
     """Return a range such as 1..5 as LO and HI, the lower one first. Other arguments stay as they are."""
-    found = _RANGE.fullmatch(" ".join(arguments))
+    # `log show 1..5` has put its only argument in both places.
+    found = _RANGE.fullmatch(" ".join(dict.fromkeys(arguments)))
     if found is None:
         return arguments
     lo, hi = found[1] or "1", found[2]
@@ -567,4 +569,11 @@ def _is_valid(command: Command, arguments: Sequence[str]) -> bool:
         parse_range(values.get("since"), values.get("until"), time.time())
     except UsageError:
         return False
-    return True
+    return not any(_takes_cluster_for_member(param, values[param.name]) for param in command.own_params)
+
+
+def _takes_cluster_for_member(param: Param, value: Any) -> bool:
+    """Return whether the directory of a cluster is in the place of a member, as after `cluster remove demo`."""
+    if param.declaration.metavar not in ("MEMBER", "NODE") or not value:
+        return False
+    return any(os.path.isdir(word) and names_cluster_file(word) for word in (value if param.many else [value]))

@@ -214,6 +214,7 @@ MISPLACED = {
     "cluster switchover demo": "member transfer --help",
     "cluster failover demo --candidate n2": "member transfer n2",
     "log get 3": "log range 3 3",
+    "log show 1..5": "log range 1 5",
     "log show 3 5": "log range 3 5",
     "step-down": "member transfer",
     "step-down n1": "member transfer --help",

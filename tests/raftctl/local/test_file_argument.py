@@ -1,5 +1,6 @@
 """The cluster commands take the cluster file, or its directory, as an argument."""
 
+import shlex
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -50,6 +51,20 @@ def test_a_word_without_a_cluster_file_may_be_a_node(cli: Cli, line: str, meant:
     assert (got.error, got.advice) == ("E_USAGE", [f"cluster {meant}"])
 
 
+@pytest.mark.parametrize(
+    ("line", "meant"),
+    [
+        ("cluster remove n1", "member remove n1"),
+        ("cluster remove demo", "member remove --help"),
+        ("restart demo", "member --help"),
+        ("logs demo", "events tail --help"),
+        ("wait demo", "wait --help"),
+    ],
+)
+def test_no_guess_takes_the_directory_of_a_cluster_for_a_member(cli: Cli, line: str, meant: str) -> None:
+    assert cli(line).advice == [meant]
+
+
 @pytest.mark.parametrize("line", ["up missing.toml", "up missing/demo", "list missing", "down n1,n2", "down ''"])
 def test_a_missing_file_is_not_replaced_by_the_default(cli: Cli, monkeypatch: pytest.MonkeyPatch, line: str) -> None:
     monkeypatch.chdir("demo")
@@ -57,9 +72,9 @@ def test_a_missing_file_is_not_replaced_by_the_default(cli: Cli, monkeypatch: py
     assert (got.error, got.advice, "there is no cluster file" in got.err) == ("E_USAGE", [], True)
 
 
-@pytest.mark.parametrize("directory", ["other", ".", "./-x"])
+@pytest.mark.parametrize("directory", ["other", ".", "./-x", "./~"])
 def test_init_advises_the_short_form(cli: Cli, directory: str) -> None:
-    assert cli("cluster init", directory).advice == [f"cluster up {directory}"]
+    assert cli("cluster init", directory).advice == [f"cluster up {shlex.quote(directory)}"]
 
 
 def test_completion_offers_files_and_then_the_nodes_of_the_argument() -> None:
