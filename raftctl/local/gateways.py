@@ -61,17 +61,23 @@ def start_gateways(
 
 
 def wait_for_gateways(children: Sequence[Child], deadline: Deadline) -> None:
-    """Wait until the started gateways serve. Raises CommandError."""
+    """Wait until each started gateway serves or has ended. Raises CommandError unless all serve."""
     waiting = list(children)
-    while waiting := [child for child in waiting if not any("gateway.serving" in line for line in child.log_tail())]:
-        check_alive(children)
+    while waiting := [child for child in waiting if _is_starting(child)]:
         if not deadline.pause(POLL_S):
-            raise UnknownOutcomeError(
-                f"{', '.join(child.name for child in waiting)} did not serve within {deadline.seconds:.4g} s",
-                "the processes still run",
-                f"see {quote(waiting[0].log_path)}",
-                code="E_TIMEOUT",
-            )
+            break
+    check_alive(children)
+    if waiting:
+        raise UnknownOutcomeError(
+            f"{', '.join(child.name for child in waiting)} did not serve within {deadline.seconds:.4g} s",
+            "the processes still run",
+            f"see {quote(waiting[0].log_path)}",
+            code="E_TIMEOUT",
+        )
+
+
+def _is_starting(gateway: Child) -> bool:
+    return gateway.poll() is None and not any("gateway.serving" in line for line in gateway.log_tail())
 
 
 def url_of(gateway: ClusterNode) -> str:

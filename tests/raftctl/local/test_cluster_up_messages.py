@@ -8,6 +8,7 @@ import pytest
 
 from raftctl.local import processes
 from raftctl.local.cluster_files import load_cluster_file
+from raftctl.local.gateways import wait_for_gateways
 from raftctl.local.processes import Child, loading_s, still_running, wait_for_answers
 from raftctl.local.taken_ports import is_unused
 from raftnode.cli_common.errors import CommandError, UnknownOutcomeError
@@ -66,3 +67,26 @@ def test_a_denial_is_not_blamed_on_a_node_that_is_still_launching(made: Path, mo
     monkeypatch.setattr(Child, "poll", Mock(side_effect=chain([None] * 6, repeat(8))))
     assert still_running([node], "", children, Deadline(60.0), None) == []
     assert not flock.called, "a node exits if a probe has its lock at the wrong moment"
+
+
+def failing_gateway(directory, exit_codes):
+    log = directory / "raftnode.log"
+    log.write_text("cannot listen\n")
+    child = Child("gateway", 0, str(log), 0)
+    child.poll = exit_codes.__next__
+    return child
+
+
+def test_a_gateway_that_fails_later_than_another_is_awaited(tmp_path):
+    """Otherwise, the error would list it as running."""
+    early, late = (failing_gateway(tmp_path, chain([None] * polls, repeat(8))) for polls in (0, 3))
+    with pytest.raises(CommandError) as caught:
+        wait_for_gateways([early, late], Deadline(60))
+    assert (caught.value.code, late.poll()) == ("E_NODE_EXITED", 8)
+
+
+@pytest.mark.parametrize(("exit_code", "error"), [(8, "E_NODE_EXITED"), (None, "E_TIMEOUT")])
+def test_a_gateway_that_hangs_does_not_hide_the_failure_of_another(tmp_path, exit_code, error):
+    with pytest.raises(CommandError) as caught:
+        wait_for_gateways([failing_gateway(tmp_path, repeat(code)) for code in (None, exit_code)], Deadline(0.1))
+    assert caught.value.code == error
