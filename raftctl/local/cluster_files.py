@@ -46,11 +46,6 @@ def load_cluster_file(path: str, *, data_dirs: bool = True, warn: Callable[..., 
         raise UsageError(error.what, error.why, WRONG_DIRECTORY if lacks_default else EXAMPLE) from error
 
 
-def path_argument(path: Path) -> str:
-    """Return a path for an advised command, which must not read it as an option or a home directory."""
-    return f"./{path}" if str(path).startswith(("-", "~")) else str(path)
-
-
 def _printing(warn: Callable[..., None]) -> Callable[[SettingsError], None]:
     return lambda flaw: warn(f"warning: {flaw}", "  " + flaw.next_step)
 

@@ -3,8 +3,9 @@
 import os
 from itertools import count
 
-from raftctl.local.cluster_files import is_taken, local_credentials, path_argument
+from raftctl.local.cluster_files import is_taken, local_credentials
 from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.text import path_word
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.storage.inspect import DataDirError, DataDirReader, SerializationError, StorageError
 from raftnode.wire.address import is_loopback, parse_address
@@ -37,7 +38,7 @@ def init_command(file: ClusterFile) -> str:
         options.append("--tls")
     elif not is_loopback(host):
         options.append("--no-tls")
-    return raftctl("cluster init", path_argument(directory), *options, "--base-port", _free_base_port(file))
+    return raftctl("cluster init", path_word(directory), *options, "--base-port", _free_base_port(file))
 
 
 def _free_base_port(file: ClusterFile) -> str:

@@ -47,8 +47,8 @@ _SHORT: Final = {"\\": "\\\\", "\n": "\\n", "\r": "\\r", "\t": "\\t"}
 
 
 def path_word(path: object) -> str:
-    """Return a path as an argument of a command. It is never an option, even if the path begins with a dash."""
-    return f"./{path}" if str(path).startswith("-") else str(path)
+    """Return a path as an argument of a command, which must not read it as an option or a home directory."""
+    return f"./{path}" if str(path).startswith(("-", "~")) else str(path)
 
 
 def quote_path(path: object) -> str:

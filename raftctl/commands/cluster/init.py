@@ -11,11 +11,12 @@ from uuid import uuid4
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.local.atomic_write import PUBLIC, locked, whole_file
-from raftctl.local.cluster_files import load_cluster_file, path_argument
+from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.report import Column, Report
 from raftctl.pki.local_cluster import issue_all, new_pki, save_context, turn_off
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, RefusedError, UsageError
+from raftnode.cli_common.text import path_word
 from raftnode.config import paths
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
 from raftnode.provisioning.format import format_node
@@ -65,7 +66,7 @@ def init(
             raise RefusedError(
                 f"{path} already exists",
                 "a second cluster in its place would orphan the first one's data",
-                advise("use it", "cluster up", path_argument(plan.path.parent)) + "; or choose another directory",
+                advise("use it", "cluster up", path_word(plan.path.parent)) + "; or choose another directory",
                 code="E_EXISTS",
             )
         if dry_run and not exists:
@@ -159,4 +160,4 @@ def _emit(ctx: CommandContext, file: ClusterFile, *, changed: bool) -> None:
     rows = [[n.name, str(n.id), n.address, n.data_path] for n in file.nodes]
     ctx.output.emit(Report("cluster.init", *record, columns, rows, names=[n.name for n in file.nodes]))
     if changed:
-        ctx.note(advise("start it", "cluster up", path_argument(file.path.parent)))
+        ctx.note(advise("start it", "cluster up", path_word(file.path.parent)))
