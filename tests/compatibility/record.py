@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
-from tests.compatibility import tables
+from tests.compatibility import stored, tables
 from tests.compatibility.releases import FILE, HERE
 
 TESTS = ("tests/raftctl", "tests/compatibility/test_rare_tables.py")
@@ -66,7 +66,10 @@ def main() -> None:
     version, *rest = sys.argv[1:]
     checkout = Path(*rest).resolve() if rest else HERE.parents[1]
     python, folder = checkout / ".venv" / "bin" / "python", HERE / version
-    output_of(python, checkout, "record_data.py", str(folder))
+    with tempfile.TemporaryDirectory() as data:
+        output_of(python, checkout, "record_data.py", data)
+        folder.mkdir(exist_ok=True)
+        stored.pack(Path(data), folder / stored.ARCHIVE)
     (folder / "pickles.json").write_bytes(output_of(python, checkout, "pickles.py"))
     printed = printed_by(python, checkout)
     found = interface_of(python, checkout) | {"commit": commit_of(checkout), "json": printed["json"]}

@@ -122,8 +122,6 @@ def deploying(address: str, schedule: str) -> Iterator[str]:
             patch.multiple("raftctl.deploy.machines.Machines", run=machine.run, _run_and_lock=machine.run)
         )
         yield f"deploy {FILE} --package {wheels}"
-    # The recording needs the files that it would keep out of git.
-    FILE.with_name(".gitignore").unlink()
 
 
 def record_deployment(address: str) -> None:

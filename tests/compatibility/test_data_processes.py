@@ -27,29 +27,31 @@ from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberO
 from tests.compatibility.gateway import ALL_KEYS, call, contents, running_gateway
 from tests.compatibility.inventory import Inventory, state_of
 from tests.compatibility.releases import HERE
+from tests.compatibility.stored import find, unpack
 from tests.deployment.loopback import Loopback
 from tests.support.processes import free_ports, python_module
 
-STORES, EMBEDDED = sorted(HERE.glob("*/data")), sorted(HERE.glob("*/embedded"))
-GATEWAYS, DEPLOYMENTS = sorted(HERE.glob("*/gateway")), sorted(HERE.glob("*/deployment"))
-PASTS, BOOTED, DRILLS, JOINED = (sorted(HERE.glob(f"*/{name}")) for name in ("past", "boot", "drill", "joined"))
-RECORDS = [path for path in DEPLOYMENTS if (path / "n1" / "tls" / "deployment.json").exists()]
+STORES, EMBEDDED, GATEWAYS, DEPLOYMENTS = map(find, ("*/data", "*/embedded", "*/gateway", "*/deployment"))
+PASTS, BOOTED, DRILLS, JOINED = map(find, ("*/past", "*/boot", "*/drill", "*/joined"))
+RECORDS = [name.removesuffix("/n1/tls/deployment.json") for name in find("*/deployment/n1/tls/deployment.json")]
 """The deployments whose machines hold the record."""
-SPARE_RECORDS = [path for path in DEPLOYMENTS if (path / "backups").exists()]
+SPARE_RECORDS = [name.removesuffix("/backups") for name in find("*/deployment/backups")]
 """The deployments whose machines hold it beside the backups too."""
-TIMED_CHANGES = [path for path in PASTS if path.parent.name != "0.5.0"]
+TIMED_CHANGES = [name for name in PASTS if name != "0.5.0/past"]
 """The pasts with changes of the members."""
 
 
-def name_of(path: Path) -> str:
-    return str(path.relative_to(HERE))
-
-
-@pytest.fixture(params=STORES, ids=name_of)
-def old(request: pytest.FixtureRequest) -> Path:
+@pytest.fixture(params=STORES)
+def old(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A release's data directory, and beside it what that release printed about it."""
-    path: Path = request.param
-    return path
+    return unpack(request.param, tmp_path_factory.mktemp("old"))
+
+
+@pytest.fixture
+def backup(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A release's snapshot or export, among the other files of its folder."""
+    folder, _, file = request.param.rpartition("/")
+    return unpack(folder, tmp_path_factory.mktemp("old")) / file
 
 
 @pytest.fixture
@@ -78,7 +80,7 @@ def lines(text: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize(
-    "old", STORES + EMBEDDED + GATEWAYS + PASTS + BOOTED + DEPLOYMENTS + DRILLS + JOINED, ids=name_of
+    "old", STORES + EMBEDDED + GATEWAYS + PASTS + BOOTED + DEPLOYMENTS + DRILLS + JOINED, indirect=True
 )
 def test_a_directory_is_read_as_its_release_read_it(old: Path, copy: Path) -> None:
     """Identity, hard state, every entry, the snapshot and the events: every field that was printed, in its order."""
@@ -161,11 +163,11 @@ def test_a_node_goes_on_with_what_it_had(old: Path, copy: Path, address: str) ->
     assert record["log"]["first_index"] == before["log"]["first_index"]
 
 
-@pytest.mark.parametrize("export", sorted(HERE.glob("*/data/keys.jsonl")), ids=name_of)
-def test_an_export_is_imported_whole(export: Path, tmp_path: Path) -> None:
+@pytest.mark.parametrize("backup", find("*/data/keys.jsonl"), indirect=True)
+def test_an_export_is_imported_whole(backup: Path, tmp_path: Path) -> None:
     with running_node(tmp_path) as address:
-        raftctl(tmp_path, "kv", "import", str(export), "-e", address)
-        assert keys_in(raftctl(tmp_path, "kv", "export", "-e", address)) == keys_in(export.read_text())
+        raftctl(tmp_path, "kv", "import", str(backup), "-e", address)
+        assert keys_in(raftctl(tmp_path, "kv", "export", "-e", address)) == keys_in(backup.read_text())
 
 
 def restore(backup: Path, folder: Path) -> str:
@@ -178,7 +180,7 @@ def restore(backup: Path, folder: Path) -> str:
     return address
 
 
-@pytest.mark.parametrize("backup", sorted(HERE.glob("*/data/*.snap")), ids=name_of)
+@pytest.mark.parametrize("backup", find("*/data/*.snap"), indirect=True)
 def test_a_backup_has_all_keys_as_a_file_and_after_a_restore(backup: Path, tmp_path: Path) -> None:
     keys = keys_in(backup.with_suffix(".jsonl").read_text())
     assert keys_in(raftctl(tmp_path, "kv", "export", "--snapshot", str(backup))) == keys
@@ -203,12 +205,12 @@ def use_leases(node: str, state: Path) -> None:
         assert left != expected["kvs"]
 
 
-@pytest.mark.parametrize("old", GATEWAYS, ids=name_of)
+@pytest.mark.parametrize("old", GATEWAYS, indirect=True)
 def test_a_gateway_goes_on_with_the_leases_in_the_snapshot_and_the_log(old: Path, address: str) -> None:
     use_leases(address, old / "state.json")
 
 
-@pytest.mark.parametrize("old", GATEWAYS, ids=name_of)
+@pytest.mark.parametrize("old", GATEWAYS, indirect=True)
 def test_a_backup_has_the_leases_of_a_gateway(old: Path, tmp_path: Path) -> None:
     address = restore(old / "backup.snap", tmp_path)
     with running(tmp_path, address):
@@ -229,7 +231,7 @@ def moments_of(old: Path) -> dict[int, list[dict[str, Any]]]:
     return {revision: keys_in((old / f"moments/{revision}.jsonl").read_text()) for revision in revisions}
 
 
-@pytest.mark.parametrize("old", PASTS, ids=name_of)
+@pytest.mark.parametrize("old", PASTS, indirect=True)
 def test_each_moment_of_a_retained_past_is_read_by_revision_and_by_time(
     old: Path, copy: Path, own_address: str
 ) -> None:
@@ -243,7 +245,7 @@ def test_each_moment_of_a_retained_past_is_read_by_revision_and_by_time(
         assert {file.name for file in old.glob(pattern)} <= {file.name for file in copy.glob(pattern)}
 
 
-@pytest.mark.parametrize("old", PASTS, ids=name_of)
+@pytest.mark.parametrize("old", PASTS, indirect=True)
 def test_a_deletion_in_a_retained_past_has_its_author_and_is_undone(old: Path, copy: Path, own_address: str) -> None:
     """The key that a gateway's client wrote after the deletion keeps its value."""
     known = json.loads((old / "restore.json").read_text())
@@ -261,7 +263,7 @@ def test_a_deletion_in_a_retained_past_has_its_author_and_is_undone(old: Path, c
     assert {item.get("key") or item["key_b64"]: item for item in restored} == expected
 
 
-@pytest.mark.parametrize("old", TIMED_CHANGES, ids=name_of)
+@pytest.mark.parametrize("old", TIMED_CHANGES, indirect=True)
 def test_a_change_of_members_has_its_author_and_its_time(old: Path, copy: Path) -> None:
     known = [entry for entry in lines((old / "export.jsonl").read_text()) if entry.get("kind") == "configuration"]
     chosen = ("--where", "kind=config", "--by", "admin", "--since", known[0]["ts"])
@@ -281,11 +283,11 @@ def booted(folder: Path, name: str) -> Iterator[None]:
     assert node.returncode == 0
 
 
-@pytest.mark.parametrize("old", BOOTED, ids=name_of)
+@pytest.mark.parametrize("old", BOOTED, indirect=True)
 def test_a_new_cluster_still_awaits_its_voter_and_remembers_a_demotion(old: Path, tmp_path: Path) -> None:
     """n3 finishes its join, which allows the first write. n2 stays a learner, although its file lists it as a voter."""
     shutil.copytree(old, tmp_path, dirs_exist_ok=True)
-    # Git does not keep empty directories.
+    # The archives up to 0.9.0 lack empty directories.
     for name in ("n2", "n3"):
         (tmp_path / name / "snapshots").mkdir(exist_ok=True)
     address = read_identity(old / "n1").address
@@ -302,7 +304,7 @@ def test_a_new_cluster_still_awaits_its_voter_and_remembers_a_demotion(old: Path
                 assert deadline.pause(), "n3 has not recorded its vote"
 
 
-@pytest.mark.parametrize("old", JOINED, ids=name_of)
+@pytest.mark.parametrize("old", JOINED, indirect=True)
 def test_a_node_that_has_joined_a_restored_cluster_knows_the_index_of_the_restore(old: Path, tmp_path: Path) -> None:
     shutil.copytree(old, tmp_path, dirs_exist_ok=True)
     restored_index = int(origin_of(read_identity(old / "n1").instance_id).partition("-")[0])
@@ -323,14 +325,14 @@ async def go_on(node: Node[Inventory], state: Path) -> None:
         assert await node.apply(Inventory.sell, "item 3") == expected["sold"] + 1
 
 
-@pytest.mark.parametrize("old", EMBEDDED, ids=name_of)
+@pytest.mark.parametrize("old", EMBEDDED, indirect=True)
 def test_an_embedded_node_goes_on_with_what_it_had(old: Path, copy: Path) -> None:
     settings = {"node": {"listen": f"127.0.0.1:{free_ports(1)[0]}"}}
     with held_addresses(old):
         asyncio.run(go_on(Node(copy / "n1", Inventory(), name="n1", settings=settings), old / "state.json"))
 
 
-@pytest.mark.parametrize("backup", sorted(HERE.glob("*/embedded/*.snap")), ids=name_of)
+@pytest.mark.parametrize("backup", find("*/embedded/*.snap"), indirect=True)
 def test_a_backup_of_an_embedded_node_is_restored(backup: Path, tmp_path: Path) -> None:
     restore(backup, tmp_path)
     asyncio.run(go_on(Node(tmp_path / "n1", Inventory(), name="n1"), backup.with_suffix(".json")))
@@ -341,7 +343,7 @@ def deployed(old: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path
     """Return a copy of the operator's directory, beside the node's. ssh reaches no machine."""
     shutil.copytree(old, tmp_path, dirs_exist_ok=True)
     (tmp_path / "ssh").write_text("#!/bin/sh\nexit 255\n")
-    # Git does not keep the modes of keys and their directories.
+    # The archives do not keep the modes of keys and their directories.
     for path in tmp_path.rglob("*"):
         path.chmod(0o700)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
@@ -350,7 +352,7 @@ def deployed(old: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path
     return tmp_path / "prod"
 
 
-@pytest.mark.parametrize("old", DEPLOYMENTS, ids=name_of)
+@pytest.mark.parametrize("old", DEPLOYMENTS, indirect=True)
 def test_a_deployment_keeps_its_ca_its_clients_and_its_revocations(old: Path, deployed: Path) -> None:
     raftctl(deployed, "tls", "client", "new", "--role", "reader")
     raftctl(deployed, "tls", "renew", "billing", "--days", "1")
@@ -365,7 +367,7 @@ def test_a_deployment_keeps_its_ca_its_clients_and_its_revocations(old: Path, de
     assert (deployed / "pki" / "access.toml").read_text() == (old / "n1" / "tls" / "access.toml").read_text()
 
 
-@pytest.mark.parametrize("old", DEPLOYMENTS, ids=name_of)
+@pytest.mark.parametrize("old", DEPLOYMENTS, indirect=True)
 def test_deploy_reads_the_directory_and_misses_only_the_machine(old: Path, deployed: Path) -> None:
     """A file that it cannot read gives the exit code 2."""
     with held_addresses(old):
@@ -382,10 +384,10 @@ def site(
     site = Loopback(int(state["members"][0]["address"].rpartition(":")[2]), monkeypatch, capsys)
     for source, target in ((old / "prod", Path("prod")), (old / "n1", site.data(1))):
         shutil.copytree(source, target)
-        # Git does not keep the modes of keys and their directories.
+        # The archives do not keep the modes of keys and their directories.
         for path in (target, *target.rglob("*")):
             path.chmod(0o700)
-    if old in SPARE_RECORDS:
+    if (old / "backups").exists():
         shutil.copytree(old / "backups", site.root(1) / "var/lib/raftnode-backups")
     (site.root(1) / "etc/raftnode").mkdir(parents=True)
     shutil.copy("prod/cluster.toml", site.root(1) / "etc/raftnode")
@@ -407,7 +409,7 @@ def stamp_in(directory: Path) -> dict[str, Any]:
     return stamp
 
 
-@pytest.mark.parametrize("old", RECORDS, ids=name_of)
+@pytest.mark.parametrize("old", RECORDS, indirect=True)
 def test_deploy_continues_the_record_on_a_machine(old: Path, site: Loopback) -> None:
     """Only the backup job is missing there, because it is outside the data directory. A change gets a serial."""
     process, before = site.process(1), stamp_in(old / "prod")
@@ -421,7 +423,7 @@ def test_deploy_continues_the_record_on_a_machine(old: Path, site: Loopback) -> 
     assert site.process(1) == process
 
 
-@pytest.mark.parametrize("old", RECORDS, ids=name_of)
+@pytest.mark.parametrize("old", RECORDS, indirect=True)
 def test_the_record_on_a_machine_refuses_a_stale_directory_and_refreshes_it(old: Path, site: Loopback) -> None:
     shutil.copy(old / "stale-state.json", "prod/deployed/state.json")
     files = [file.relative_to(old) for pattern in ("*.toml", "pki/issued/*") for file in (old / "prod").glob(pattern)]
@@ -436,7 +438,7 @@ def test_the_record_on_a_machine_refuses_a_stale_directory_and_refreshes_it(old:
     assert [file.read_bytes() for file in files] == [(old / file).read_bytes() for file in files]
 
 
-@pytest.mark.parametrize("old", SPARE_RECORDS, ids=name_of)
+@pytest.mark.parametrize("old", SPARE_RECORDS, indirect=True)
 def test_the_record_beside_the_backups_refreshes_a_stale_directory_after_a_wipe(old: Path, site: Loopback) -> None:
     site.raftctl(f"snapshot save backup.snap -e 127.0.0.1:{site.port} --credentials prod/pki/admin")
     site.systemctl(1, "stop")
@@ -448,7 +450,7 @@ def test_the_record_beside_the_backups_refreshes_a_stale_directory_after_a_wipe(
     assert stamp_in(Path("prod")) == stamp_in(old / "prod")
 
 
-@pytest.mark.parametrize("old", DRILLS, ids=name_of)
+@pytest.mark.parametrize("old", DRILLS, indirect=True)
 def test_a_restored_cluster_keeps_its_folder_at_the_remote(old: Path, site: Loopback) -> None:
     """The folder is in the operator's state, and in the machine's record."""
     folder = json.loads((old / "prod" / "deployed" / "state.json").read_text())["backup_folder"]

@@ -18,17 +18,17 @@ from raftnode.daemon.tls.security import Security
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.legacy_plaintext import LegacyPlaintext
 from raftnode.storage.wal import Wal
+from tests.compatibility.stored import unpack
 from tests.daemon.tls_helpers import Running
 from tests.support.certificates import authority
 
-OLD = Path(__file__).parents[1] / "compatibility" / "0.1.0" / "data" / "n1"
 NODE = "raft://demo/node/n1"
 
 
 @pytest.fixture
 def old(tmp_path: Path) -> Path:
     """A data directory that only 0.1.0 has used."""
-    return Path(shutil.copytree(OLD, tmp_path / "n1"))
+    return unpack("0.1.0/data/n1", tmp_path / "n1")
 
 
 def security(directory: Path, mode: str = "") -> Security:
