@@ -105,6 +105,24 @@ def test_each_key_of_a_replaced_machine_is_revoked_or_named(
     assert f"keys of {reused} are used again" in scene.notes
 
 
+@pytest.mark.parametrize("host", [3, 4], ids=["without data", "moved disk"])
+def test_the_certificates_that_a_listed_machine_reports_are_not_lost(scene: Scene, host: int) -> None:
+    """No member's identity vouches for them, and pki/ has no keys for them. Only their predecessors are lost."""
+    world = scene.world
+    scene.renew(3)
+    scene.keep_record()
+    for name in ("n3", "n3-gateway"):
+        shutil.rmtree(scene.pki.directory / name)
+    disk = world.machines["m3"]
+    if host == 3:
+        world.machines["m3"] = replace(EMPTY, node=disk.node, gateway=disk.gateway)
+    else:
+        world.machines |= {"m3": EMPTY, "m4": disk}
+        world.nodes[2] = node(3, on=4)
+    facts = certificates.with_certificates(scene.pki, world.facts())
+    assert {key.serial for key in find_lost_keys(scene.pki, facts, scene.record)} == scene.first[3]
+
+
 def test_a_node_with_its_own_credentials_keeps_its_certificates(scene: Scene) -> None:
     scene.renew(3)
     scene.keep_record()

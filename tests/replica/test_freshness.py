@@ -9,7 +9,7 @@ import pytest
 from raftnode.core.messages import AppendEntriesRequest
 from raftnode.replica.freshness import BARRIERS_PER_MEMBER_MAX, LINGER_S
 from raftnode.replica.requests import polls, reports
-from raftnode.wire.client import TriggerSnapshot, Watch
+from raftnode.wire.client import TransferLeadership, TriggerSnapshot, Watch
 from raftnode.wire.kv import Changes, decode_result, encode
 from raftnode.wire.peer import ReadIndexRequest, ReadIndexResponse
 from raftnode.wire.progress import CURRENT_S
@@ -234,6 +234,24 @@ def test_a_leader_that_has_not_committed_in_its_term_answers_no_question():
     cluster.run_for(8)
     assert [(watcher.reports, watcher.is_behind) for watcher in watchers] == [([], True)] * 2
     assert cluster.replica(2).node.status().pending_reads == 2 * BARRIERS_PER_MEMBER_MAX
+
+
+@pytest.mark.parametrize("node", [LEADER, FOLLOWER])
+def test_the_questions_that_a_deposed_leader_dropped_do_not_count_in_its_next_term(node):
+    cluster = running()
+    replica, client = cluster.replica(LEADER), cluster.client()
+    cluster.network.cut(LEADER, 2, 3)
+    for nonce in range(BARRIERS_PER_MEMBER_MAX):
+        replica._freshness.handle_request(node, ReadIndexRequest(nonce))
+    assert replica.node.status().pending_reads == BARRIERS_PER_MEMBER_MAX
+    successor = cluster.leader(but=[LEADER])
+    cluster.heal()
+    cluster.settle()
+    client.ask(successor, TransferLeadership(client.next_id(), LEADER))
+    assert cluster.leader() == LEADER
+    watcher = Watcher(cluster, node)
+    cluster.run_for(CURRENT_S + 0.5)
+    assert (len(watcher.reports), watcher.is_behind) == (3, False)
 
 
 def test_a_repeated_answer_and_an_answer_to_an_earlier_process_prove_nothing():
