@@ -2,12 +2,15 @@
 
 The name of a backup is CLUSTER-TIME.snap, with the time in UTC, so that names sort by time:
 demo-20261123T031012.677Z.snap
+
+Simultaneous commands take turns to remove backups. But their lock may be unavailable, or may not reach another machine
+that shares the directory. So all commands also spare the same file: of those with the most entries, the last by name.
 """
 
 import os
 import re
 import time
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -15,6 +18,7 @@ from raftctl.cluster.view import View
 from raftctl.local.atomic_write import cannot_read
 from raftctl.offline.data_dir import storage_errors
 from raftnode.cli_common.errors import CommandError, InternalError, UsageError
+from raftnode.config.system import locked_directory
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.snapshot_file import (
     read_head,
@@ -85,10 +89,15 @@ class Backups:
         by_age = sorted(misnamed, key=lambda path: ours[path]) + [path for path in ours if path not in misnamed]
         old = by_age[: max(len(ours) + 1 - self.keep, 0)]
         best = max(reversed(ours), key=lambda path: ours[path], default=None)
-        if best is None or best not in old or ours[best] <= index:
+        if best is None or best not in old:
+            return Rotation(old)
+        if ours[best] > index:
+            why = f"it has the most entries (up to {ours[best]}), so newer backups may lack acknowledged writes"
+        elif ours[best] == index and best in later:
+            why = "it has as many entries and a later name, so a simultaneous command may have saved it"
+        else:
             return Rotation(old)
         old.remove(best)
-        why = f"it has the most entries (up to {ours[best]}), so newer backups may lack acknowledged writes"
         return Rotation(old, f"{best}: {why}")
 
     def _last_index(self, path: str) -> int | None:
@@ -100,6 +109,17 @@ class Backups:
 
     def remove_old(self, newest: str, index: int) -> tuple[Rotation, CommandError | None]:
         """Remove the old files, now that `newest` is saved. Return what was done, and the error if there was one."""
+        if self.keep is None:
+            return Rotation([]), None
+        with ExitStack() as lock:
+            with suppress(OSError):
+                lock.enter_context(locked_directory(self.directory))
+            if not os.path.exists(newest):
+                # A simultaneous command has removed it, so it replaces no backup.
+                return Rotation([]), None
+            return self._remove_old(newest, index)
+
+    def _remove_old(self, newest: str, index: int) -> tuple[Rotation, CommandError | None]:
         removed: list[str] = []
         try:
             planned = self.rotation(newest, index)

@@ -135,6 +135,8 @@ def save(
     --keep removes backups in the order of their names, so one that was saved while the clock was behind goes early. But
     a backup with a later name and fewer entries than the new one goes first, because its clock was ahead.
 
+    Simultaneous commands may remove each other's backups, but never the last by name of those with the most entries.
+
     With --at or --revision, the backup has that earlier state, and the report has its `revision` and `ts`. See READ AN
     EARLIER STATE in raft-operations(7).
 
@@ -259,6 +261,8 @@ def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None
     )
     if backups is not None:
         record["removed"] = removed
+        if not os.path.exists(file):
+            ctx.output.warn(f"{file} is already removed, probably by a simultaneous command with --keep")
     if warning:
         ctx.output.warn(warning)
     if exception:

@@ -664,3 +664,14 @@ def test_stale_backups_never_replace_the_most_complete_one(
     # It goes as soon as a newer backup has as many entries.
     Path(make_snapshot(tmp_path / "equal", log_entries(60), CLUSTER_ID).path).rename(best)
     assert best.name in keep_backups(cli, backups, keep)
+
+
+def test_a_command_whose_backup_was_removed_says_so_and_removes_nothing(
+    node: SnapshotNode, tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (backups := tmp_path / "backups").mkdir()
+    other = backups / "demo-20200101T000000.000Z.snap"
+    monkeypatch.setattr("raftctl.commands.snapshot.save._confirm", lambda *_: min(backups.iterdir()).rename(other))
+    record = cli(f"snapshot save --to {backups} --keep 1 -o json").json
+    assert (record["removed"], list(backups.iterdir())) == ([], [other])
+    assert any(record["file"] in warning for warning in record.get("warnings", ()))
