@@ -1,4 +1,4 @@
-"""What to do about damage in the data directory of a running node. For `doctor --data-dir` and `log verify`."""
+"""What to do about damage in the data directory of a running node. For `doctor` and `log verify`."""
 
 import os
 from collections.abc import Iterable
@@ -7,9 +7,10 @@ from typing import Final, NamedTuple
 from raftnode.cli_common.advice import advise_shell
 from raftnode.config import data_files
 from raftnode.config.cluster_file import reload_command
+from raftnode.storage.damage import ONLY_WITH_QUORUM
 
 KEEP_RUNNING: Final = "do not restart the node, because it may not start again"
-_REPLACE: Final = "replace the member: see REPLACE A NODE in raft-operations(7)"
+REPLACE_DAMAGED: Final = f"replace the member, but {ONLY_WITH_QUORUM}: see REPLACE A NODE in raft-operations(7)"
 
 
 class Healing(NamedTuple):
@@ -31,8 +32,8 @@ def advise_healing(data_dir: str, files: Iterable[str], *, is_embedded: bool) ->
     """Return how a running node gets rid of the damage in these files."""
     healed = {os.path.abspath(os.path.join(data_dir, name)) for name in (data_files.WAL, data_files.SNAPSHOTS)}
     if not any(os.path.dirname(os.path.abspath(file)) in healed for file in files):
-        return Healing("a node heals only log segments and snapshots", "", f"while it still runs, {_REPLACE}")
-    stays = f"only if the damage remains (as before version 0.3.0, or with storage.scrub_interval = 0), {_REPLACE}"
+        return Healing("a node heals only log segments and snapshots", "", f"while it still runs, {REPLACE_DAMAGED}")
+    stays = f"if the damage remains (as before version 0.3.0, or with storage.scrub_interval = 0), {REPLACE_DAMAGED}"
     if is_embedded:
         return Healing("it finds and heals the damage in its daily check", "", stays)
     return Healing("make it check and heal its files", reload_command(data_dir), stays)

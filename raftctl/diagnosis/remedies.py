@@ -25,6 +25,7 @@ from raftctl.cluster.health import SAVE_FIRST
 from raftctl.cluster.problems import REPLACED, Problem
 from raftctl.cluster.view import REJECTED, View
 from raftctl.cluster.waiting import FORMING, JOINING
+from raftctl.diagnosis.healing import REPLACE_DAMAGED
 from raftctl.diagnosis.local_gateways import started_gateways
 from raftctl.local import node as installed
 from raftctl.local.cluster_files import holder_of
@@ -215,7 +216,7 @@ class Manual:
 
     def replace_damaged(self, name: str) -> str:
         """Return the advice for a member whose damage does not heal."""
-        return f"replace the member: see {self.section('REPLACE A NODE')}"
+        return REPLACE_DAMAGED
 
     def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
         """Let a member that has lost data `join` again. `reach` has the options that ask the other members."""

@@ -9,9 +9,12 @@ from typing import Final
 
 from raftnode.core.errors import DataDamaged, system_error
 
+ONLY_WITH_QUORUM: Final = "only if the other members have a quorum"
+"""The condition for giving up damaged data, whether its node runs or not."""
+
 DAMAGE_ADVICE: Final = (
-    "keep this data, which may be the last copy, and do not truncate or repair it by hand; only if the other members "
-    "have a quorum, remove the node and bring it back as a new member with an empty data directory (in Kubernetes, "
+    f"keep this data, which may be the last copy, and do not truncate or repair it by hand; {ONLY_WITH_QUORUM}, "
+    "remove the node and bring it back as a new member with an empty data directory (in Kubernetes, "
     "just delete its claim, then its pod); with or without a quorum, see A NODE DOES NOT START in raft-operations(7), "
     "or for a pod docs/how-to/helm.md#replace-a-volume"
 )

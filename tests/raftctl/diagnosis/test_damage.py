@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from raftctl.diagnosis.healing import advise_healing
 from raftnode.storage.snapshot_file import SnapshotDamaged
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
@@ -93,6 +94,24 @@ def test_a_node_that_does_not_heal_its_log_is_to_be_replaced(cluster: FakeCluste
     assert any("REPLACE A NODE" in line for line in found["evidence"])
     assert found["next"].startswith("raftctl log verify --data-dir")
     assert [incident["over"] for incident in incidents(cli)] == [False]
+
+
+@pytest.mark.parametrize("state", ["healing", "healed", "too old to heal"])
+def test_replacing_a_member_needs_a_quorum_of_the_others(cluster: FakeCluster, cli: Cli, state: str) -> None:
+    fields = {} if state == "too old to heal" else {"file": SEGMENT, "kind": "log"}
+    record(cluster, 3, "storage.damaged", 9.0, reason=str(DAMAGE), **fields)
+    if state == "healed":
+        record(cluster, 3, "storage.healed", 5.0, **fields)
+    (found,) = findings(cli)
+    (advice,) = (line for line in found["evidence"] if "REPLACE A NODE" in line)
+    assert "only if the other members have a quorum" in advice
+
+
+@pytest.mark.parametrize("is_embedded", [False, True])
+@pytest.mark.parametrize("file", [SEGMENT, "/d/identity.json"])
+def test_replacing_the_node_of_a_directory_needs_a_quorum_of_the_others(file: str, is_embedded: bool) -> None:
+    """`doctor --data-dir` and `log verify` give this advice for a running node."""
+    assert "only if the other members have a quorum" in advise_healing("/d", [file], is_embedded=is_embedded).otherwise
 
 
 def test_a_node_that_does_not_heal_its_log_replaces_a_damaged_snapshot(cluster: FakeCluster, cli: Cli) -> None:
