@@ -2,6 +2,9 @@
 
 The system's resolver may take a minute for a name whose server is silent, and cannot be interrupted. So a thread calls
 it. All lookups of a name share one thread, and neither a deadline nor the end of the process waits for it.
+
+With one dead name server, each search succeeds, but takes longer than a dial may. After such a slow search, lookups get
+its addresses at once, while the next search runs in the background. So a name that moves is still followed.
 """
 
 from __future__ import annotations
@@ -168,18 +171,29 @@ Target: TypeAlias = "tuple[int, tuple[Any, ...]]"
 LOOKUP_CACHE_S: Final = 1.0
 """How long to keep the result of a search after all its callers gave up: they soon ask again."""
 
+LOOKUP_TIMEOUT: Final = 20.0
+"""The longest search that a node waits for. The addresses from a slow search last as long, to bridge the next one."""
+
 _lock = RLock()
 _searches: dict[str, _Resolution] = {}
+_slow_searches: dict[str, _Resolution] = {}
+"""The last finished search for each host, if it found addresses and took longer than DIAL_S."""
 
 
 def _begin_anew() -> None:
     """Forget the parent process's searches. Their threads do not exist here, and one of them may have held the lock."""
-    global _lock, _searches
+    global _lock, _searches, _slow_searches
     _lock = RLock()
-    _searches = {}
+    _searches, _slow_searches = {}, {}
 
 
 os.register_at_fork(after_in_child=_begin_anew)
+
+
+def lookup_seconds(host: str) -> float:
+    """Return how long the present search for a host, or the slow one before it, has taken; 0 if there is neither."""
+    searches = _searches.get(host), _slow_searches.get(host)
+    return max((search.seconds for search in searches if search is not None), default=0.0)
 
 
 class Lookup:
@@ -204,6 +218,10 @@ class Lookup:
             if search is self._search:
                 search.start()
                 _searches[host] = search
+            slow = _slow_searches.get(host)
+            if slow is not None and time.monotonic() < slow.ended_at + LOOKUP_TIMEOUT:
+                self._search = slow
+                return
             self.descriptor = os.dup(search.ended)
             search.waiting += 1
             self._search = search
@@ -230,11 +248,17 @@ class _Resolution:
         self.found: list[Target] | OSError | None = _ip_address(host)
         self.waiting = 0
         self.ended = -1
-        self.ended_at = 0.0
+        self._began_at = self.ended_at = 0.0
         self._host = host
+
+    @property
+    def seconds(self) -> float:
+        """How long the search has taken so far."""
+        return (self.ended_at or time.monotonic()) - self._began_at
 
     def start(self) -> None:
         """Begin. Raises OSError."""
+        self._began_at = time.monotonic()
         self.ended, self._end = os.pipe()
         try:
             Thread(target=self._run, name="raftnode-resolver", daemon=True).start()
@@ -253,7 +277,12 @@ class _Resolution:
         with _lock:
             self.found = found
             self.ended_at = time.monotonic()
-            if self.waiting:
+            is_slow = isinstance(found, list) and self.seconds > DIAL_S
+            if is_slow:
+                _slow_searches[self._host] = self
+            else:
+                _slow_searches.pop(self._host, None)
+            if self.waiting or is_slow:
                 # A signal handler that looked up the same name may have removed it.
                 _searches.pop(self._host, None)
             # The byte stays in the pipe, so every lookup with a copy of the other end sees it.

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from raftnode.cli_common.errors import CommandError, ConflictError
 from raftnode.cli_common.text import printable
+from raftnode.client.connections.dialer import lookup_seconds
 from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, run
@@ -46,7 +47,7 @@ from raftnode.storage.data_dir import format_data_dir
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import MemberStatus, NodeStatus
 from raftnode.wire.files import open_regular
-from raftnode.wire.hello import REJECT_WAITING, Hello, Rejected
+from raftnode.wire.hello import REJECT_WAITING, Hello, Rejected, Waiting
 from raftnode.wire.tls import CredentialsError
 
 if TYPE_CHECKING:
@@ -147,7 +148,7 @@ class WaitingNode:
             trust = self._trust
             survey = take_survey(self._file, trust)
             self._witness.note_statuses(self._file, survey.statuses.values())
-            me = self._witness.answer(self._file, BOOT_CLOCK())
+            me = self._answer(BOOT_CLOCK())
             step = decide(self._file, me, survey, rejoin=self._line.rejoin)
             is_reached = any(answer.run == me.run for answer in survey.waiting.values())
             self._take(self._check_loopback(step, is_reached=is_reached), trust)
@@ -253,13 +254,18 @@ class WaitingNode:
         if hello.node_id:
             # A member accepts only a short answer.
             return rejected
-        answer = self._witness.answer(self._file, now)
+        answer = self._answer(now)
         # A volume may have been mounted since the last round.
         is_mounted = os.path.lexists(self._line.data_dir / data_files.IDENTITY)
         objection = "has data now" if is_mounted else self._obstacle or answer.objection
         reason, advice = (printable(text)[:TEXT_CHARS_MAX] for text in (wait.reason, wait.advice))
         answer = replace(answer, objection=objection, reason=reason, advice=advice, is_cause_known=wait.is_cause_known)
         return replace(rejected, waiting=answer)
+
+    def _answer(self, now: float) -> Waiting:
+        file = self._file
+        hosts = [parse_address(node.address)[0] for node in file.nodes]
+        return self._witness.answer(file, now, max(map(lookup_seconds, hosts), default=0.0))
 
     def _explain(self) -> Wait:
         wait = self._wait

@@ -19,7 +19,7 @@ from raftnode.wire.client import NodeStatus
 from raftnode.wire.hello import Hello, Waiting
 
 LISTEN_SECONDS: Final = 2 * RECONNECT_MAX
-"""Within this time, every member that can reach a new process has dialed it."""
+"""Within this time, every member that can reach a new process has dialed it, unless lookups are slow."""
 
 CALL_SECONDS: Final = CONNECT_TIMEOUT + 2 * RECONNECT_MAX
 """How long a member's call counts. It outlasts one lost attempt."""
@@ -61,13 +61,13 @@ class Witness:
         if cluster_name == file.name:
             self._seen_cluster = f"{cluster_name} with the id {cluster_id[:64]}"
 
-    def answer(self, file: ClusterFile, now: float) -> Waiting:
-        """Return what the node says, without the reason for waiting."""
+    def answer(self, file: ClusterFile, now: float, lookup_s: float = 0.0) -> Waiting:
+        """Return what the node says, without the reason for waiting. Looking up a name takes `lookup_s`."""
         nodes = [(node.name, normal_address(node.address), node.kind) for node in file.nodes]
         digest = hashlib.sha256(repr(nodes).encode()).hexdigest()
-        return Waiting(self._name, file.name, self._run, digest, self._objection(file, now))
+        return Waiting(self._name, file.name, self._run, digest, self._objection(file, now, lookup_s))
 
-    def _objection(self, file: ClusterFile, now: float) -> str:
+    def _objection(self, file: ClusterFile, now: float, lookup_s: float) -> str:
         """Return the rest of a sentence that begins with the node's name; empty: it agrees to a new cluster."""
         if file.given_id:
             return "has a file with an id, which names a cluster that exists"
@@ -77,6 +77,7 @@ class Witness:
             return f"is being dialed by a member of a running cluster with the id {self._calling_cluster[:64]}"
         if self._seen_cluster:
             return f"{SAW_DATA} {self._seen_cluster}, and objects until it is restarted"
-        if now - self._since < LISTEN_SECONDS:
+        # A member's present lookup may still give the node's former address, so allow for two.
+        if now - self._since < LISTEN_SECONDS + 2 * lookup_s:
             return JUST_STARTED
         return ""

@@ -12,7 +12,7 @@ from typing import Final, TypeAlias
 
 from raftnode.cli_common.errors import CommandError, ConflictError
 from raftnode.client.connections.async_dialer import dial, look_up
-from raftnode.client.connections.dialer import Dialer
+from raftnode.client.connections.dialer import LOOKUP_TIMEOUT, Dialer
 from raftnode.client.connections.sockets import os_reason
 from raftnode.config import data_files
 from raftnode.daemon.log import LogWriter
@@ -31,9 +31,6 @@ UVLOOP_SERVERS: Final = 16
 
 With a single server, no client could connect during a flood of TLS handshakes, which take milliseconds each.
 """
-
-LOOKUP_TIMEOUT: Final = 10.0
-"""How many seconds a node waits to look up the name that it listens at, and the name in its own address."""
 
 
 class Listener:

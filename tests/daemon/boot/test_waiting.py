@@ -1,5 +1,6 @@
 """What a node without data answers, whom it asks, and what it does when the world changes between two of its steps."""
 
+import asyncio
 import hashlib
 import io
 import math
@@ -17,6 +18,7 @@ from raftctl.diagnosis.directories import diagnose_directories
 from raftctl.diagnosis.node_directory import read_node_directory
 from raftnode import commands
 from raftnode.cli_common.errors import Unreachable, UsageError
+from raftnode.client.connections.dialer import Lookup
 from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
@@ -26,6 +28,7 @@ from raftnode.daemon.boot.decision import Add, Form, Survey
 from raftnode.daemon.boot.waiting import BootLine, WaitingNode
 from raftnode.daemon.boot.witness import JUST_STARTED, LISTEN_SECONDS, SAW_DATA, Witness
 from raftnode.daemon.log import LogWriter
+from raftnode.daemon.network.listener import listen_addresses
 from raftnode.provisioning.format import has_data
 from raftnode.storage.data_dir import format_data_dir, read_identity
 from raftnode.wire import client as wire
@@ -33,6 +36,7 @@ from raftnode.wire.hello import PROTOCOL_VERSION, Hello
 from tests.support.certificates import authority
 from tests.support.fake_node import FakeCluster
 from tests.support.processes import READY_SECONDS, free_ports
+from tests.support.slow_resolver import slow_resolver
 
 CLIENT = Hello(PROTOCOL_VERSION)
 REVOKED = b'[[revoked]]\nname = "dev"\n'
@@ -264,6 +268,49 @@ def test_a_survey_finds_a_leader_that_the_file_lacks(cluster, address, tmp_path,
     monkeypatch.setattr(survey, "SURVEY_SECONDS", READY_SECONDS)
     file = ClusterFile.load_for_boot(write_file(tmp_path, {"n2": cluster.nodes[2].address, "n4": address}))
     assert survey.take_survey(file, None).statuses[cluster.nodes[1].address].role == "leader"
+
+
+@pytest.mark.parametrize("seconds", [5.0, 10.0])
+def test_a_survey_hears_all_nodes_although_their_lookups_end_apart(cluster, tmp_path, clock, seconds):
+    addresses = {f"n{n}": node.address.replace("127.0.0.1", f"n{n}") for n, node in cluster.nodes.items()}
+    file = ClusterFile.load_for_boot(write_file(tmp_path, addresses))
+    with slow_resolver(clock) as resolver:
+        for names in (["n1"], ["n2", "n3"]):
+            for name in names:
+                Lookup(name).close()
+            resolver.answer("127.0.0.1", seconds)
+        assert survey.take_survey(file, None).failures == {}
+
+
+def test_a_node_waits_for_its_own_name_through_two_timeouts_of_the_resolver(clock):
+    async def look_up():
+        found = asyncio.create_task(listen_addresses("own:7001"))
+        for seconds in (5.0, 5.1, 0.0, 0.0, 0.0):
+            await asyncio.sleep(0)
+            clock.advance(seconds)
+        resolver.answer("127.0.0.1", 0.0)
+        return await found
+
+    with slow_resolver(clock) as resolver:
+        assert asyncio.run(look_up()) == ["127.0.0.1"]
+
+
+@pytest.mark.parametrize("has_ended", [True, False])
+def test_a_node_listens_longer_if_lookups_are_slow(node, tmp_path, address, clock, monkeypatch, has_ended):
+    """A member of a running cluster may still be looking up this node's name."""
+
+    def objection_at(now):
+        monkeypatch.setattr(waiting, "BOOT_CLOCK", lambda: now)
+        return node._reject(CLIENT).waiting.objection
+
+    node._file = ClusterFile.load_for_boot(write_file(tmp_path, {"n1": "slow:7001", "n4": address}))
+    node._witness.note_reopened_port(0.0)
+    with slow_resolver(clock) as resolver:
+        Lookup("slow").close()
+        clock.advance(5.0)
+        if has_ended:
+            resolver.answer("127.0.0.1", 0.0)
+        assert (objection_at(LISTEN_SECONDS + 9), objection_at(LISTEN_SECONDS + 11)) == (JUST_STARTED, "")
 
 
 @pytest.fixture
