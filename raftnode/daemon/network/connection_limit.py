@@ -11,9 +11,9 @@ import math
 import os
 import resource
 from collections import OrderedDict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
-from typing import Final, Protocol
+from typing import Final, Generic, Protocol, TypeVar
 
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.network.inbound import InboundConnection
@@ -67,78 +67,26 @@ class LimitedConnection(Protocol):
     def fail(self, counter: str, reason: str) -> None: ...
 
 
-class ConnectionLimiter:
-    """The accepted connections of a node or a gateway. `clients_max` and `reserved_max` may change at any time."""
+C = TypeVar("C", bound=LimitedConnection)
 
-    def __init__(self, clock: Callable[[], float], clients_max: int, reserved_max: int = CONNECTIONS_RESERVED) -> None:
-        self.clients_max = clients_max
-        self.reserved_max = reserved_max
-        self._clock = clock
-        # Both have the oldest connection first.
-        self._clients: dict[LimitedConnection, None] = {}
-        self._reserved: dict[LimitedConnection, None] = {}
-        self._idle: OrderedDict[LimitedConnection, float] = OrderedDict()
-        """The clients that were idle at `_surveyed_at`, and since when; the longest idle one first."""
+
+class IdleQueue(Generic[C]):
+    """Finds the longest idle of a group of connections, without sorting them each time."""
+
+    def __init__(self) -> None:
+        self._idle: OrderedDict[C, float] = OrderedDict()
+        """The connections that were idle at `_surveyed_at`, and since when; the longest idle one first."""
         self._surveyed_at = -math.inf
 
-    def opened(self, connection: LimitedConnection, *, is_expected: bool = False) -> None:
-        """Give a new connection a reserved slot until its Hello.
-
-        If all others are busy, it gets none, unless it `is_expected`: it comes from a member's machine.
-        """
-        self._reserved[connection] = None
-        limit = self.reserved_max + max(0, self.clients_max - len(self._clients))
-        if len(self._reserved) > limit:
-            others = (other for other in self._reserved if other is not connection or not is_expected)
-            idle = (other for other in others if other.idle_since is not None)
-            oldest = next(idle, next(iter(self._reserved)))
-            del self._reserved[oldest]
-            oldest.fail(NO_ROOM, f"too many connections are open: a newer one of {limit} replaced it")
-
-    def closed(self, connection: LimitedConnection) -> None:
+    def discard(self, connection: C) -> None:
         """Forget a connection."""
-        self._reserved.pop(connection, None)
-        self._clients.pop(connection, None)
         self._idle.pop(connection, None)
 
-    def welcome_member(self, connection: LimitedConnection) -> None:
-        """Always keep a member's connection."""
-        self.closed(connection)
-
-    def welcome_client(self, connection: LimitedConnection) -> None:
-        """Give a client a client slot, if one is free."""
-        if len(self._clients) < self.clients_max:
-            self._reserved.pop(connection, None)
-            self._clients[connection] = None
-
-    def has_client_slot(self, connection: LimitedConnection) -> bool:
-        """Return whether this connection has a client slot, so that all its requests are served."""
-        return connection in self._clients
-
-    def may_ask(self, connection: LimitedConnection, request: AnyRequest) -> bool:
-        """Return whether to serve this client's request. A request for data needs a client slot."""
-        return not request.uses_keys or self.take_client_slot(connection)
-
-    def take_client_slot(self, connection: LimitedConnection) -> bool:
-        """Return whether an admitted client has or gets a client slot. An idle client may be closed for it."""
-        if connection in self._clients:
-            return True
-        if len(self._clients) >= self.clients_max and (idle := self._longest_idle()) is not None:
-            self.closed(idle)
-            idle.fail(IDLE, f"all {self.clients_max} client slots are in use, and it was idle")
-        self.welcome_client(connection)
-        return connection in self._clients
-
-    def has_room(self) -> bool:
-        """Return whether a client slot is free, or can be taken from an idle client."""
-        return len(self._clients) < self.clients_max or self._longest_idle() is not None
-
-    def _longest_idle(self) -> LimitedConnection | None:
-        """Return the client that has been idle for the longest time, if that is at least EVICT_IDLE_SECONDS."""
-        now = self._clock()
+    def first(self, group: Iterable[C], now: float) -> C | None:
+        """Return the connection that has been idle for the longest time, if that is at least EVICT_IDLE_SECONDS."""
         # A survey lasts this long, because a client that becomes idle after it may not be closed earlier.
         if now >= self._surveyed_at + EVICT_IDLE_SECONDS:
-            idle = [(each, since) for each in self._clients if (since := each.idle_since) is not None]
+            idle = [(each, since) for each in group if (since := each.idle_since) is not None]
             self._idle, self._surveyed_at = OrderedDict(sorted(idle, key=itemgetter(1))), now
         while self._idle:
             connection, since = next(iter(self._idle.items()))
@@ -146,6 +94,78 @@ class ConnectionLimiter:
                 return connection if now >= since + EVICT_IDLE_SECONDS else None
             del self._idle[connection]
         return None
+
+
+class ConnectionLimiter(Generic[C]):
+    """The accepted connections of a node or a gateway. `clients_max` and `reserved_max` may change at any time."""
+
+    def __init__(self, clock: Callable[[], float], clients_max: int, reserved_max: int = CONNECTIONS_RESERVED) -> None:
+        self.clients_max = clients_max
+        self.reserved_max = reserved_max
+        self._clock = clock
+        # Both have the oldest connection first.
+        self._clients: dict[C, None] = {}
+        self._reserved: dict[C, None] = {}
+        self._idle: IdleQueue[C] = IdleQueue()
+
+    def opened(self, connection: C, *, is_expected: bool = False) -> None:
+        """Give a new connection a reserved slot until its Hello.
+
+        If all others are busy, it gets none, unless it `is_expected`: it comes from a member's machine.
+        """
+        self._reserved[connection] = None
+        limit = self.reserved_max + max(0, self.clients_max - len(self._clients))
+        if len(self._reserved) > limit:
+            oldest = self._next_to_replace(connection if is_expected else None)
+            del self._reserved[oldest]
+            oldest.fail(NO_ROOM, f"too many connections are open: a newer one of {limit} replaced it")
+
+    def closed(self, connection: C) -> None:
+        """Forget a connection."""
+        self._reserved.pop(connection, None)
+        self._clients.pop(connection, None)
+        self._idle.discard(connection)
+
+    def welcome_member(self, connection: C) -> None:
+        """Always keep a member's connection."""
+        self.closed(connection)
+
+    def welcome_client(self, connection: C) -> None:
+        """Give a client a client slot, if one is free."""
+        if len(self._clients) < self.clients_max:
+            self._reserved.pop(connection, None)
+            self._clients[connection] = None
+
+    def has_client_slot(self, connection: C) -> bool:
+        """Return whether this connection has a client slot, so that all its requests are served."""
+        return connection in self._clients
+
+    def may_ask(self, connection: C, request: AnyRequest) -> bool:
+        """Return whether to serve this client's request. A request for data needs a client slot."""
+        return not request.uses_keys or self.take_client_slot(connection)
+
+    def take_client_slot(self, connection: C) -> bool:
+        """Return whether an admitted client has or gets a client slot. An idle client may be closed for it."""
+        if connection in self._clients:
+            return True
+        if len(self._clients) >= self.clients_max and (idle := self._next_to_yield()) is not None:
+            self.closed(idle)
+            idle.fail(IDLE, f"all {self.clients_max} client slots are in use, and it was idle")
+        self.welcome_client(connection)
+        return connection in self._clients
+
+    def has_room(self) -> bool:
+        """Return whether a client slot is free, or can be taken from an idle client."""
+        return len(self._clients) < self.clients_max or self._next_to_yield() is not None
+
+    def _next_to_yield(self) -> C | None:
+        """Return the client that must give its slot to a new one, or None if all may stay."""
+        return self._idle.first(self._clients, self._clock())
+
+    def _next_to_replace(self, spared: C | None) -> C:
+        """Return the connection that loses its reserved slot: the oldest idle one, or else the oldest."""
+        idle = (each for each in self._reserved if each is not spared and each.idle_since is not None)
+        return next(idle, next(iter(self._reserved)))
 
 
 class InboundConnections:
@@ -157,7 +177,7 @@ class InboundConnections:
         """The connections on which peers get their answers, by node id."""
         self._clients = {True: 0, False: 0}
         """How many clients are connected with and without TLS. Counted, because each new client asks for the status."""
-        self.limiter = ConnectionLimiter(clock, settings.connections_max)
+        self.limiter: ConnectionLimiter[LimitedConnection] = ConnectionLimiter(clock, settings.connections_max)
 
     def __len__(self) -> int:
         return len(self._open)
