@@ -4,6 +4,7 @@ A request passes these modules in turn:
 
     server.py      accepts its connection; connection.py identifies the caller, with the files of tls.py
     slots.py       decides whether the connection may make calls
+    hosts.py       chooses the idle connection that yields its slot
     http1.py       reads JSON over HTTP/1.1; http2.py reads gRPC, with multiplexer.py and grpc_requests.py
     messages.py    has etcd's messages, which as_json.py and as_protobuf.py encode
     calls.py       finds the call's handler in keyspace.py, leases.py, elections.py, health.py or cluster.py

@@ -134,12 +134,13 @@ class Calls:
         self.in_progress += 1
         is_brief = not (call.is_stream or call.waits)
         self._unary += is_brief
+        connection.lasting_calls += not is_brief
         try:
             if self._drained is not None:
                 raise EtcdError(Code.UNAVAILABLE, "server stopped")
             self._require_room(call, connection)
             if call.handler not in _PRELIMINARY:
-                connection.may_have_written = True
+                connection.uses += 1
             yield
             status = "OK"
         except EtcdError as error:
@@ -149,6 +150,7 @@ class Calls:
             self.ended[call.name.partition("/")[2], status] += 1
             self.in_progress -= 1
             self._unary -= is_brief
+            connection.lasting_calls -= not is_brief
             if self._drained is not None and not self._unary:
                 self._drained.set()
 

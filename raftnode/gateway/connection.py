@@ -24,12 +24,15 @@ from raftnode.wire.tls import TlsError, TlsStream
 
 _CHECKS: Final = 5
 """UNREAD_S is counted in this many waits, so that a pause of the gateway is not blamed on the client."""
-_GOAWAY_UNPROCESSED: Final = b"\0\0\x08\x07\0\0\0\0\0" + bytes(8)
-"""HTTP/2's GOAWAY with the last stream 0, after which gRPC repeats its calls at another endpoint, even writes."""
 _NO_PASSWORDS: Final = (
     "without TLS, the gateway checks no password, and every client may do everything; "
     "to require a login, start it with --credentials DIR and without --no-tls"
 )
+
+
+def _goaway(last_stream_id: int) -> bytes:
+    """Return HTTP/2's GOAWAY without an error. gRPC repeats the calls of all later streams, even writes."""
+    return b"\0\0\x08\x07\0\0\0\0\0" + last_stream_id.to_bytes(4) + bytes(4)
 
 
 class Failure(NamedTuple):
@@ -64,8 +67,12 @@ class Connection:
         self.is_identified = self.is_grpc = False
         self.opened_at = self._held_at = self._used_until = time.monotonic()
         self._calls = 0
-        self.may_have_written = False
-        """Whether any call other than a login or a health check has begun."""
+        self.uses = 0
+        """How many calls have begun, other than logins and health checks."""
+        self.lasting_calls = 0
+        """The calls in progress that have no time limit: streams, and the waiters of locks and elections."""
+        self.last_stream_id = 0
+        """The highest HTTP/2 stream whose call has begun. After `fail()`, `take_slot()` refuses all further calls."""
         self.failure: Failure | None = None
         self.is_evicted = False
         self._held = self._written = 0
@@ -242,8 +249,8 @@ class Connection:
 
     @property
     def idle_since(self) -> float | None:
-        """When its use ends; None: it has a call. A call does not protect a reserved slot, which probes need."""
-        if self._slots.limiter.has_client_slot(self) and (self._calls or self.buffered):
+        """The end of its last call or lease, or None while a call or its response is in progress."""
+        if self._calls or self.buffered:
             return None
         return self._used_until
 
@@ -258,8 +265,8 @@ class Connection:
         self.failure = Failure(counter, reason)
         if self.is_grpc and counter == NO_ROOM:
             self._slots.note_replaced(self)
-        if self.is_grpc and not self.may_have_written:
-            self.write(_GOAWAY_UNPROCESSED)
+        if self.is_grpc:
+            self.write(_goaway(self.last_stream_id))
         self.close()
 
     def count_refusal(self, limit: Limit) -> None:

@@ -8,6 +8,8 @@ from raftnode.config.memory_limit import memory_limit
 _BUDGET: Final = gateway_budget(memory_limit())
 
 CONNECTIONS_MAX: Final = 4096
+MANY_SLOTS: Final = 32
+"""A host with fewer connections loses none to a new client. A small gateway uses an eighth of its slots instead."""
 LEASE_KEEPS_S: Final = 60
 """A connection that has granted or renewed a lease is in use for that TTL, but for at most this long."""
 STREAMS_MAX: Final = 12_288

@@ -20,6 +20,7 @@ from raftnode.daemon.tls.security import Security
 from raftnode.gateway.calls import Calls
 from raftnode.gateway.connection import Connection, Failure
 from raftnode.gateway.http1 import Http1
+from raftnode.gateway.limits import STREAMS_MAX
 from raftnode.gateway.memory import Memory
 from raftnode.gateway.no_grpc import NO_GRPC, PREFACE, install_advice, refuse_calls
 from raftnode.gateway.service import Service
@@ -89,6 +90,9 @@ class Server:
                 task.cancel()
             elif connection.is_grpc and self._calls.service.is_refused:
                 task.cancel()
+            elif connection.lasting_calls >= STREAMS_MAX:
+                # Its client holds all further calls back, so they hang without ever reaching the gateway.
+                connection.count_refusal(Limit.CALLS)
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         connection = Connection(reader, writer, self._tls, self._memory, self._slots, self._log)

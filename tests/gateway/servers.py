@@ -101,7 +101,7 @@ async def _serving(tls) -> AsyncIterator[Rig]:
             await asyncio.wait([rig.task])
 
 
-def play(story: Callable[[Rig], Awaitable[None]], tls=None) -> str:
+def play(story: Callable[[Rig], Awaitable[None]], tls=None, new_loop=None) -> str:
     """Play a story, and return the server's log."""
 
     async def run() -> str:
@@ -123,7 +123,8 @@ def play(story: Callable[[Rig], Awaitable[None]], tls=None) -> str:
                 for path, call in protocol._CALLS.items()
             }
             patch.setattr(protocol, "_CALLS", played)
-        log = asyncio.run(run())
+        with asyncio.Runner(loop_factory=new_loop) as runner:
+            log = runner.run(run())
     assert "gateway.failed" not in log
     return log
 
@@ -136,8 +137,8 @@ class GrpcClient:
         self.received: Counter[int] = Counter()
         """The bytes of each stream."""
 
-    def call(self, name: str, request: m.Message) -> int:
-        self.frames.call(name, prefixed(request))
+    def call(self, name: str, request: m.Message, *headers: tuple[str, str]) -> int:
+        self.frames.call(name, prefixed(request), *headers)
         self.flush()
         return self.frames.highest_outbound_stream_id
 

@@ -6,13 +6,16 @@ import ssl
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
+import msgspec
 import pytest
-from h2.events import ConnectionTerminated
+from h2.events import ConnectionTerminated, DataReceived
 
 from raftctl.cluster.gateway_health import Gateway, _ask
+from raftnode.daemon.loop import new_event_loop
 from raftnode.daemon.network import connection_limit
-from raftnode.gateway import calls, connection, slots, watches
+from raftnode.gateway import calls, connection, server, slots, watches
 from raftnode.gateway import messages as m
+from raftnode.gateway.as_json import to_json
 from raftnode.gateway.limits import SMALL_BYTES
 from raftnode.gateway.tls import GatewayTls
 from tests.gateway.frames import Frames
@@ -22,6 +25,8 @@ from tests.support.certificates import authority
 READY = b"GET /readyz HTTP/1.1\r\nHost: x\r\n\r\n"
 LEAKER = {"local_addr": ("127.0.0.2", 0)}
 TOKEN = "a-token"
+RANGE = m.RangeRequest()
+WATCH = m.WatchRequest(create_request=m.WatchCreateRequest(key=b"a"))
 
 
 def post(path, body=b"", token=""):
@@ -53,6 +58,33 @@ async def idle_client(rig, **options):
 
 async def use(client):
     await client.finish(client.call("KV/Range", m.RangeRequest()))
+
+
+class User:
+    """One connection with either protocol."""
+
+    def __init__(self, reader, writer, protocol, token=""):
+        self.reader, self.writer, self.token = reader, writer, token
+        self.address = "{}:{}".format(*writer.get_extra_info("sockname"))
+        self.grpc = GrpcClient(reader, writer) if protocol == "grpc" else None
+
+    def send(self, request):
+        call = next(call for call in calls.CALLS if call.request is type(request))
+        if self.grpc:
+            return self.grpc.call(call.name, request, ("token", self.token))
+        return self.writer.write(post(call.paths, msgspec.json.encode(to_json(request)), self.token))
+
+    async def ask(self, request):
+        """Return whether a call gets a response before the connection is closed."""
+        stream = self.send(request)
+        while data := await self.reader.read(1 << 16):
+            events = self.grpc.frames.receive_data(data) if self.grpc else []
+            if b"200 OK" in data or any(type(each) is DataReceived and each.stream_id == stream for each in events):
+                return True
+        return False
+
+    def is_kept(self, rig):
+        return any(each.remote == self.address and not each.failure for each in rig.server._connections)
 
 
 def samples(rig, name):
@@ -144,16 +176,106 @@ def test_a_connection_is_idle_only_two_seconds_after_its_call_has_ended(one_slot
     play(story)
 
 
-def test_a_displaced_client_is_not_told_to_repeat_its_earlier_calls(one_slot, clock):
+@pytest.mark.parametrize("protocol", ["grpc", "json"])
+@pytest.mark.parametrize("proof", ["none", "certificate", "token"])
+@pytest.mark.parametrize("use", ["once", "twice", "call", "watch", "lease"])
+def test_a_leak_displaces_only_its_own_idle_connections(monkeypatch, tmp_path, clock, tls, protocol, proof, use):
+    """test_hosts.py has the whole rule. This checks that real connections report their host and their use to it."""
+
+    async def connect(rig, *requests, **options):
+        streams = await rig.connect(ssl=None if proof == "none" else tls.client, **options)
+        user = User(*streams, protocol, TOKEN if proof == "token" else "")
+        for request in requests:
+            assert await user.ask(request)
+        return user
+
     async def story(rig):
-        reader, writer = await rig.connect()
-        await use(client := GrpcClient(reader, writer))
-        assert await status(rig, READY) == 200
+        service = await connect(rig, RANGE)
+        clock.now += 1
+        requests = {"twice": [RANGE, RANGE], "watch": [WATCH], "lease": [m.LeaseGrantRequest(TTL=60)]}
+        older = await connect(rig, *requests.get(use, [RANGE]), **LEAKER)
+        if use == "call":
+            older.send(m.PutRequest())
+            await rig.is_asked.wait()
+        clock.now += 1
+        logins = [m.AuthenticateRequest(name="job", password=TOKEN)] if proof == "token" else []
+        newer = await connect(rig, *logins, RANGE, **LEAKER)
         clock.now += 5
-        await idle_client(rig)
-        assert ConnectionTerminated not in map(type, client.frames.receive_data(await reader.read()))
+        await connect(rig, WATCH, **LEAKER)
+        assert (older.is_kept(rig), newer.is_kept(rig)) == (use != "once", use == "once")
+        is_protected = use in ("call", "watch", "lease")
+        assert await (await connect(rig, **LEAKER)).ask(WATCH) != is_protected
+        assert older.is_kept(rig) == is_protected
+        assert refusals(rig) == ({"connections": 1} if is_protected else {})
+        assert await service.ask(RANGE)
+
+    if proof == "certificate":
+        own = authority().issue(tmp_path / "job", "raft://test/client/job?role=writer")
+        tls.client.load_cert_chain(own / "client.crt", own / "client.key")
+    monkeypatch.setattr(slots, "CONNECTIONS_MAX", 3)
+    play(story, None if proof == "none" else tls.server)
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, new_event_loop], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_a_displaced_client_is_told_to_repeat_only_its_later_calls(one_slot, clock, tls, new_loop, has_tls):
+    async def story(rig):
+        context = tls.client if has_tls else None
+        user = User(*await rig.connect(ssl=context), "grpc", TOKEN)
+        assert await user.ask(RANGE)
+        # A canceled write may still be applied.
+        put = user.send(m.PutRequest())
+        await rig.is_asked.wait()
+        user.grpc.frames.reset_stream(put)
+        user.grpc.flush()
+        assert await status(rig, READY, ssl=context) == 200
+        clock.now += 5
+        assert await status(rig, post("kv/range", token=TOKEN), ssl=context) == 200
+        events = user.grpc.frames.receive_data(await user.reader.read())
+        assert [(e.last_stream_id, e.error_code) for e in events if type(e) is ConnectionTerminated] == [(put, 0)]
+
+    play(story, tls.server if has_tls else None, new_loop)
+
+
+def test_a_put_that_was_received_before_the_goaway_does_not_begin_after_it(one_slot, clock):
+    async def story(rig):
+        user = User(*await rig.connect(), "grpc")
+        assert await user.ask(RANGE)
+        ((displaced, task),) = rig.server._connections.items()
+        displaced.begin_call = lambda: displaced.fail(connection_limit.IDLE, "displaced")
+        put = user.send(m.PutRequest())
+        *_, goaway = user.grpc.frames.receive_data(await user.reader.read())
+        await task
+        assert (goaway.last_stream_id, rig.puts) == (put - 2, 0)
 
     play(story)
+
+
+def test_a_client_whose_watches_fill_its_streams_counts_for_as_long_as_it_hangs(monkeypatch):
+    def counted_by_a_check(rig):
+        before = refusals(rig).get("calls", 0)
+        rig.server._check()
+        return refusals(rig).get("calls", 0) - before
+
+    async def story(rig):
+        user = User(*await rig.connect(**LEAKER), "grpc")
+        assert await user.ask(WATCH)
+        put = user.send(m.PutRequest())
+        await rig.is_asked.wait()
+        assert counted_by_a_check(rig) == 0, "behind a put, further calls only wait"
+        rig.may_answer.set()
+        await user.grpc.finish(put)
+        assert await user.ask(WATCH)
+        assert [counted_by_a_check(rig), counted_by_a_check(rig)] == [1, 1]
+        seen = await asyncio.to_thread(_ask, Gateway(1, "n1", f"http://127.0.0.1:{rig.listener.port}", ""), None, 4)
+        assert (seen.state, dict(seen.refusals)["calls"] >= 2) == ("healthy", True)
+        user.grpc.frames.reset_stream(1)
+        assert await user.ask(RANGE)
+        assert await status(rig, READY) == 200
+        assert counted_by_a_check(rig) == 0
+
+    monkeypatch.setattr(server, "STREAMS_MAX", 2)
+    assert "limit=calls refusals=1 remote=127.0.0.2:" in play(story)
 
 
 @pytest.mark.parametrize(("path", "kept_s"), [("lease/keepalive", 10), ("lease/grant", 60)])
