@@ -456,6 +456,8 @@ def test_the_snapshots_of_the_others_are_listed_if_a_member_stops_answering(clus
     got = cli("snapshot list -o name --timeout 1s")
     assert (got.code, got.out) == (0, "n1:9\nn3:9\n")
     assert "n2 does not answer: its snapshots are not listed" in got.err
+    (warning,) = cli("snapshot list -o json --timeout 1s").json["warnings"]
+    assert warning in got.err
     assert cli("snapshot list --node n2 --timeout 1s").code == 4
 
 
