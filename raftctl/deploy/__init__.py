@@ -12,6 +12,7 @@ The planner does no I/O:
     standing.py         gives each machine its standing, which decides whether a run may touch it
     outsiders.py        refuses the steps that would touch a spared machine
     clocks.py           refuses wrong clocks
+    read_only.py        refuses a new node on a read-only disk, and warns of an old one
     founding.py         plans a new cluster, empty or restored
     revisions.py        chooses where the revisions of a restored cluster begin
     upkeep.py           plans the joins, removals and certificates of a cluster that exists

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftctl.deploy.catalog import restore_advice
-from raftctl.deploy.facts import Facts
+from raftctl.deploy.facts import Facts, MachineReport
 from raftctl.deploy.revisions import Evidence
 from raftctl.deploy.site import Site, run_quietly
 from raftctl.deploy.ssh import MachineError
@@ -138,7 +138,7 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
             why = "; ".join(f"{host}: {reason}" for host, reason in failures.items())
             raise Unreachable("cannot copy a directory that may be the best one", why, _copy_advice(unreadable))
         with storage_errors():
-            found = mark_reformatted([read_survivor(path) for path in copies.values()])
+            found = mark_reformatted([_read_copy(path, facts.reports[host]) for host, path in copies.items()])
         for survivor in found:
             if survivor.is_newer_format:
                 raise of_later_version(Path(survivor.data_dir).name, "; ".join(survivor.reasons))
@@ -152,6 +152,10 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
             empty.details = uncompared(facts)
             raise empty
         yield ranked
+
+
+def _read_copy(path: str, report: MachineReport) -> Survivor:
+    return replace(read_survivor(path), can_start=report.node.is_running or not report.read_only)
 
 
 def _copy_advice(unreadable: list[str]) -> str:

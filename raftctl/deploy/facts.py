@@ -128,6 +128,10 @@ class MachineReport(msgspec.Struct, frozen=True, dict=True):
     """The feature level of the data."""
     can_export: bool = False
     """Whether it can give a copy of its package."""
+    read_only: str = ""
+    """A directory that a new node needs, and whose disk is read-only; "": none was found."""
+    can_disable: bool = True
+    """False if the units are on a read-only disk."""
     backup_job: dict[str, str] | None = None
     """The SHA-256 of each file of the backup job; empty: it is broken; None: there is none."""
     backups: tuple[BackupFile, ...] = ()
@@ -153,6 +157,11 @@ class MachineReport(msgspec.Struct, frozen=True, dict=True):
     def is_wiped(self) -> bool:
         """Whether nothing of a deployment is left in the data directory."""
         return not (self.identity or self.record)
+
+    @property
+    def stays_enabled(self) -> bool:
+        """Whether a reboot starts the node even after a stop."""
+        return self.node.is_enabled and not self.can_disable
 
     @property
     def runs_package(self) -> bool:

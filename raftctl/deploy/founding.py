@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, Wishes, place_of
 from raftctl.deploy.lost_keys import is_listed, missing_keys, reuse_warning, silence_warning
+from raftctl.deploy.read_only import check_writable, may_stay_enabled, reboot_warning
 from raftctl.deploy.revisions import is_premature
 from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Founding, Placement, State
@@ -69,6 +70,7 @@ class FoundingPlanner(Planner):
     def restore(self) -> Plan:
         """Plan a cluster from a backup, or from the best surviving directory."""
         facts, plan, recovers = self.facts, self.plan, self.wishes.recover
+        check_writable(facts)
         source = self.wishes.recorded_source
         begun = facts.state.founding if facts.state.founding and facts.state.founding.source == source else None
         kept_id = begun.cluster_id if begun and begun.voters == voters_digest(facts.file) else None
@@ -86,7 +88,8 @@ class FoundingPlanner(Planner):
             plan.on(missing, Do.SEND_BACKUP)
         if facts.has_leader:
             plan.add(Do.SAVE_LIVE)
-        plan.on(old, Do.STOP)
+        plan.on(old, Do.STOP, *may_stay_enabled(facts, old))
+        plan.notes += [reboot_warning(place) for place in old if self.report(place).stays_enabled]
         if not recovers and not facts.state.founding and any(self.report(place).identity for place in old):
             plan.add(Do.SAVE_STOPPED)
         if needs_rescue:
@@ -143,10 +146,12 @@ class FoundingPlanner(Planner):
         for member in facts.view.members if facts.view else ():
             place = Placement(member.name, member.address)
             if (member.up or member.status is not None) and place.host not in facts.reports:
+                # On a read-only disk, `disable --now` would not stop the node.
+                stop = "sudo systemctl stop raftnode && sudo systemctl disable raftnode"
                 raise RefusedError(
                     f"{place} still runs, and cannot be stopped from here",
                     facts.failures[place.host],
-                    advise_shell("repair the login, or run this there", "sudo systemctl disable --now raftnode"),
+                    advise_shell("repair the login, or run this there", stop),
                     code="E_STILL_RUNS",
                 )
         members = facts.members or (facts.places if facts.cluster_id else [])
@@ -156,7 +161,10 @@ class FoundingPlanner(Planner):
         # A spared member that is on stays in the plan, so that the plan is refused.
         spared = [nodes.pop(host) for host in sorted(nodes) if self.standings[host].is_spared]
         nodes |= {place.host: place for place in spared if place in members and self.report(place).node.is_on}
-        plan.state = replace(plan.state, cluster_id=old_id, members=tuple(members), unstopped=(*silent, *spared))
+        # The nodes of an earlier restore stay recorded until STOP has disabled them.
+        earlier = [place for place in plan.state.unstopped if self.standings[place.host].is_related]
+        unstopped = tuple(dict.fromkeys((*silent, *spared, *earlier)))
+        plan.state = replace(plan.state, cluster_id=old_id, members=tuple(members), unstopped=unstopped)
         if silent:
             plan.notes.append(
                 f"warning: cannot stop {', '.join(map(str, silent))}. Unless this is a drill, make sure that these "

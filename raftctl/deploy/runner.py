@@ -17,12 +17,12 @@ from raftctl.deploy.inheritance import add_certificates, add_revocations
 from raftctl.deploy.last_check import check_stopped
 from raftctl.deploy.machines import LockedOut
 from raftctl.deploy.packages import Wanted
+from raftctl.deploy.read_only import reboot_warning
 from raftctl.deploy.records import OnSwitch, update_records, write_ids
 from raftctl.deploy.retrieval import find_rescue
 from raftctl.deploy.revisions import choose_id
 from raftctl.deploy.site import Site
-from raftctl.deploy.ssh import Files
-from raftctl.deploy.standing import find_standings
+from raftctl.deploy.ssh import Files, MachineError
 from raftctl.deploy.state import Founding, Placement
 from raftctl.deploy.steps import DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
@@ -33,7 +33,6 @@ from raftnode.cli_common.interrupts import Interrupted
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 PLAIN: Final = {
-    Do.STOP: "stop",
     Do.FORMAT: "format",
     Do.START: "start",
     Do.RESTART: "restart",
@@ -42,6 +41,8 @@ PLAIN: Final = {
 }
 """The steps of machine/steps.sh that need no files or arguments."""
 NEXT_BACKUPS: Final = "next backups"
+STILL_ENABLED: Final = 73
+"""The exit code of steps.sh if the services have stopped, but one could not be disabled."""
 
 
 class StepFailed(UnknownOutcomeError):
@@ -104,6 +105,8 @@ class Runner:
                 find_rescue(site, self.facts)
             case DeployStep(Do.RETIRE):
                 site.save(replace(site.state, is_retired=True))
+            case DeployStep(Do.STOP):
+                self._stop(step)
             case DeployStep(Do.NEW_ID):
                 self._new_id()
             case DeployStep(Do.OUTWAIT_LOCKS):
@@ -132,6 +135,28 @@ class Runner:
                 self._on_machines(step)
             case _:
                 self._on_machines(step)
+
+    def _stop(self, step: DeployStep) -> None:
+        """Stop the services, and record which old nodes a reboot would start."""
+
+        def disable(place: Placement) -> bool:
+            try:
+                self.site.run(place, "stop")
+            except MachineError as error:
+                if error.exit_code != STILL_ENABLED or place.host not in step.arguments:
+                    raise
+                # If the survey has foreseen this, the plan has the warning.
+                if not self.facts.reports[place.host].stays_enabled:
+                    self.say(reboot_warning(place, str(error)))
+                return False
+            return True
+
+        stopped, failures = self.site.machines.each(step.places, disable)
+        disabled = [host for host, is_disabled in stopped.items() if is_disabled]
+        still_enabled = [place for place in step.places if place.host in stopped and place.host not in disabled]
+        self.site.save(self.site.state.after_stop(disabled, still_enabled))
+        if failures:
+            raise StepFailed(step, failures)
 
     def _on_machines(self, step: DeployStep) -> None:
         def work(place: Placement) -> str:
@@ -306,7 +331,7 @@ class Runner:
                 site.ask("member forget-gateway", place.name)
         update_records(facts, dry_run=False, on_switch=self.on_switch)
         site.read_file()
-        site.save(settled(facts, find_standings(self.facts, self.wishes).handled_hosts))
+        site.save(settled(facts))
         if self.wishes.upgrade and self.packages:
             installed = [report.package for report in (*self.facts.reports.values(), *facts.reports.values())]
             site.packages.keep_only([self.facts.state.package, site.state.package, *installed])

@@ -29,7 +29,7 @@ from raftctl.deploy.survey import survey, with_reports
 from raftctl.deploy.versions import supported_level
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.output import note
-from raftctl.recovery.survivors import count_voters, voters_of
+from raftctl.recovery.survivors import can_restart, voters_of
 from raftnode.cli_common.advice import advise, completed
 from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError
 from raftnode.cli_common.text import quote
@@ -241,7 +241,7 @@ class DeploySession:
                 facts = with_reports(self._site, replace(facts, state=state), unknown)
                 self._require_routes(facts)
                 return self._compare_survivors(facts)
-            if not count_voters(ranked).quorum:
+            if not can_restart(ranked):
                 return facts, [*possible_losses(ranked), *uncompared(facts)]
         if facts.state.source != RESCUE:
             raise RefusedError(
@@ -317,7 +317,8 @@ class DeploySession:
             if step.action not in HARMLESS:
                 self.is_changed = True
                 for warning in publisher.publish() if publishes else ():
-                    self._say(warning)
+                    if warning not in self.notes:
+                        self._say(warning)
 
         site.save(plan.state)
         total = len(self.done) + len(plan.steps)

@@ -67,11 +67,6 @@ class Standings:
     def __getitem__(self, host: str) -> Standing:
         return self._answered.get(host, Standing.SILENT)
 
-    @property
-    def handled_hosts(self) -> set[str]:
-        """The machines that answer and are not spared. After a complete plan, none of them runs a replaced cluster."""
-        return {host for host, standing in self._answered.items() if not standing.is_spared}
-
 
 def find_standings(facts: Facts, wishes: Wishes) -> Standings:
     """Apply the rules to each machine that has answered."""

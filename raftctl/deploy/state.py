@@ -1,6 +1,6 @@
 """deployed/state.json beside the cluster file: the working copy of what the machines know of a deployment."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import Final
 
@@ -112,7 +112,7 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
     """The removals in progress."""
     removed: tuple[Placement, ...] = ()
     unstopped: tuple[Placement, ...] = ()
-    """The nodes of a replaced cluster that were off or spared. Every run asks them, and standing.py judges them."""
+    """The nodes of a replaced cluster that are not disabled yet. Every run asks them, and standing.py judges them."""
     name: str = ""
     """The cluster's name."""
     package: str = ""
@@ -144,6 +144,11 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
         if version == self.package:
             return self
         return msgspec.structs.replace(self, package=version, former_package=self.package)
+
+    def after_stop(self, disabled_hosts: Collection[str], still_enabled: Iterable[Placement]) -> "State":
+        """Return the state after the services of these machines were stopped."""
+        others = [place for place in self.unstopped if place.host not in disabled_hosts]
+        return msgspec.structs.replace(self, unstopped=tuple(dict.fromkeys((*others, *still_enabled))))
 
     def with_lost_authorities(self, names: Iterable[str]) -> "State":
         return msgspec.structs.replace(self, lost_authorities=tuple(dict.fromkeys((*self.lost_authorities, *names))))

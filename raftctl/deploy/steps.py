@@ -41,6 +41,7 @@ class Do(enum.Enum):
     SAVE_STOPPED = "save a backup of the stopped cluster, with its last writes"
     RETIRE = "record that the cluster is retired"
     STOP = "stop and disable the services"
+    """Its arguments are the hosts that may stay enabled: see read_only.py."""
     RESCUE = "save the best surviving directory as a backup"
     NEW_ID = "write a new cluster id into the cluster file"
     SET_ASIDE = "move the old data aside"
@@ -188,12 +189,12 @@ class Planner:
         yield
         steps[first:] = [step._replace(former=self.former_version(place)) for step in steps[first:]]
 
-    def stop(self, places: Iterable[Placement]) -> None:
+    def stop(self, places: Iterable[Placement], *arguments: str) -> None:
         """Stop the services on those of the machines that have any, unless they belong to another cluster."""
         own = (
             p for p in places if self.report(p).is_wiped or self.report(p).cluster_name in ("", self.facts.file.name)
         )
-        self.plan.on((p for p in own if self.report(p).node.is_on or self.report(p).gateway.is_on), Do.STOP)
+        self.plan.on((p for p in own if self.report(p).node.is_on or self.report(p).gateway.is_on), Do.STOP, *arguments)
 
     def serials_of(self, name: str) -> tuple[str, ...]:
         """Return the valid certificates of a node and of its gateway."""

@@ -1,6 +1,6 @@
 """Plans the changes of a cluster that exists: joins, removals and certificates. rollout.py adds the restarts."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Iterable
 from typing import Final
 
 from msgspec.structs import replace
@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from raftctl.cluster.view import Member
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.outsiders import stop_options
+from raftctl.deploy.read_only import disable_advice, may_stay_enabled
 from raftctl.deploy.rollout import RolloutPlanner
 from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Placement, Removal, State
@@ -84,26 +85,43 @@ class UpkeepPlanner(RolloutPlanner):
             is_replaced = standing.is_replaced or self.report(place).cluster_id in state.old_ids
             if is_replaced and not standing.is_spared:
                 old.append(place)
-        self.stop(old)
+        self.stop(old, *may_stay_enabled(facts, old))
         spared = [place for place in state.unstopped if self.standings[place.host].is_spared]
         back = plan.places(Do.STOP)
         silent = [place for place in state.unstopped if place.host not in facts.reports and state.old_ids]
         plan.state = replace(state, unstopped=tuple(dict.fromkeys((*silent, *back, *spared))))
 
         for place in back:
-            plan.notes.append(f"warning: {place} is back with a replaced cluster; check whether clients have used it")
+            report = self.report(place)
+            if report.node.is_running or not report.stays_enabled:
+                verb = "is back with" if report.node.is_running else "may have run"
+                plan.notes.append(f"warning: {place} {verb} a replaced cluster; check whether clients have used it")
+            if report.stays_enabled:
+                plan.notes.append(disable_advice(facts, place, needs_stop=self.standings[place.host].is_replaced))
         for place in silent:
             plan.notes.append(
-                f"warning: {place} was never stopped, and may come back with the old cluster; if its disk is gone for "
+                f"warning: {place} was never disabled, and may come back with the old cluster; if its disk is gone for "
                 f"good, pass --forget {place.name}"
             )
-        if spared:
+        self._note_spared(spared)
+
+    def _note_spared(self, spared: list[Placement]) -> None:
+        """Say how to stop the old nodes that may be production's."""
+        plan, back = self.plan, []
+        for place in spared:
+            report = self.report(place)
+            if report.stays_enabled and not report.node.is_running:
+                # Nothing is left to do until its disk is writable.
+                plan.notes.append(disable_advice(self.facts, place, needs_stop=True))
+            else:
+                back.append(place)
+        if back:
             text = (
-                f"the cluster that this directory has replaced is back on {', '.join(map(str, spared))}; to stop it, "
-                f"pass {stop_options(spared)}; if this directory is a drill, pass "
-                + " ".join(f"--forget {place.name}" for place in spared)
+                f"the cluster that this directory has replaced is back on {', '.join(map(str, back))}; to stop it, "
+                f"pass {stop_options(back)}; if this directory is a drill, pass "
+                + " ".join(f"--forget {place.name}" for place in back)
             )
-            is_on = any(self.report(place).node.is_on for place in spared)
+            is_on = any(self.report(place).node.is_on for place in back)
             (plan.left if is_on else plan.notes).append(text)
 
     def _regain_leader(self) -> Plan:
@@ -389,8 +407,8 @@ def has_rejoined(facts: Facts, removal: Removal) -> bool:
     return False
 
 
-def settled(facts: Facts, reached: Collection[str]) -> State:
-    """Return the state after all steps of a plan. `facts` has the new view; `reached`: the hosts of the plan."""
+def settled(facts: Facts) -> State:
+    """Return the state after all steps of a plan. `facts` has the new view."""
     assert facts.view is not None, "there is a leader"
     state, members = facts.state, {member.id: member for member in facts.view.members}
     gone = [removal for removal in state.removals if removal.node_id not in members]
@@ -400,5 +418,4 @@ def settled(facts: Facts, reached: Collection[str]) -> State:
         absent={name: node for name, node in state.absent.items() if node in members and not members[node].up},
         removals=(),
         removed=tuple(dict.fromkeys((*(removal.place for removal in gone), *state.removed))),
-        unstopped=tuple(place for place in state.unstopped if place.host not in reached),
     )

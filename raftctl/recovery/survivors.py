@@ -60,6 +60,8 @@ class Survivor:
     longest_ttl_ms: int = 0
     """The longest time to live in its snapshot or log that a lock can have; 0: there is none."""
     is_embedded: bool = False
+    can_start: bool = True
+    """False if its node is down on a machine with a read-only disk. Only `deploy` finds that out."""
 
     @property
     def usable(self) -> bool:
@@ -241,16 +243,25 @@ class Voters(NamedTuple):
     """Whether the voters that are here could elect a leader."""
 
 
+def can_restart(ranked: Sequence[Survivor]) -> bool:
+    """Return whether the nodes of a quorum are here and can start, so that no new cluster is needed."""
+    return _is_quorum(ranked[0].members, {s.id for s in ranked if s.state == WHOLE and s.can_start})
+
+
+def _is_quorum(members: Any, ids: set[int | None]) -> bool:
+    halves = [half for half in (members.voters, members.voters_outgoing) if half]
+    return all(2 * len(ids.intersection(half)) > len(half) for half in halves)
+
+
 def count_voters(ranked: Sequence[Survivor]) -> Voters:
     """Return which voters are here. A damaged directory does not count: its node refuses to start."""
     members = ranked[0].members
     whole = {s.id for s in ranked if s.state == WHOLE}
-    halves = [half for half in (members.voters, members.voters_outgoing) if half]
     names = {voter.id: voter.name for voter in voters_of(members)}
     return Voters(
         tuple(names[node] for node in names if node in whole),
         tuple(names[node] for node in names if node not in whole),
-        all(2 * len(whole.intersection(half)) > len(half) for half in halves),
+        _is_quorum(members, whole),
     )
 
 
@@ -293,10 +304,8 @@ def remarks(survivor: Survivor, ranked: Sequence[Survivor]) -> list[str]:
         return [*said, f"it holds {'the same as' if same else 'less than'} {best.data_dir}"]
     voters = count_voters(ranked)
     if voters.quorum:
-        said.append(
-            f"a quorum is here ({', '.join(voters.here)}): no acknowledged write is lost; start its nodes, and do not "
-            "form a new cluster"
-        )
+        advice = "; start its nodes, and do not form a new cluster" if can_restart(ranked) else ""
+        said.append(f"a quorum is here ({', '.join(voters.here)}): no acknowledged write is lost{advice}")
     else:
         # Without identity.json the members may not be known.
         lost = ", ".join(voters.missing) if best.node else "the lost nodes"

@@ -107,6 +107,16 @@ class Loopback:
         if (self.root(number) / "enabled").exists():
             self.systemctl(number, "start")
 
+    def make_read_only(self, number: int) -> None:
+        """Let the steps fail to change a machine's files and units. Its node can still write."""
+        programs = self.root(number) / "read-only"
+        programs.mkdir()
+        for name in ("touch", "mktemp", "mkdir", "install", "mv", "rm"):
+            (programs / name).symlink_to(STAND_INS / "read_only.sh")
+
+    def make_writable(self, number: int) -> None:
+        shutil.rmtree(self.root(number) / "read-only")
+
     def wipe(self, number: int, keep: str = "") -> None:
         """Stop a node, and empty its data directory."""
         self.systemctl(number, "disable --now")

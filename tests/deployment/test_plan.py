@@ -412,6 +412,23 @@ def test_a_cluster_that_was_replaced_elsewhere_is_stopped_by_name(world: World) 
     assert_matches(world)
 
 
+def test_a_read_only_machine_stays_recorded_through_a_second_restore_that_is_interrupted(world: World) -> None:
+    world.change("m3", read_only="/etc", can_disable=False)
+    world.nodes = [node(1), node(2), node(4)]
+    world.deploy(restore_sha256="backup")
+    world.log.clear()
+    kill_after(world, Do.SAVE_LIVE, restore_sha256="other")
+    assert world.state.unstopped == (place_of(node(3)),)
+
+
+@pytest.mark.parametrize("options", [{"restore_sha256": "backup"}, {"recover": True}])
+@pytest.mark.parametrize("kind", ["voter", "observer"])
+def test_no_node_of_a_new_cluster_may_have_a_read_only_data_disk(world: World, options: Options, kind: str) -> None:
+    world.change("m4", read_only="/var/lib/raftnode")
+    world.nodes.append(node(4, kind))
+    assert refusal(world, **options) == "E_REFUSED"
+
+
 def test_a_restore_is_refused_if_a_hidden_majority_may_work(world: World) -> None:
     """Only ssh reaches m1, so no node says whether there is a leader."""
     world.nodes, world.without_ssh = [node(1, on=4)], {"m2", "m3"}

@@ -16,7 +16,6 @@ from raftctl.deploy.facts import DataOwner, Facts, IssuedFiles, MachineReport, P
 from raftctl.deploy.founding import committed, voters_digest
 from raftctl.deploy.plan import existing_cluster, make_plan
 from raftctl.deploy.schedule import Schedule
-from raftctl.deploy.standing import find_standings
 from raftctl.deploy.state import Deployment, Founding, Placement, State
 from raftctl.deploy.steps import DeployStep, Do, Plan
 from raftctl.deploy.upkeep import settled
@@ -148,7 +147,7 @@ class World:
             case Do.AWAIT_LEADER | Do.SAVE_LIVE:
                 assert self.facts().has_leader
             case Do.RECORD:
-                self.state = settled(self.facts(), find_standings(self.facts(), wishes).handled_hosts)
+                self.state = settled(self.facts())
 
     def _for_node(self, step: DeployStep, place: Placement) -> None:
         match step.action:
@@ -167,6 +166,17 @@ class World:
                 assert place.host not in self.off | self.without_ssh
                 self._on_machine(step, place)
 
+    def _stop(self, step: DeployStep, place: Placement) -> None:
+        at, can_disable = place.host, self.machines[place.host].can_disable
+        for service in ("gateway", "node"):
+            self.change(at, service, is_running=False, is_enabled=not can_disable)
+        if can_disable:
+            self.change(at, backup_job=None)
+            self.state = self.state.after_stop([at], [])
+        else:
+            assert at in step.arguments
+            self.state = self.state.after_stop([], [place])
+
     def _on_machine(self, step: DeployStep, place: Placement) -> None:
         at, name, machine = place.host, place.name, self.machines[place.host]
         match step.action:
@@ -180,10 +190,10 @@ class World:
                 self.change(at, "gateway", tls=self.files(f"{name}-gateway"))
             case Do.RELOAD_SETTINGS:
                 self.settings[name] = tuple(key for key in self.settings[name] if key.startswith("raft."))
-            case Do.STOP | Do.STOP_GATEWAY:
-                for service in ("gateway", "node") if step.action is Do.STOP else ("gateway",):
-                    self.change(at, service, is_running=False, is_enabled=False)
-                self.change(at, backup_job=None if step.action is Do.STOP else machine.backup_job)
+            case Do.STOP:
+                self._stop(step, place)
+            case Do.STOP_GATEWAY:
+                self.change(at, "gateway", is_running=False, is_enabled=False)
             case Do.SCHEDULE_BACKUPS:
                 assert (machine.node.is_running, self.members[name].kind) == (True, "voter")
                 files = Schedule().files_for(place).items()

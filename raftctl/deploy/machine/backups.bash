@@ -88,7 +88,7 @@ step_schedule_backups() { # the schedule, and the remote if there is one
 
 halt_backups() {
   if [ -e "$backup_unit.timer" ]; then
-    systemctl disable --quiet --now raftnode-backup.timer
+    halt_unit raftnode-backup.timer
     systemctl stop raftnode-backup.service
   fi
 }

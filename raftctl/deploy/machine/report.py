@@ -1,5 +1,6 @@
 """Prints a `MachineReport` as JSON, for steps.sh. It changes nothing, and uses only the standard library."""
 
+import errno
 import hashlib
 import json
 import os
@@ -15,6 +16,8 @@ ROOT = os.environ.get("RAFT_ROOT", "")
 WHEELS = Path(f"{ROOT}/usr/local/lib/raftctl")
 BACKUPS = Path(f"{ROOT}/var/lib/raftnode-backups")
 STAGED = Path(f"{ROOT}/var/lib/raftctl-backup.snap")
+UNITS = Path(f"{ROOT}/etc/systemd/system")
+TEMPORARY = Path(f"{ROOT}/var/tmp")
 NODE_FILES = {"identity.json", "instances.json", "boots.json", "watermark-boot.json", "LOCK", "wal", "snapshots"}
 NOT_DATA = ("tls", "node.toml", "lost+found", "restore-")
 
@@ -38,6 +41,17 @@ def identity(data: Path) -> dict[str, object]:
     except (ValueError, KeyError, TypeError):
         return {}
     return {"identity": owner, "level": content.get("level", 1), "is_restored": "." in content.get("instance_id", "")}
+
+
+def is_read_only(directory: Path) -> bool:
+    """Return whether the disk of a directory refuses even a new access time.
+
+    The mount's flags are not enough, because a file system may keep them when it stops writing after an error.
+    """
+    existing = next(path for path in (directory, *directory.parents) if path.exists())
+    environment = {**os.environ, "LC_ALL": "C"}
+    done = subprocess.run(["touch", "-ac", existing], capture_output=True, env=environment, check=False)
+    return os.strerror(errno.EROFS).encode() in done.stderr
 
 
 def can_export(python: str) -> bool:
@@ -77,7 +91,7 @@ def service(unit: str, python: str, tls: Path) -> dict[str, object]:
 
 def backup_job(data: Path, python: str) -> dict[str, str] | None:
     """Return the SHA-256 of each file of the job; nothing if it would not work, and None if there is no job."""
-    unit = text(Path(f"{ROOT}/etc/systemd/system/raftnode-backup.service"))
+    unit = text(UNITS / "raftnode-backup.service")
     state = unit and output("systemctl", "show", "--property=ActiveState,UnitFileState", "raftnode-backup.timer")
     parts = ("ActiveState=active" in state, "UnitFileState=enabled" in state, (data / "tls/backup-status").exists())
     if all(parts) and f'"{python}"' in unit and f'"{data}"' in unit:
@@ -116,6 +130,7 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
     has_data = not NODE_FILES.isdisjoint(names) or (bool(names) and (prefix / "aside").is_dir())
     if not has_data and (others := sorted(name for name in names if not name.startswith(NOT_DATA))):
         sys.exit(f"{data} is not a data directory, and is not empty: it has {others[0]}")
+    read_only = list(filter(is_read_only, (UNITS, prefix, TEMPORARY, STAGED.parent, data)))
     return {
         "platform": [package_format, ".".join(platform.python_version_tuple()[:2]), platform.machine()],
         "has_programs": bool(python),
@@ -124,7 +139,9 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
         "has_run": "boots.json" in names,
         **identity(data),
         "data_dir": str(data),
-        "can_export": can_export(python),
+        "can_export": can_export(python) and TEMPORARY not in read_only,
+        "read_only": str(read_only[0]) if read_only else "",
+        "can_disable": UNITS not in read_only,
         "access": text(data / "tls" / "access.toml"),
         "credentials": other_credentials(data),
         "record": text(data / "tls" / "deployment.json"),

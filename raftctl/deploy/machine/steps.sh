@@ -31,7 +31,14 @@ launch() { # start or restart, the unit
   timeout "$timeout" systemctl "$1" "$2.service" 2>/dev/null ||
     fail "$2 did not start" "$(journalctl --unit "$2.service" --lines 8 --output cat --no-pager)"
 }
-halt() { if has_unit "$1"; then systemctl disable --quiet --now "$1.service"; fi; }
+# systemctl stops nothing if it cannot disable the unit, as on a read-only disk. The step then fails at its end.
+is_still_enabled=no
+halt_unit() {
+  if systemctl disable --quiet --now "$1"; then return; fi
+  systemctl stop "$1"
+  is_still_enabled=yes
+}
+halt() { if has_unit "$1"; then halt_unit "$1.service"; fi; }
 update_service() { if [ "$python" = "$(packaged_python)" ]; then install_service; fi; }
 check_stopped() {
   [ ! -e "$data/LOCK" ] || flock --nonblock "$data/LOCK" true ||
@@ -278,6 +285,8 @@ check_paths
 # The login shell may print something too, or run nothing at all.
 printf '\nraftctl-deploy: begin\n'
 "step_$step" "$@"
+# This is STILL_ENABLED in runner.py.
+[ $is_still_enabled = no ] || exit 73
 printf '\nraftctl-deploy: done\n'
 if [ -e hold ]; then
   exec 9>&-

@@ -43,7 +43,7 @@ class Stories:
             *(self.change_members, self.restore, self.change_remote),
             *(self.night_on_call, self.change_certificates, self.upgrade, self.retire, self.leave_question_open),
             *(self.change_settings, self.drill, self.lose_all_data, self.lose_majority, self.change_members),
-            *(self.fail_forwards, self.break_download),
+            *(self.fail_forwards, self.break_download, self.break_system_disk),
         ]
         for position in range(count):
             # The seeds take turns at the first story, so that a few of them tell different ones.
@@ -409,6 +409,44 @@ class Stories:
             team.deploy(directory, "--recover --yes")
             run = self.act(directory, "--recover --yes")
         assert "was not compared" not in run.output, "a broken download keeps a survivor out of the recovery"
+
+    def break_system_disk(self) -> None:
+        """A system disk turns read-only before a restore, or on the only survivor. Its machine may reboot later."""
+        team, directory = self.team, self.latest
+        team.heal()
+        if self.act(directory, self.random.choice(("", "--gateway"))).code:
+            return
+        nodes, (name, number) = self.nodes(), self.any_node()
+        wanted = {other: host for other, host in nodes.items() if other != name}
+        recovers, stop = self.chance(0.5), f"--stop 127.0.0.{number}"
+        options = "--recover --yes" if recovers else f"--restore {BACKUP} --again --yes"
+        # With its data on another disk, the node keeps running.
+        if recovers or self.chance(0.5):
+            team.stop_node(number)
+        for lost in wanted.values() if recovers else ():
+            team.wipe(lost)
+        if not wanted:
+            wanted, options = {name: self.spare(nodes)}, f"{options} {stop}"
+
+        with team.read_only_disk(number):
+            assert team.deploy(directory, options).code in REFUSALS, "a new node is planned on a read-only disk"
+            team.write_nodes(directory, wanted)
+            run = team.deploy(directory, options, **self.faults(FOUNDING, clock=0))
+            if run.code == 130:
+                run = team.run(directory, advice_in(run)[0])
+            if run.code == 2:
+                # This directory lacks the CA's key.
+                team.write_nodes(directory, nodes)
+                return
+            assert run.code == 0, "a read-only disk halts a restore"
+            if self.chance(0.5):
+                team.power_off(number)
+                team.heal()
+                run = team.deploy(directory, stop)
+            assert not run.after.machines[number].process, "the old node runs on its read-only machine"
+            assert "reboot" in run.output, "nothing warns that the old node is still enabled"
+        run = team.deploy(directory, stop)
+        assert "enabled" not in run.after.machines[number].setup, "an old node is forgotten while it is enabled"
 
     def night_on_call(self) -> None:
         """A node stops, and the colleague on call has only a clone."""

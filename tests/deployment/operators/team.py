@@ -238,6 +238,16 @@ class Team:
         self.acts.append(f"# 127.0.0.{number} does not notice that the connection of its next download breaks")
         return self.site.broken_download(number)
 
+    @contextlib.contextmanager
+    def read_only_disk(self, number: int) -> Iterator[None]:
+        self._on_machine(number, "gets a read-only system disk")
+        self.site.make_read_only(number)
+        try:
+            yield
+        finally:
+            self._on_machine(number, "can write again")
+            self.site.make_writable(number)
+
     def is_off(self, number: int) -> bool:
         return (self.site.root(number) / "off").exists()
 
