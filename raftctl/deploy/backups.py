@@ -22,7 +22,7 @@ from raftctl.offline.data_dir import chunks_of, members_record, of_later_version
 from raftctl.offline.snapshot_contents import read_ttls
 from raftctl.output.text import human_duration
 from raftctl.recovery.dated_id import index_of, scale_of
-from raftctl.recovery.survivors import DAMAGED, Survivor, mark_reformatted, rank, read_survivor, remarks
+from raftctl.recovery.survivors import DAMAGED, Survivor, count_voters, mark_reformatted, rank, read_survivor, remarks
 from raftctl.snapshots.files import level_of, machine_of, opened, sha256_of
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, RefusedError, Unreachable
@@ -119,6 +119,10 @@ def restore_options(cluster_id: str, backup: Path) -> list[str]:
 @contextmanager
 def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
     """Yield temporary copies of the directories that have data, the best one first. Raises CommandError."""
+    holders = _holders(facts)
+    if facts.state.founding:
+        # A directory without an identity may be partly moved aside, or partly restored.
+        holders = [place for place in holders if facts.reports[place.host].identity]
     with tempfile.TemporaryDirectory(prefix="raft-survivors.") as folder:
         unreadable: list[str] = []
 
@@ -133,7 +137,7 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
                 raise
             return str(target)
 
-        copies, failures = site.machines.each(_holders(facts), copy)
+        copies, failures = site.machines.each(holders, copy)
         if failures:
             why = "; ".join(f"{host}: {reason}" for host, reason in failures.items())
             raise Unreachable("cannot copy a directory that may be the best one", why, _copy_advice(unreadable))
@@ -152,6 +156,15 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
             empty.details = uncompared(facts)
             raise empty
         yield ranked
+
+
+def has_intact_quorum(site: Site, facts: Facts) -> bool:
+    """Return whether the machines that answer have the undamaged data of a quorum. Raises CommandError."""
+    try:
+        with survivors(site, facts) as ranked:
+            return count_voters(ranked).quorum
+    except NotFound:
+        return False
 
 
 def _read_copy(path: str, report: MachineReport) -> Survivor:

@@ -246,6 +246,8 @@ class Facts:
     """The hosts that do not trust all CAs in pki/."""
     backup_level: int = 0
     """The feature level of the backup to restore."""
+    has_old_quorum: bool = False
+    """Whether an interrupted recovery finds the intact data of a quorum, which may have taken writes since."""
     schedule: Schedule = field(default_factory=Schedule)
     gateway_arguments: tuple[str, ...] = ()
     """The options from gateway.toml."""

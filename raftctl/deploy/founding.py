@@ -73,6 +73,9 @@ class FoundingPlanner(Planner):
         check_writable(facts)
         source = self.wishes.recorded_source
         begun = facts.state.founding if facts.state.founding and facts.state.founding.source == source else None
+        if facts.has_old_quorum:
+            # The best directory of a quorum has every acknowledged write, so begin again with it.
+            begun = None
         kept_id = begun.cluster_id if begun and begun.voters == voters_digest(facts.file) else None
         if kept_id != facts.file.given_id or is_premature(facts.file.given_id, facts.now):
             kept_id = None

@@ -9,7 +9,16 @@ import msgspec
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
-from raftctl.deploy.backups import Backup, comparison, possible_losses, survivors, uncompared, undo_advice, undo_file
+from raftctl.deploy.backups import (
+    Backup,
+    comparison,
+    has_intact_quorum,
+    possible_losses,
+    survivors,
+    uncompared,
+    undo_advice,
+    undo_file,
+)
 from raftctl.deploy.certificates import admin_credentials, check_names, rotation_advice
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.locks import Locks
@@ -147,8 +156,8 @@ class DeploySession:
         """Return the facts and the notes for --recover. Drop that wish if there is nothing to recover."""
         begun = facts.state.founding
         if begun and begun.source == RESCUE:
-            # An interrupted recovery has chosen its survivor already.
-            return facts, []
+            # An interrupted recovery has chosen its survivor already, but a reboot may have started old nodes.
+            return replace(facts, has_old_quorum=has_intact_quorum(self._site, facts)), []
         if begun and begun.source:
             # Some directories may be set aside already, so only the interrupted restore can go on.
             self._wishes = self._wishes.without_replacement()
