@@ -9,5 +9,7 @@ typer_app.py     uses typer to explain an invalid command line
 guesses.py       suggests a command line after a typo, or after another tool's command
 help_screen.py   the text of --help
 context.py       the settings, deadline and output of one run of a command
+named_file.py    lets a cluster file name a command's cluster
+target_advice.py advises if the nodes have another cluster id or other TLS than expected
 reconnect.py     keeps a stream alive while no node answers
 """

@@ -12,21 +12,15 @@ from typing import TYPE_CHECKING, Any, Final
 from raftctl.cli import registry
 from raftctl.cli.command import BUNDLE_PARAM, CONNECT_PARAMS, Arg, Command, check_bundle_option
 from raftctl.local.contexts import (
-    DEFAULT_ENDPOINT,
-    DEFAULT_ORIGIN,
-    EndpointOrigin,
     EndpointSource,
     changing_contexts,
     config_path,
-    contexts_for,
-    current_context,
-    endpoint_origins,
-    find_proof,
     ignored_config,
     load_contexts,
     missing_config,
 )
 from raftctl.local.node import needs_sudo
+from raftctl.local.target import DEFAULT, Flags, NamedFile, Target, endpoint_origins, find_target
 from raftctl.output.output import Output, note, wipe_progress
 from raftctl.output.text import shown_time
 from raftnode.cli_common.advice import Advice, Arguments, advise, completed, raftctl
@@ -40,12 +34,10 @@ if TYPE_CHECKING:
     from raftctl.cluster.patience import Patience
     from raftctl.output.progress import ProgressReporter
     from raftnode.client.connections.tls import TlsConfig
+    from raftnode.config.cluster_file import ClusterFile
 
 _ISSUING: Final = ("tls client", "tls gateway", "tls init", "tls node", "tls renew", "tls revoke", "tls token")
 """The commands that need the authority. Only tls revoke also needs the nodes."""
-
-_OTHER_CREDENTIALS: Final = ("E_TLS_CA", "E_TLS_FILES", "E_TLS_NAME", "E_TLS_PLAIN", "E_TLS_REQUIRED")
-"""The codes of connection errors that another context may solve."""
 
 _SHOWN_OPTIONS: Final = {
     "bundle": "--bundle",
@@ -64,8 +56,8 @@ class CommandContext:
         self.command = command
         self._values = values
         self.common = {p.name: values[p.name] for p in command.common_params}
-        self._from_file: frozenset[str] = frozenset()
-        """The options that came from the cluster file. A command that reads the same file does not need them."""
+        self.flags = Flags(*(values[name] for name in Flags._fields)) if command.connects else Flags()
+        self._file: NamedFile | None = None
         self._cluster: Cluster | None = None
         self._has_saved_id = False
         self._foreign_warning = ""
@@ -93,56 +85,46 @@ class CommandContext:
         """Return the value of one of the command's own options; None if the command has no such option."""
         return self._values.get(name)
 
-    @property
-    def endpoint_origin(self) -> EndpointOrigin:
-        """What names the nodes to ask: a flag, the environment, a context, or the default."""
-        return next(endpoint_origins(self.common["endpoint"], self.common["context"]))
-
-    def ask_by_default(self, endpoints: Sequence[str], cluster_id: str, credentials: str) -> None:
-        """Ask these nodes unless an option, a variable or the current context names the cluster.
-
-        Call it before anything is asked. The current context counts only if it is of the same cluster.
-        """
-        origin = self.endpoint_origin
-        if not origin.implicit or self.common.get("bundle") is not None:
-            return
-        if origin.context:
-            current = origin.read()
-            if (cluster_id and cluster_id == current.cluster_id) or not set(endpoints).isdisjoint(current.endpoints):
-                return
-        self._from_file = frozenset(("endpoint",) if self.common["credentials"] else ("endpoint", "credentials"))
-        self.common["endpoint"] = tuple(endpoints)
-        own = self.common["credentials"] or os.environ.get("RAFTCTL_CREDENTIALS")
-        self.common["credentials"] = own or credentials or None
+    def use_cluster_file(self, file: "ClusterFile", credentials: str) -> None:
+        """Make a cluster file an origin of the target, with these credentials. Call it before anything is asked."""
+        if self._file is None and self.common.get("bundle") is None:
+            addresses = tuple(node.address for node in file.nodes)
+            self._file = NamedFile(str(file.path), EndpointSource(addresses, file.given_id, credentials))
+            self._forget_target()
 
     def use_credentials(self, directory: str) -> None:
-        """Connect with the credentials in this directory from now on."""
-        self.common["credentials"] = directory
-        for cached in ("source", "trust"):
+        """Connect with this directory from now on, in place of --credentials and the cluster file's credentials."""
+        self.flags = self.flags._replace(credentials=directory)
+        if self._file is not None:
+            self._file = NamedFile(self._file.path, self._file.source._replace(credentials=directory))
+        self._forget_target()
+
+    def _forget_target(self) -> None:
+        for cached in ("target", "trust"):
             self.__dict__.pop(cached, None)
 
     @cached_property
-    def source(self) -> EndpointSource:
-        """The addresses to ask first, and the cluster that they must belong to. Raises CommandError."""
-        origin = self.endpoint_origin
-        found, given = origin.read(), self.common["cluster_id"]
-        if origin.name == DEFAULT_ORIGIN and (missing := missing_config()):
-            self.note(f"warning: RAFTCTL_CONFIG names {missing}, which does not exist; asking {DEFAULT_ENDPOINT}")
-        if origin.context or origin.name == DEFAULT_ORIGIN:
+    def target(self) -> Target:
+        """The cluster to ask. It stays the same if the contexts change while the command runs. Raises CommandError."""
+        target = find_target(self.flags, self._file)
+        if target.origin is DEFAULT and (missing := missing_config()):
+            self.note(f"warning: RAFTCTL_CONFIG names {missing}, which does not exist; asking {target.endpoints[0]}")
+        if target.origin.context or target.origin is DEFAULT:
             self.warn_of_contexts()
-        proof = find_proof(self.common["credentials"], self.common["context"], origin)
-        return found._replace(
-            cluster_id=given or found.cluster_id or proof.cluster_id,
-            credentials=proof.credentials,
-            token_file=proof.token_file,
-        )
+        return target
+
+    @property
+    def _used_target(self) -> Target:
+        """The target, or an empty one if the command has not needed it."""
+        return self.target if "target" in self.__dict__ else Target()
 
     def context_advice(self, error: CommandError) -> str:
         """Return the advice for a context that does not fit the nodes; "" if it may fit."""
-        from raftnode.client.errors import NoLeader, NoNodeAnswers, WrongCluster
+        from raftctl.cli.target_advice import mismatch_advice
+        from raftnode.client.errors import NoLeader, NoNodeAnswers
 
         cause = error.__cause__
-        if isinstance(error, Unreachable) and "source" in self.__dict__ and not self.names_endpoints and needs_sudo():
+        if isinstance(error, Unreachable) and self._used_target.origin is DEFAULT and needs_sudo():
             return "to ask this machine's node, repeat the command with sudo"
         is_silent = isinstance(error, Unreachable) and isinstance(cause, NoNodeAnswers)
         # A real run would also apply the pending edits of the deployment's directory.
@@ -150,51 +132,21 @@ class CommandContext:
             return advise("see whether nodes are stopped, or which tunnels reach them", "deploy", file, "--dry-run")
         if isinstance(cause, NoLeader) and cause.unforwarded_leader and (file := self.deployment):
             return advise("see which tunnel reaches it", "deploy", file, "--dry-run")
-        if "source" not in self.__dict__ or not (isinstance(cause, WrongCluster) or error.code in _OTHER_CREDENTIALS):
-            return ""
-        origin = self.endpoint_origin
-        owner = origin.context or current_context(self.source.endpoints)[0]
-        if isinstance(cause, WrongCluster):
-            own_id = owner and not self.common["cluster_id"] and self.source.cluster_id
-            if origin.context and cause.is_mixed and not self.source.cluster_id:
-                (_, most), _ = max(cause.found.items(), key=lambda found: len(found[1]))
-                return advise(
-                    f"if context {owner} means cluster {most}, save that", "context set", owner, "--cluster-id", most
-                )
-            forget = advise("if its cluster was recreated, clear the id", "context set", owner, "--cluster-id", "")
-            if own_id and (file := self.deployment):
-                # Without its id, a drill's context would write through production's tunnel.
-                return advise("check the deployment, and any tunnels to it", "deploy", file, "--dry-run")
-            return forget if own_id else ""
-        if error.code == "E_TLS_FILES" and not os.path.isdir(self.source.credentials):
-            # A misspelled directory should be corrected. Another context may have other rights.
-            return ""
-        plain, given = error.code == "E_TLS_PLAIN", self.common["credentials"]
-        from_environment = not given and os.environ.get("RAFTCTL_CREDENTIALS")
-        fitting = contexts_for(self.source.endpoints, self.source.credentials, with_credentials=not plain)
-        if fitting and not (plain and from_environment):
-            has = "does without" if plain else "has"
-            use = f"use --context {quote(fitting[0])} {'instead of --credentials' if given else 'for this command'}"
-            if given and fitting[0] == owner:
-                use = "leave out --credentials"
-            return f"context {fitting[0]} {has} credentials for this address: {use}"
-        if plain and owner and not (given or from_environment):
-            return advise(f"context {owner} has them", "context set", owner, "--credentials", "")
-        return ""
+        return mismatch_advice(error, self.flags, self.target, self.deployment) if self._used_target.endpoints else ""
 
     def save_cluster_id(self, cluster_id: str) -> None:
         """Save the cluster's id in the context that names the endpoints, if the context has none.
 
         Not with --cluster-id, which is for one command. If it cannot be saved, this only prints a warning.
         """
-        name = self.endpoint_origin.context
-        if not name or self.source.cluster_id or not cluster_id or self._has_saved_id:
+        name = self.target.origin.context
+        if not name or self.target.cluster_id or not cluster_id or self._has_saved_id:
             return
         self._has_saved_id = True
         try:
             with changing_contexts(config_path(), dry_run=False) as contexts:
                 saved = contexts.saved.get(name)
-                if saved is None or saved.cluster_id or saved.endpoints != self.source.endpoints:
+                if saved is None or saved.cluster_id or saved.endpoints != self.target.endpoints:
                     return
                 contexts.saved[name] = saved._replace(cluster_id=cluster_id)
         except CommandError as error:
@@ -206,18 +158,18 @@ class CommandContext:
     @property
     def current_endpoints(self) -> Sequence[str]:
         """The endpoints, and the members that were added while this command ran."""
-        return self.source.endpoints if self._cluster is None else self._cluster.dispatcher().endpoints
+        return self.target.endpoints if self._cluster is None else self._cluster.dispatcher().endpoints
 
     def offer_new_endpoints(self) -> None:
         """Say which endpoints of the context are no longer members, because a context without members is useless."""
         if self._cluster is None or self._cluster.asked is None or self.output.structured:
             return
-        name = self.endpoint_origin.context
+        name = self.target.origin.context
         if not name:
             return
         from raftctl.cluster.fetch import former_members
 
-        former, members = former_members(self.source.endpoints, self._cluster.asked)
+        former, members = former_members(self.target.endpoints, self._cluster.asked)
         if former:
             reason = f"context {name} still names {', '.join(former)}, and no member is there; update it"
             self.note(advise(reason, "context set", name, "-e", ",".join(members)))
@@ -237,17 +189,17 @@ class CommandContext:
 
     @property
     def names_endpoints(self) -> bool:
-        """Whether a flag, the environment or a context names the nodes to ask, not only the default."""
-        return self.endpoint_origin.name != DEFAULT_ORIGIN
+        """Whether anything but the default names the nodes to ask, even if it is broken."""
+        return next(endpoint_origins(self.flags, self._file)) is not DEFAULT
 
     @cached_property
     def trust(self) -> "TlsConfig | None":
         """The credentials for TLS connections to the endpoints; None: no TLS. Raises CommandError."""
-        if not self.source.credentials:
+        if not self.target.credentials:
             return None
         from raftctl.local.credentials import load_credentials
 
-        trust = load_credentials(self.source.credentials, self.source.token_file)
+        trust = load_credentials(self.target.credentials, self.target.token_file)
         trust.on_expired, trust.renew_command = self.note, partial(raftctl, "tls renew")
         return trust
 
@@ -292,13 +244,13 @@ class CommandContext:
                 "--timeout cannot be 0", "nodes need time to answer", "write 500ms, 1.5s or 4m2s, or leave it out"
             )
         # Load the credentials first, so that the nodes get the whole time.
-        source, trust = self.source, self.trust
+        target, trust = self.target, self.trust
         # A command that connects several times stays with its first cluster.
         earlier_id = "" if self._cluster is None or endpoints else self._cluster.decided_id
         self._cluster = Cluster(
-            endpoints or source.endpoints,
+            endpoints or target.endpoints,
             Deadline(self.timeout),
-            source.cluster_id or earlier_id,
+            target.cluster_id or earlier_id,
             trust,
             warn=self._warn_of_foreign_nodes,
         )
@@ -359,7 +311,7 @@ class CommandContext:
         found = registry.find(arguments)
         assert found is not None, "advice names a command"
         path, given = found[0], set(takewhile(lambda word: word != "--", arguments))
-        names_cluster = any(map(self.common.get, _SHOWN_OPTIONS))
+        names_cluster = any(self.flags) or self._file or self.common.get("bundle")
         connection = self._connection_options(registry.load(path), given) if names_cluster else ()
         pki = ("--pki", self.authority) if path in _ISSUING and self.authority and "--pki" not in given else ()
         login = self.option("user") if path == "deploy" and "--user" not in given else None
@@ -374,30 +326,36 @@ class CommandContext:
         # The authority may be on another machine, which has other paths and contexts.
         if command.path in _ISSUING and not (command.from_file and (self.authority or "pki" in self._values)):
             return
-        if command.from_file:
-            taken -= self._from_file
+        values = self.common | self.flags._asdict()
+        target = self._used_target
+        if target.origin.file:
+            if command.from_file or target.origin.file in given:
+                # That command finds the nodes and their credentials in the same file.
+                values = self.common
+            else:
+                values |= {"endpoint": target.endpoints, "credentials": target.credentials}
         if "-e" in given:
             # A command with other nodes may be for another cluster, but still for this user.
             taken &= {"credentials"}
         for name, option in _SHOWN_OPTIONS.items():
-            if name in taken and option not in given and (value := self.common.get(name)):
+            if name in taken and option not in given and (value := values.get(name)):
                 yield from (option, ",".join(value) if name == "endpoint" else value)
 
     @property
     def authority(self) -> str:
         """The authority's directory, if the credentials in use are in it; empty: not known."""
-        credentials = self.source.credentials if "source" in self.__dict__ else ""
+        credentials = self._used_target.credentials
         pki = os.path.dirname(os.path.abspath(credentials)) if credentials else ""
         return pki if pki and os.path.exists(os.path.join(pki, "ca.key")) else ""
 
     @property
     def deployment(self) -> str:
         """The cluster file of `raftctl deploy`, if the credentials in use show it; empty: not known."""
-        if "source" not in self.__dict__ or not self.source.credentials:
+        if not self._used_target.credentials:
             return ""
         from raftctl.local.deployment import deployment_of
 
-        return deployment_of(self.source.credentials)
+        return deployment_of(self.target.credentials)
 
     def at_authority(self, command: str) -> str:
         """Return the end of an advice: where to run a command that needs the authority, and the command."""
@@ -419,6 +377,7 @@ def run_command(command: Command, values: dict[str, Any]) -> None:
     check_bundle_option(command, values)
     own = {p.name: values[p.name] for p in command.own_params}
     ctx = CommandContext(command, values)
+    ctx.flags.check()
     try:
         command.function(ctx, **own)
         ctx.offer_new_endpoints()

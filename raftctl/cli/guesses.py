@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from raftctl.cli import registry
 from raftctl.cli.command import COMMON_PARAMS, CONNECT_PARAMS, Arg, Command, Opt, Param
+from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, check_file_argument, names_cluster_file
 from raftctl.cli.parser import fill_bare, parse, sort_words
 from raftctl.cli.time_range import parse_range
@@ -234,7 +235,11 @@ def guess(words: Sequence[str]) -> Guess:
     arguments = _valid_arguments(path, given, literal)
     if arguments is not None:
         return Guess(path, advise("did you mean", path, *arguments))
-    return Guess(path, _show_member(path, given) if path in _OVERVIEWS and not literal else "")
+    if literal or path not in ("status", "cluster verify", *_OVERVIEWS):
+        return Guess(path)
+    if file := _take_cluster_file(path, given):
+        return Guess(path, _show_cluster(path, file, given))
+    return Guess(path, _show_member(path, given) if path in _OVERVIEWS else "")
 
 
 def _add_verb(group: str, given: list[str], literal: Sequence[str]) -> str:
@@ -253,6 +258,34 @@ def _add_verb(group: str, given: list[str], literal: Sequence[str]) -> str:
     return ""
 
 
+def _take_cluster_file(path: str, given: list[str]) -> str:
+    """Remove an existing cluster file from a command's words, with any -f before it. Return it, or "" without one."""
+    command = registry.load(path)
+    rest = list(given)
+    if (file := _take_option(("-f=*", "--cluster-file=*"), rest)) and names_cluster_file(file):
+        given[:] = rest
+        return file
+    for at, word in enumerate(given):
+        is_value = sort_words(command.params, fill_bare(command, given[:at])).unfinished is not None
+        if not is_value and names_cluster_file(word):
+            return given.pop(at)
+    return ""
+
+
+def _show_cluster(path: str, file: str, given: list[str]) -> str:
+    """Return the advice for a command that only reads, and has a cluster file where it takes none."""
+    from raftctl.cli.named_file import asking_advice
+
+    command = registry.load(path)
+    if any(param.name in ("path", "cluster_file") for param in command.own_params):
+        arguments = _valid_arguments(path, [file, *given], ()) or _valid_arguments(path, ["-f", file, *given], ())
+        return advise("did you mean", path, *arguments) if arguments else ""
+    if (options := _valid_arguments(path, given, ())) is None:
+        return ""
+    values = command.bind(parse(command, fill_bare(command, options)) or {})
+    return "" if values.get("data_dir") else asking_advice(CommandContext(command, values), file)
+
+
 def _show_member(path: str, given: list[str]) -> str:
     """Return the advice for one of the `_OVERVIEWS` with a member: `status`, if it takes the other options."""
     command = registry.load(path)
@@ -265,6 +298,9 @@ def _show_member(path: str, given: list[str]) -> str:
         return ""
     if (arguments := _valid_arguments("status", [member, *options], ())) is not None:
         return advise("did you mean", "status", *arguments)
+    if any(param.declaration is FILE_ARGUMENT for param in command.own_params):
+        # The word may be a misspelled directory. Without it, the command may ask another cluster.
+        return ""
     return advise(f"{path} always covers all members", path, *options)
 
 

@@ -9,21 +9,19 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import ROUND_S, fetch_view, take_details
 from raftctl.cluster.view import find_one_member
 from raftctl.local.contexts import (
-    EndpointOrigin,
     EndpointSource,
-    Proof,
     changing_contexts,
     config_path,
-    endpoint_origins,
     find_context,
-    find_proof,
     load_contexts,
     parse_endpoints,
 )
+from raftctl.local.target import Flags, Origin, Target, endpoint_origins, find_target
 from raftctl.output.report import Column, Json, Report, list_report
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
+from raftnode.cli_common.text import printable
 
 NAME: Final = Arg("CONTEXT", "The context's name.")
 DRY_RUN: Final = Opt("--dry-run", "Show whether anything would change, and save nothing.")
@@ -218,33 +216,37 @@ def explain(
 ) -> None:
     """Show every source of endpoints, in order of precedence, and which one is used.
 
-    It also says why a source is unusable. See CHOOSING A CLUSTER in raftctl(1).
+    It also shows the cluster id and the credentials that a command would use, and says why a source is unusable. See
+    CHOOSING A CLUSTER in raftctl(1).
 
     Example: RAFTCTL_ENDPOINTS=10.0.0.1:7001 raftctl config explain
     """
     ctx.warn_of_contexts()
-    found_places = list(endpoint_origins(endpoint, context))
-    places = [(place.name, *_look(place)) for place in found_places]
-    winner, used, problem = places[0]
-    proof = Proof() if problem else find_proof(credentials, context, found_places[0])
+    flags = Flags(endpoint, context, credentials=credentials)
+    flags.check()
+    places = [(origin.name, *_look(origin)) for origin in endpoint_origins(flags)]
+    winner, _, problem = places[0]
+    target = Target() if problem else find_target(flags)
     ctx.output.emit(
         Report(
             "config.explain",
             {
                 "contexts_file": config_path(),
-                "endpoints": list(used),
+                "endpoints": list(target.endpoints),
                 "source": winner,
                 "problem": problem,
-                "credentials": proof.credentials or None,
-                "credentials_source": proof.credentials_place or None,
-                "token_file": proof.token_file or None,
-                "token_source": proof.token_place or None,
+                "cluster_id": target.cluster_id or None,
+                "cluster_id_source": target.id_origin.name or None,
+                "credentials": target.credentials or None,
+                "credentials_source": target.credentials_origin.name or None,
+                "token_file": target.token_file or None,
+                "token_source": target.token_origin.name or None,
                 "places": [
                     {"place": name, "endpoints": list(found), "won": number == 0, "problem": problem}
                     for number, (name, found, problem) in enumerate(places)
                 ],
             },
-            title=_files(proof),
+            title=_sources(target),
             columns=[Column("USED"), Column("PLACE"), Column("ENDPOINTS")],
             rows=[
                 ["no" if number else "yes", name, f"broken: {problem}" if problem else ",".join(found)]
@@ -252,21 +254,22 @@ def explain(
             ],
             items="places",
             item_schema="config.place",
-            names=list(used),
+            names=list(target.endpoints),
         )
     )
 
 
-def _files(proof: Proof) -> str:
-    """Return where the credentials come from; "" without any."""
+def _sources(target: Target) -> str:
+    """Return a line with the origin of each value that the target has besides its endpoints."""
     found = (
-        ("credentials", proof.credentials, proof.credentials_place),
-        ("token", proof.token_file, proof.token_place),
+        ("credentials", target.credentials, target.credentials_origin),
+        ("token", target.token_file, target.token_origin),
+        ("cluster id", target.cluster_id, target.id_origin),
     )
-    return "\n".join(f"{what}: {path}, from {place}" for what, path, place in found if path)
+    return "\n".join(printable(f"{what}: {value}, from {origin.name}") for what, value, origin in found if value)
 
 
-def _look(place: EndpointOrigin) -> tuple[tuple[str, ...], str | None]:
+def _look(place: Origin) -> tuple[tuple[str, ...], str | None]:
     """Return the endpoints that a place names, and what is wrong with it."""
     try:
         return place.read().endpoints, None

@@ -13,6 +13,7 @@ from typing import Annotated, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cli.named_file import open_cluster_file
 from raftctl.cli.options import CHECK, CLUSTER_FILE
 from raftctl.cluster.certificates import present_access
 from raftctl.cluster.connection import Cluster
@@ -28,7 +29,6 @@ from raftctl.diagnosis.gather import gather
 from raftctl.diagnosis.local_node import ask_occupant, ask_running_node
 from raftctl.diagnosis.node_directory import read_node_directory
 from raftctl.diagnosis.shared import merge_shared
-from raftctl.local.cluster_files import load_compared_file
 from raftctl.local.deployment import is_deployment
 from raftctl.output.output import note
 from raftctl.output.shell_commands import screen_lines, terminal_width, wrap_error
@@ -40,7 +40,7 @@ DATA_DIRS: Final = Opt(
     "Examine this data directory and the node that runs on it. May be repeated.",
     "DIR",
 )
-FILE: Final = CLUSTER_FILE._replace(help="Also compare the members with this cluster file.")
+FILE: Final = CLUSTER_FILE._replace(help="Ask this file's cluster, and compare its members.")
 
 
 @command("doctor", connects=True, from_bundle=True)
@@ -75,7 +75,7 @@ def doctor(
 
     Example: raftctl doctor
     """
-    file = load_compared_file(cluster_file, warn=ctx.note) if cluster_file is not None else None
+    file = open_cluster_file(ctx, cluster_file, warn=ctx.note) if cluster_file is not None else None
     if data_dir:
         if check:
             raise UsageError(
@@ -102,7 +102,7 @@ def doctor(
         if has_waiting_nodes(error.__cause__):
             raise
         here = [n.data_path for n in file.nodes if n.data_dir and os.path.isdir(n.data_dir)] if file else []
-        here = here or list(filter(None, [ctx.endpoint_origin.data_dir]))
+        here = here or list(filter(None, [ctx.target.origin.data_dir]))
         where = [word for path in here or [UNKNOWN_DIR] for word in ("--data-dir", path)]
         place = "" if here else f", with its data directory in place of {UNKNOWN_DIR}"
         error.next_step = advise(f"see why, on the machine of a node{place}", "doctor", *where)

@@ -153,7 +153,7 @@ class _Nodes:
 
         given = {p.name: line.raw[p.name] for p in (*CONNECT_PARAMS, BUNDLE_PARAM) if p.name in line.raw}
         context = CommandContext(line.command, line.command.bind(given) | {"timeout": _time_left()})
-        self._endpoints = (context.recording or context.source).endpoints
+        self._endpoints = (context.recording or context.target).endpoints
         self.named = context.recording is None and context.trust is not None
         """Whether the nodes know this client by name."""
         self._cluster = context.cluster()

@@ -138,8 +138,9 @@ class Site:
     def ask(self, path: str, *words: str, cluster_id: str = "") -> dict[str, Any]:
         """Run a command of raftctl on the cluster, and return its result. Raises CommandError."""
         self.machines.forwards.reach(self.endpoints)
-        cluster = ("-e", ",".join(self.endpoints), f"--cluster-id={cluster_id or self.state.cluster_id}")
-        options = [*cluster, "--credentials", admin_credentials(self.pki)]
+        options = ["-e", ",".join(self.endpoints), "--credentials", admin_credentials(self.pki)]
+        if known_id := cluster_id or self.state.cluster_id:
+            options.append(f"--cluster-id={known_id}")
         if self.machines.is_fixed:
             options.append(f"--timeout={self.timeout}s")
         return run_quietly(path, *words, *options, default_timeout=self.timeout)

@@ -239,7 +239,7 @@ def own_cluster_file(ctx: CommandContext, pki: "Pki", cluster_file: str) -> Clus
     if file is not None:
         # Nodes tell a revoked client that it was revoked, but do not answer a caller without a certificate.
         credentials = status_credentials(pki) or status_credentials(pki, revoked=True)
-        ctx.ask_by_default([node.address for node in file.nodes], file.given_id, credentials)
+        ctx.use_cluster_file(file, credentials)
     return file
 
 
@@ -292,14 +292,14 @@ def _forward_endpoints(ctx: CommandContext, file: ClusterFile | None) -> list[st
     forwards = FORWARDS.get()
     if forwards is None:
         return []
-    if file is None or not ctx.endpoint_origin.context:
-        forwards.reach(ctx.source.endpoints)
+    if file is None or not ctx.target.origin.context:
+        forwards.reach(ctx.target.endpoints)
         return []
     # The context may name a tunnel that is closed now.
     listed = [node.address for node in file.nodes]
     forwards.reach(listed)
     forwarded = [address for address in listed if address in forwards.forwarded]
-    return list(dict.fromkeys((*forwarded, *ctx.source.endpoints))) if forwarded else []
+    return list(dict.fromkeys((*forwarded, *ctx.target.endpoints))) if forwarded else []
 
 
 def _ask_gateway(place: NodeMachine, url: str, identity: Identity, authorities: Path) -> NodeMachine:
@@ -343,7 +343,7 @@ def _ask_who_refuses(ctx: CommandContext, cluster: Cluster, file: ClusterFile | 
 
     The cluster file may have old addresses, and nodes that are not members.
     """
-    addresses = ctx.source.endpoints
+    addresses = ctx.target.endpoints
     refusing = _refusing(cluster.ask(addresses, GetStatus(0), cluster.deadline.capped(ROUND_S)))
     names = {} if file is None else {node.address: node.name for node in file.nodes}
     found = {}

@@ -10,6 +10,7 @@ from itertools import chain
 from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
+from raftctl.cli.named_file import check_answering_cluster
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.errors import rivals_among_endpoints, sides_among_endpoints
 from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
@@ -30,6 +31,7 @@ from raftnode.cli_common.errors import (
 )
 from raftnode.cli_common.text import printable
 from raftnode.client.errors import ConnectionDenied, NotAllowed, WrongCluster
+from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.counted import counted
 
@@ -179,7 +181,7 @@ def ask_cluster(ctx: CommandContext, examine: Callable[["Cluster"], Facts]) -> F
             sides = sides_among_endpoints(error.__cause__) or sides
             if rivals := rivals_among_endpoints(error.__cause__):
                 return Facts(time.time(), build_view(rivals[:1], others=sides))
-            asked = endpoints or ctx.source.endpoints
+            asked = endpoints or ctx.target.endpoints
             own = _own_endpoints(asked, error.__cause__)
             if not own or len(own) == len(asked):
                 raise
@@ -200,14 +202,24 @@ def _own_endpoints(endpoints: Sequence[str], cause: BaseException | None) -> tup
     return ()
 
 
-def run_check(ctx: CommandContext, examine: Callable[["Cluster"], Facts], checks: Sequence[Check] = CHECKS) -> NoReturn:
-    """Print the line for what `checks` find in the facts, and end with its exit code. Raises PluginVerdict."""
+def run_check(
+    ctx: CommandContext,
+    examine: Callable[["Cluster"], Facts],
+    checks: Sequence[Check] = CHECKS,
+    file: ClusterFile | None = None,
+) -> NoReturn:
+    """Print the line for what `checks` find in the facts, and end with its exit code. Raises PluginVerdict.
+
+    With a `file`, the verdict is unknown if another cluster answers.
+    """
     try:
         if ctx.output.format != "table":
             raise UsageError(
                 "--check prints one line of text", f"it does not support -o {ctx.output.format}", "omit -o"
             )
         facts = ask_cluster(ctx, examine)
+        if file is not None:
+            check_answering_cluster(ctx, file, facts.view)
     except CommandError as error:
         code = PLUGIN_CRITICAL if isinstance(error, Unreachable) else PLUGIN_UNKNOWN
         line = plugin_line(code, f"{error.what}: {error.why}")

@@ -197,8 +197,11 @@ def find_wrong_cluster_file(facts: Facts) -> Iterator[Finding]:
     if file is None:
         return
     path = str(file.path)
-    if file.given_id and file.given_id != facts.view.cluster_id:
-        text = f"{path} describes cluster {file.given_id}, but this cluster is {facts.view.cluster_id}"
+    if not file.describes(facts.view.name, facts.view.cluster_id):
+        described, found = file.given_id, facts.view.cluster_id
+        if described in ("", found):
+            described, found = file.name, facts.view.name
+        text = f"{path} describes cluster {described}, but this cluster is {found}"
         yield Finding(Severity.WARNING, "cluster-file.foreign", "", text, raftctl("config explain"))
         return
     try:

@@ -1,6 +1,7 @@
-"""The files and processes on this machine. Begin with contexts.py and processes.py.
+"""The files and processes on this machine. Begin with target.py and processes.py.
 
-contexts.py        chooses the endpoints and the credentials
+target.py          chooses a command's endpoints, cluster id and credentials
+contexts.py        reads and changes the saved contexts
 credentials.py     loads the certificates and the token
 node.py            finds the installed node, for commands that name no cluster
 cluster_files.py   reads a cluster file, and finds its nodes' data and credentials

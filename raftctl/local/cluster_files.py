@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+from raftctl.local.contexts import EndpointSource
 from raftctl.local.credentials import load_credentials
 from raftctl.output.output import note
 from raftnode.cli_common.advice import advise
@@ -150,7 +151,7 @@ def listening_address(node: ClusterNode) -> str:
     return listen
 
 
-def source_of_node(data_dir: str) -> tuple[tuple[str], str, str]:
+def source_of_node(data_dir: str) -> EndpointSource:
     """Return the address, cluster and credentials of the node in a local data directory. Raises CommandError."""
     path = Path(data_dir)
     identity = existing_identity(path)
@@ -158,7 +159,7 @@ def source_of_node(data_dir: str) -> tuple[tuple[str], str, str]:
         raise UsageError(f"{data_dir} is not a data directory", "it has no identity", "name a node with -e")
     address = listening_address(ClusterNode(identity.node_id, identity.node_name, identity.address, path))
     has_tls = exists(tls_dir_of(path)) and not _is_off(path / data_files.SETTINGS)
-    return (address,), identity.cluster_id, str(tls_dir_of(path)) if has_tls else ""
+    return EndpointSource((address,), identity.cluster_id, str(tls_dir_of(path)) if has_tls else "")
 
 
 def is_of_this_machine(address: str) -> bool:

@@ -1,4 +1,4 @@
-"""Finds the nodes to ask and the credentials, in this order: flag, environment, context, local node, default.
+"""Reads and changes the saved contexts, and parses endpoints.
 
 The contexts file is `$RAFTCTL_CONFIG`, else `$XDG_CONFIG_HOME/raftctl/config.toml`,
 else `~/.config/raftctl/config.toml`:
@@ -12,20 +12,15 @@ else `~/.config/raftctl/config.toml`:
 """
 
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
-from raftctl.local.node import local_data_dir
 from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest, quote
 from raftnode.wire.address import correct_address, parse_address, parse_member_address, same_address, split_endpoints
 from raftnode.wire.files import QUOTATION_MARKS, decode_text, expand_home, load_toml, read_limited
-
-DEFAULT_ENDPOINT: Final = "127.0.0.1:7001"
-DEFAULT_ORIGIN: Final = "default"
-_ENDPOINT_FLAG: Final = "flag --endpoint"
 
 _CONFIG: Final = ("raftctl", "config.toml")
 
@@ -47,30 +42,6 @@ class EndpointSource(NamedTuple):
 
 
 _NO_CONTEXT: Final = ("", EndpointSource(()))
-
-
-class Proof(NamedTuple):
-    """The credentials of a command, and the places that name them; "" for none."""
-
-    credentials: str = ""
-    credentials_place: str = ""
-    token_file: str = ""
-    token_place: str = ""
-    cluster_id: str = ""
-    """If they come from a context that does not name the endpoints: the only cluster that may get them."""
-
-
-class EndpointOrigin(NamedTuple):
-    """A place that can name endpoints. `read` returns them, or raises CommandError if the place is broken."""
-
-    name: str
-    read: Callable[[], EndpointSource]
-    implicit: bool = False
-    """Whether it is a default: the current context or the built-in endpoint."""
-    context: str = ""
-    """The name of the saved context; "" for other places."""
-    data_dir: str = ""
-    """The data directory of the local node; "" for other places."""
 
 
 class Contexts:
@@ -268,76 +239,6 @@ def _leads_nowhere(path: str) -> bool:
     return not os.path.exists(path)
 
 
-def endpoint_origins(
-    flags: Sequence[str], context_flag: str | None, environment: Mapping[str, str] | None = None
-) -> Iterator[EndpointOrigin]:
-    """Yield every place that names endpoints, in order of precedence.
-
-    A place is read only when it is needed, so that a broken place affects only commands that depend on it.
-    """
-    env = os.environ if environment is None else environment
-    path = config_path(env)
-
-    def in_context(name: str) -> EndpointSource:
-        return find_context(load_contexts(path), name, path)
-
-    if flags:
-        yield EndpointOrigin(_ENDPOINT_FLAG, lambda: EndpointSource(parse_endpoints(flags)))
-    if context_flag:
-        yield EndpointOrigin(f"flag --context {context_flag}", lambda: in_context(context_flag), context=context_flag)
-    if listed := env.get("RAFTCTL_ENDPOINTS"):
-        yield EndpointOrigin("environment RAFTCTL_ENDPOINTS", lambda: EndpointSource(parse_endpoints([listed])))
-    if named := env.get("RAFTCTL_CONTEXT"):
-        yield EndpointOrigin(f"environment RAFTCTL_CONTEXT {named}", lambda: in_context(named), context=named)
-    try:
-        current = load_contexts(path).current
-    except CommandError:
-        # The file is broken, so reading this place raises the error.
-        yield EndpointOrigin(f"contexts file {path}", lambda: in_context(""))
-    else:
-        if current:
-            yield EndpointOrigin(
-                f"context {current} of {path}", lambda: in_context(current), implicit=True, context=current
-            )
-    if data_dir := local_data_dir():
-        yield EndpointOrigin(
-            f"local node in {data_dir}", lambda: _local_node(data_dir), implicit=True, data_dir=data_dir
-        )
-    yield EndpointOrigin(DEFAULT_ORIGIN, lambda: EndpointSource((DEFAULT_ENDPOINT,)), implicit=True)
-
-
-def _local_node(data_dir: str) -> EndpointSource:
-    # Reading a data directory needs modules that are slow to import.
-    from raftctl.local.cluster_files import source_of_node
-
-    return EndpointSource(*source_of_node(data_dir))
-
-
-def find_proof(credentials: str | None, context_flag: str | None, winner: EndpointOrigin) -> Proof:
-    """Return the credentials to use with the endpoints of `winner`. Raises CommandError.
-
-    The order is as for endpoints: the flag --credentials, the context that --context names, the environment, the
-    context that the endpoints come from. Credentials of other contexts are not used. If the flag --endpoint names an
-    endpoint of the current context, that context counts.
-    """
-    found: list[tuple[str, str, str]] = [("flag --credentials", credentials or "", "")]
-    if context_flag:
-        path = config_path()
-        named = find_context(load_contexts(path), context_flag, path)
-        found.append((f"flag --context {context_flag}", named.credentials, named.token_file))
-    found.append(("environment RAFTCTL_CREDENTIALS", os.environ.get("RAFTCTL_CREDENTIALS", ""), ""))
-    found.append(("environment RAFTCTL_TOKEN_FILE", "", os.environ.get("RAFTCTL_TOKEN_FILE", "")))
-    source = winner.read()
-    found.append((winner.name, source.credentials, source.token_file))
-    name, current = current_context(source.endpoints) if winner.name == _ENDPOINT_FLAG else _NO_CONTEXT
-    current_place = f"context {name}, which has this endpoint"
-    found.append((current_place, current.credentials, current.token_file))
-    directory, place = next(((text, place) for place, text, _ in found if text), ("", ""))
-    token_file, token_place = next(((text, place) for place, _, text in found if text), ("", ""))
-    cluster_id = current.cluster_id if current_place in (place, token_place) else ""
-    return Proof(expand_home(directory), place, expand_home(token_file), token_place, cluster_id)
-
-
 def current_context(endpoints: Sequence[str]) -> tuple[str, EndpointSource]:
     """Return the current context and its name if it has one of the endpoints; else an empty one."""
     name, found = _contexts_with(endpoints)
@@ -365,11 +266,12 @@ def _contexts_with(endpoints: Sequence[str]) -> tuple[str, dict[str, EndpointSou
         contexts = load_contexts(config_path())
     except CommandError:
         return "", {}
-    found = {name: saved for name, saved in contexts.saved.items() if _overlap(saved.endpoints, endpoints)}
+    found = {name: saved for name, saved in contexts.saved.items() if share_address(saved.endpoints, endpoints)}
     return os.environ.get("RAFTCTL_CONTEXT") or contexts.current, found
 
 
-def _overlap(some: Sequence[str], others: Sequence[str]) -> bool:
+def share_address(some: Sequence[str], others: Sequence[str]) -> bool:
+    """Return whether two lists have an address in common, however it is spelled."""
     return any(same_address(one, other) for one in some for other in others)
 
 

@@ -28,15 +28,15 @@ def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, st
     found.pop("LC_CTYPE", None)
     if "LC_CTYPE" in given:
         found["LC_CTYPE"] = given["LC_CTYPE"]
-    if ctx.common["endpoint"]:
-        found["RAFTCTL_ENDPOINTS"] = ",".join(ctx.source.endpoints)
-    elif ctx.common["context"]:
+    if ctx.flags.endpoint:
+        found["RAFTCTL_ENDPOINTS"] = ",".join(ctx.target.endpoints)
+    elif ctx.flags.context:
         found.pop("RAFTCTL_ENDPOINTS", None)
-        found["RAFTCTL_CONTEXT"] = ctx.common["context"]
-    elif current := ctx.endpoint_origin.context:
+        found["RAFTCTL_CONTEXT"] = ctx.flags.context
+    elif current := ctx.target.origin.context:
         # Somebody may run `context use` while the program runs.
         found["RAFTCTL_CONTEXT"] = current
-    if ctx.common["endpoint"] or ctx.common["context"] or ctx.common["credentials"]:
+    if ctx.flags.endpoint or ctx.flags.context or ctx.flags.credentials:
         found |= _credential_variables(ctx)
     return found | member_variables(ctx)
 
@@ -44,13 +44,13 @@ def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, st
 def member_variables(ctx: CommandContext) -> dict[str, str]:
     """Return the variables that name new members to a program, because all of this command's endpoints may be gone."""
     endpoints = ctx.current_endpoints
-    if set(endpoints) <= set(ctx.source.endpoints):
+    if set(endpoints) <= set(ctx.target.endpoints):
         return {}
     return {"RAFTCTL_ENDPOINTS": ",".join(endpoints), **_credential_variables(ctx)}
 
 
 def _credential_variables(ctx: CommandContext) -> dict[str, str]:
-    paths = {"RAFTCTL_CREDENTIALS": ctx.source.credentials, "RAFTCTL_TOKEN_FILE": ctx.source.token_file}
+    paths = {"RAFTCTL_CREDENTIALS": ctx.target.credentials, "RAFTCTL_TOKEN_FILE": ctx.target.token_file}
     # The program may change its directory.
     return {name: os.path.abspath(path) for name, path in paths.items() if path}
 

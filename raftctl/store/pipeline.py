@@ -28,7 +28,7 @@ class Pipeline(BlockingNetwork):
         super().__init__(cluster.dispatcher().network.guard)
         self._cluster = cluster
         self._timeout = ctx.timeout
-        self._dispatcher = Dispatcher(ctx.source.endpoints, self)
+        self._dispatcher = Dispatcher(ctx.target.endpoints, self)
         self._session = self._sequence = 0
         self._writes: list[Write] = []
         self._results: dict[int, bytes] = {}

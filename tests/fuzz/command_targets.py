@@ -25,8 +25,8 @@ from raftctl.exports.export_file import ExportReader, ExportWriter, Item
 from raftctl.exports.import_formats import READERS, recognize
 from raftctl.exports.input_file import InputFile, open_input
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.contexts import endpoint_origins
 from raftctl.local.processes import Child, locked_by
+from raftctl.local.target import Flags, find_target
 from raftctl.main import dispatch
 from raftctl.output.output import Output
 from raftctl.store.bench_figures import ratios, read_earlier
@@ -206,8 +206,8 @@ def _environment(path: Path) -> Callable[[bytes], None]:
     def run(data: bytes) -> None:
         text = os.fsdecode(data.replace(b"\0", b""))
         for name in ("RAFTCTL_ENDPOINTS", "RAFTCTL_CONTEXT"):
-            with contextlib.suppress(CommandError):
-                next(endpoint_origins((), None, {"RAFTCTL_CONFIG": str(path), name: text})).read()
+            with contextlib.suppress(CommandError), patch.dict(os.environ, {"RAFTCTL_CONFIG": str(path), name: text}):
+                find_target(Flags())
 
     return run
 

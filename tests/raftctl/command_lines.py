@@ -1,5 +1,16 @@
 """Command lines that several test files run."""
 
+import shlex
+from pathlib import Path
+
+from raftctl.exports.export_file import Item
+from raftctl.pki.directory import Pki
+from raftnode.config.cluster_file import ClusterNode, render
+from raftnode.wire.identity import Identity
+from tests.raftctl.data_dirs import log_entries, make_snapshot
+from tests.raftctl.keys import export_of
+from tests.support.fake_node import CLUSTER_ID, FakeCluster
+
 COMMANDS = (
     "status -o json",
     "cluster health -o json",
@@ -90,4 +101,33 @@ ARGUMENTS = {
     "lock": "k true",
     "elect": "k true --ttl 1ms",  # which the leader refuses, so the candidacy ends
 }
-"""Arguments for every command that connects. The test makes the files BACKUP, CLUSTER, EXPORT and PKI."""
+"""Arguments for every command that connects. `arguments_for()` makes the files BACKUP, CLUSTER, EXPORT and PKI."""
+
+
+def arguments_for(path: str, directory: Path, nodes: FakeCluster) -> list[str]:
+    """Return the arguments for a command, with the files that they name."""
+    made = {
+        # Of another cluster, so that nothing is restored.
+        "BACKUP": lambda: str(make_snapshot(directory, log_entries(1)).path),
+        "CLUSTER": lambda: str(_cluster_file(directory, nodes)),
+        "EXPORT": lambda: str(export_of(directory / "keys.jsonl", [Item(b"k", b"v")])),
+        "PKI": lambda: str(_pki(directory)),
+    }
+    return [made[word]() if word in made else word for word in shlex.split(ARGUMENTS[path])]
+
+
+def _pki(directory: Path) -> Path:
+    """Make an authority that has issued a certificate for n1."""
+    pki = Pki(str(directory / "pki"))
+    with pki.changing():
+        pki.create("demo")
+        pki.issue(Identity("demo", "node", "n1"), 30, pki.signer)
+    return pki.directory
+
+
+def _cluster_file(directory: Path, nodes: FakeCluster) -> Path:
+    """Make a cluster file that names the members which the cluster has."""
+    file = directory / "cluster.toml"
+    members = [ClusterNode(i, f"n{i}", node.address, Path(f"n{i}")) for i, node in nodes.nodes.items()]
+    file.write_text(render("demo", CLUSTER_ID, members))
+    return file

@@ -9,12 +9,13 @@ from typing import Annotated, Any
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cli.named_file import check_answering_cluster, open_cluster_file
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, YES, require_yes
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import POLL_S, view_with_leader
 from raftctl.cluster.quota import falling_quota
 from raftctl.cluster.view import DOWN, Member, View, find_one_member
-from raftctl.local.cluster_files import data_dir_of, load_compared_file, local_credentials
+from raftctl.local.cluster_files import data_dir_of
 from raftctl.local.removed_nodes import unlisted_nodes
 from raftctl.members.catch_up import certificate_hint, change_when_caught_up
 from raftctl.members.change import effect_text, say_how_to_revoke, say_if_access_differs
@@ -35,22 +36,12 @@ from raftctl.members.plan import Action, Step, by_member_name, plan_steps, wrong
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError, UsageError
+from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.text import printable, quote
 from raftnode.config.cluster_file import ClusterFile, join_command
 from raftnode.wire.address import same_address
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, MembersChanged
 from raftnode.wire.counted import counted
-
-
-def open_cluster_file(ctx: CommandContext, path: str) -> ClusterFile:
-    """Return the cluster file. Its nodes become the default endpoints.
-
-    Raises UsageError, or ConditionFalse if the file is damaged.
-    """
-    file = load_compared_file(path)
-    ctx.ask_by_default([node.address for node in file.nodes], file.given_id, local_credentials(file))
-    return file
 
 
 def settled_view(ctx: CommandContext, cluster: Cluster, file: ClusterFile) -> View:
@@ -60,8 +51,7 @@ def settled_view(ctx: CommandContext, cluster: Cluster, file: ClusterFile) -> Vi
     """
     while True:
         view = view_with_leader(cluster)
-        if file.name != view.name or file.given_id not in ("", view.cluster_id):
-            raise _wrong_cluster(file, view)
+        check_answering_cluster(ctx, file, view)
         if not view.joint:
             return view
         if not cluster.deadline.pause(POLL_S):
@@ -71,21 +61,6 @@ def settled_view(ctx: CommandContext, cluster: Cluster, file: ClusterFile) -> Vi
                 advise("see the members", "member list") + "; then repeat the command",
                 code="E_TIMEOUT",
             )
-
-
-def _wrong_cluster(file: ClusterFile, view: View) -> UsageError:
-    """Return the error for a file whose cluster name or id differs from that of the cluster that answers."""
-    what = f"{file.path} describes cluster {file.name}, but the nodes belong to cluster {view.name}"
-    why = f"the id of {view.name} is {view.cluster_id}{f', and not {file.given_id}' if file.given_id else ''}"
-    next_step = f"pass a node of {file.name} with -e, or the file of {view.name}"
-    correct = f'write name = "{view.name}" under [cluster] in {file.path}'
-    if file.given_id == view.cluster_id:
-        what = f"{file.path} calls the cluster {file.name}, but its name is {view.name}"
-        why, next_step = f"both have the id {view.cluster_id}, so it is the same cluster", correct
-    elif not file.given_id:
-        why = "the names differ, and the file has no id"
-        next_step = f"if it is the same cluster, {correct}; otherwise {next_step}"
-    return UsageError(what, why, next_step, code="E_WRONG_CLUSTER")
 
 
 def plan_record(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[Step]) -> dict[str, Any]:
@@ -180,8 +155,8 @@ def plan(
     are removed.
 
     Nodes in the file are matched to members by name. The command asks the nodes in the file, unless an option, a
-    variable or the current context names others. The exit code is 0 even if there are steps; in a script, -o name
-    prints one line for each step.
+    variable or a current context of that cluster names others. The exit code is 0 even if there are steps; in a script,
+    -o name prints one line for each step.
 
     Example: raftctl cluster plan demo
     """

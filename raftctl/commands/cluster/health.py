@@ -4,7 +4,8 @@ from typing import Annotated
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import CHECK
+from raftctl.cli.named_file import check_answering_cluster, open_cluster_file
+from raftctl.cli.options import CHECK, FILE_ARGUMENT
 from raftctl.cluster.fetch import fetch_view
 from raftctl.cluster.quota import quota_problems
 from raftctl.cluster.view import HEALTHY
@@ -16,7 +17,9 @@ from raftnode.cli_common.errors import ConditionFalse, NoLeaderError
 
 
 @command("cluster health", connects=True, from_bundle=True, timeout=2.0)
-def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> None:
+def health(
+    ctx: CommandContext, path: Annotated[str | None, FILE_ARGUMENT] = None, *, check: Annotated[bool, CHECK] = False
+) -> None:
     """Check whether the cluster is healthy. The exit code is the verdict.
 
     - 0: It is healthy.
@@ -27,12 +30,18 @@ def health(ctx: CommandContext, *, check: Annotated[bool, CHECK] = False) -> Non
     With --check, the code is 2 if a voter is down, a node has damaged files, the quota is reached, the cluster does
     not work, or no node answers. It is 1 for other problems. Without --check, the quota causes only a warning.
 
+    With FILE, it asks that file's nodes as `cluster plan` does, and fails if another cluster answers. Without FILE, it
+    reads no cluster file.
+
     Example: raftctl cluster health || notify-the-operator
     """
+    file = None if path is None else open_cluster_file(ctx, path, warn=ctx.note)
     if check:
-        run_check(ctx, look, HEALTH)
+        run_check(ctx, look, HEALTH, file)
     with ctx.cluster() as cluster:
         view = fetch_view(cluster)
+    if file is not None:
+        check_answering_cluster(ctx, file, view)
     data = {
         "health": view.health,
         "voters": view.voters,

@@ -9,11 +9,14 @@ The keys are compared as of the same entry. If constant writes prevent that, eac
 leader's keys, read before and after them, ignoring TTLs.
 """
 
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
+from raftctl.cli.named_file import check_answering_cluster, open_cluster_file
+from raftctl.cli.options import FILE_ARGUMENT
 from raftctl.cluster.comparison import Difference
+from raftctl.cluster.fetch import ROUND_S, fetch_view
 from raftctl.cluster.problems import replaced_problems
 from raftctl.cluster.verification import DIFFERS, EQUAL, UNCHECKED, Verification, verify_members
 from raftctl.cluster.view import Member, View
@@ -25,7 +28,7 @@ from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachabl
 
 
 @command("cluster verify", connects=True, timeout=30.0)
-def verify(ctx: CommandContext) -> None:
+def verify(ctx: CommandContext, path: Annotated[str | None, FILE_ARGUMENT] = None) -> None:
     """Check that all members have the same configuration, log and keys.
 
     It compares values and revisions, or digests for embedded nodes, but not sessions. Clients may continue to write,
@@ -46,12 +49,18 @@ def verify(ctx: CommandContext) -> None:
     - keys: The SHA-256 of the keys if all are equal, and the index at which they were read. Both are null if writes
       prevented reading all members at the same index.
 
+    With FILE, it asks that file's nodes as `cluster plan` does, and fails if another cluster answers. Without FILE, it
+    reads no cluster file.
+
     Example: raftctl cluster verify --timeout 1m
     """
+    file = None if path is None else open_cluster_file(ctx, path, warn=ctx.note)
     with ctx.cluster() as cluster, reported("waiting for the leader and the members") as progress:
+        if file is not None:
+            check_answering_cluster(ctx, file, fetch_view(cluster, ROUND_S))
         found = verify_members(cluster, ctx.timeout, progress, is_fixed=ctx.has_timeout)
     ctx.output.emit(_report(found))
-    _check_equal(found)
+    _check_equal(found, raftctl("cluster verify") if file is None else ctx.command_line())
 
 
 COLUMNS: Final = (
@@ -110,8 +119,8 @@ def _member_record(member: Member, verdict: str, reason: str) -> dict[str, Any]:
     }
 
 
-def _check_equal(found: Verification) -> None:
-    """Raise CommandError if a member differs or could not be checked."""
+def _check_equal(found: Verification, again: str) -> None:
+    """Raise CommandError if a member differs or could not be checked. `again` repeats this command."""
     view, comparison, verdicts = found.view, found.comparison, found.verdicts
     unchecked = [f"{s.name}: {s.unchecked}" for s in comparison.sides if s.unchecked]
     if comparison.differences:
@@ -128,7 +137,7 @@ def _check_equal(found: Verification) -> None:
         raise kind(
             f"not every member could be checked: {', '.join(names)}",
             "; ".join(unchecked),
-            advise("check which nodes are up", "status") + advise("; then repeat", "cluster verify"),
+            advise("check which nodes are up", "status") + "; then repeat: " + again,
             code="E_UNCHECKED",
         )
 

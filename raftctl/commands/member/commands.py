@@ -32,7 +32,7 @@ from raftctl.members.stop import check_stop, evaluate_stop
 from raftctl.output.report import Column, Report, list_report, table_rows
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import NotCaughtUpError, NotFound, RefusedError
+from raftnode.cli_common.errors import NotCaughtUpError, NotFound, RefusedError, UsageError
 from raftnode.cli_common.text import printable
 from raftnode.wire.client import GetStatus, MemberAction, MembersChanged, NodeStatus
 
@@ -159,6 +159,8 @@ def remove(
 
     Example: raftctl member remove n4 --yes
     """
+    if if_exists and not member:
+        raise UsageError("MEMBER is empty", "a shell variable may be unset", advise("see the members", "member list"))
     with ctx.cluster() as cluster:
         view = as_leader_sees(cluster)
         try:

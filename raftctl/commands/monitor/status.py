@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.cli.options import names_cluster_file
 from raftctl.cli.reconnect import repeat
 from raftctl.cluster.certificates import client_problems, inherited_problem, present_access
 from raftctl.cluster.gateway_summary import access_problems, gateways_of, with_gateways
@@ -23,7 +24,7 @@ from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import positive_duration
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.errors import CommandError, UsageError
 
 if TYPE_CHECKING:
     from raftctl.cluster.gateway_health import Gateway
@@ -108,6 +109,27 @@ def status(
     if watch is not None and member is not None and re.fullmatch(r"[\d.]+(ms|s|m|h)", member):
         advice = advise("join it to its option", "status", f"--watch={member}")
         raise UsageError(f"{member} is a duration, not a member", "the value of --watch is optional", advice)
+    for_file = _file_advice(ctx, member)
+    if for_file and watch is not None:
+        # A watch waits for silent nodes, so it may never fail.
+        ctx.note(f"looking for the member {member}; " + for_file)
+    try:
+        _show_status(ctx, member, watch)
+    except CommandError as error:
+        error.next_step = for_file or error.next_step
+        raise
+
+
+def _file_advice(ctx: CommandContext, member: str | None) -> str:
+    """Return the advice for a cluster file in the place of MEMBER, or "". A member may have the same name."""
+    if not member or not names_cluster_file(member):
+        return ""
+    from raftctl.cli.named_file import asking_advice
+
+    return asking_advice(ctx, member, member=None)
+
+
+def _show_status(ctx: CommandContext, member: str | None, watch: float | None) -> None:
     if watch is not None and (screen := ctx.output.screen()) is not None:
         from raftctl.commands.monitor.live_screen import draw_live
 

@@ -35,7 +35,10 @@ PREFIX: Final = Opt("--prefix", "Allow only keys that begin with PREFIX. May be 
 
 
 def find_pki(cluster_file: str, directory: str | None) -> "Pki":
-    """Return the authority in `directory`, or else the one beside the cluster file."""
+    """Return the authority in `directory`, or else the one beside the cluster file. Raises CommandError."""
+    if not directory and not cluster_file:
+        # The working directory may have another cluster's CA.
+        raise UsageError("--cluster-file is empty", "a shell variable may be unset", "give the file or its directory")
     directory = directory or pki_beside(cluster_file)
     own = Path(directory).resolve()
     state = State()

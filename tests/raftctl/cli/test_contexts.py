@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.local import contexts
+from raftctl.local import target
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.local.toml_edit import change_toml
 from tests.raftctl.conftest import Cli
@@ -126,7 +126,7 @@ def test_what_has_no_effect_is_said(
     cli: Cli, cluster: FakeCluster, file: Path, monkeypatch: pytest.MonkeyPatch, text: str, said: str
 ) -> None:
     """Once, by commands that depend on the file, and not by those that name the nodes. Nothing is refused."""
-    monkeypatch.setattr(contexts, "DEFAULT_ENDPOINT", cluster.endpoints.split(",")[0])
+    monkeypatch.setattr(target, "DEFAULT_ENDPOINT", cluster.endpoints.split(",")[0])
     file.write_text(text)
     assert cli("member list").err == ""
     monkeypatch.delenv("RAFTCTL_ENDPOINTS")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.local import contexts
+from raftctl.local import target
 from raftctl.local.atomic_write import locked
 from raftctl.local.contexts import config_path, load_contexts, parse_endpoints, split_address
 from raftnode.cli_common.errors import UsageError
@@ -34,7 +34,7 @@ def test_a_contexts_file_that_does_not_exist_is_told_where_it_matters(
     cli: Cli, cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     """Where nothing else names the nodes, the command would silently ask those of this machine."""
-    monkeypatch.setattr(contexts, "DEFAULT_ENDPOINT", cluster.endpoints.split(",")[0])
+    monkeypatch.setattr(target, "DEFAULT_ENDPOINT", cluster.endpoints.split(",")[0])
     assert "RAFTCTL_CONFIG" not in cli("member list").err
     monkeypatch.delenv("RAFTCTL_ENDPOINTS")
     got = cli("member list")

@@ -2,7 +2,6 @@
 
 import hashlib
 import os
-import shlex
 import shutil
 import subprocess
 import sys
@@ -17,11 +16,8 @@ import pytest
 
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
-from raftctl.exports.export_file import Item
-from raftctl.pki.directory import Pki
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import EXIT_NOT_RUN
-from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.wire import client as wire
 from raftnode.wire.hello import (
     REJECT_DENIED,
@@ -31,15 +27,12 @@ from raftnode.wire.hello import (
     REJECT_TLS_REQUIRED,
     Rejected,
 )
-from raftnode.wire.identity import Identity
 from raftnode.wire.tls import Credentials
-from tests.raftctl.command_lines import ARGUMENTS
+from tests.raftctl.command_lines import arguments_for
 from tests.raftctl.conftest import Cli
-from tests.raftctl.data_dirs import log_entries, make_snapshot
-from tests.raftctl.keys import export_of
 from tests.support import irregular
 from tests.support.certificates import DAY, Authority, authority, trust
-from tests.support.fake_node import CLUSTER_ID, FakeCluster, FakeNode, make_status
+from tests.support.fake_node import FakeCluster, FakeNode, make_status
 
 MODEST: Final = (
     "bundle create",
@@ -89,7 +82,7 @@ def test_a_command_asks_nodes_over_tls_only(
         wire.Failed(0, wire.ErrorCode.DENIED, "enough seen") if follows and _is_awaited(request) else None
     )
     option = ["--follow"] if follows and path != "kv watch" else []
-    got = cli(path, *_arguments(path, tmp_path, secured), *option, "--credentials", str(alice), "--timeout", "2s")
+    got = cli(path, *arguments_for(path, tmp_path, secured), *option, "--credentials", str(alice), "--timeout", "2s")
     assert "E_TLS" not in got.err
     assert sum(len(node.hellos) for node in secured.nodes.values()) > 0
     assert sum(node.refused for node in secured.nodes.values()) == 0
@@ -109,7 +102,7 @@ def test_a_command_that_is_denied_something_ends_with_exit_9(
         return wire.Failed(0, wire.ErrorCode.DENIED, "alice may not")
 
     secured.interfere = deny
-    got = cli(path, *_arguments(path, tmp_path, secured), "--credentials", str(alice), "--timeout", "2s")
+    got = cli(path, *arguments_for(path, tmp_path, secured), "--credentials", str(alice), "--timeout", "2s")
     code = EXIT_NOT_RUN if path in ("lock", "elect") else 9
     assert asked == [] or path in MODEST or (got.code, "alice may not" in got.err) == (code, True)
 
@@ -138,40 +131,11 @@ def test_messages_name_the_cluster_in_every_command_that_asks_it(tmp_path: Path)
     status = registry.load("status")
     (tmp_path / "ca.key").touch()
     ctx = CommandContext(status, status.bind({"credentials": str(tmp_path / "admin")}))
-    assert ctx.source.credentials
+    assert ctx.target.credentials
     found = {path for path in registry.COMMANDS if "--credentials" in ctx.render(raftctl(path))}
     # These need no node, and the credentials in use may have ended.
     issuing = {"tls gateway", "tls init", "tls node", "tls renew", "tls token"}
     assert found - {"config explain"} == {path for path in registry.COMMANDS if registry.load(path).connects} - issuing
-
-
-def _arguments(path: str, directory: Path, nodes: FakeCluster) -> list[str]:
-    """Return the arguments for a command, with the files that they name."""
-    made = {
-        # Of another cluster, so that nothing is restored.
-        "BACKUP": lambda: str(make_snapshot(directory, log_entries(1)).path),
-        "CLUSTER": lambda: str(_cluster_file(directory, nodes)),
-        "EXPORT": lambda: str(export_of(directory / "keys.jsonl", [Item(b"k", b"v")])),
-        "PKI": lambda: str(_pki(directory)),
-    }
-    return [made[word]() if word in made else word for word in shlex.split(ARGUMENTS[path])]
-
-
-def _pki(directory: Path) -> Path:
-    """Make an authority that has issued a certificate for n1."""
-    pki = Pki(str(directory / "pki"))
-    with pki.changing():
-        pki.create("demo")
-        pki.issue(Identity("demo", "node", "n1"), 30, pki.signer)
-    return pki.directory
-
-
-def _cluster_file(directory: Path, nodes: FakeCluster) -> Path:
-    """Make a cluster file that names the members which the cluster has."""
-    file = directory / "cluster.toml"
-    members = [ClusterNode(i, f"n{i}", node.address, Path(f"n{i}")) for i, node in nodes.nodes.items()]
-    file.write_text(render("demo", CLUSTER_ID, members))
-    return file
 
 
 def _is_awaited(request: object) -> bool:
