@@ -8,7 +8,7 @@ from raftctl.cli.options import cluster_file_at
 from raftctl.cluster.view import View
 from raftctl.local.cluster_files import cluster_id_here, load_compared_file, local_credentials
 from raftctl.local.contexts import config_path, load_contexts
-from raftctl.local.deployment import is_deployment
+from raftctl.local.deployment import is_deployment, with_deployed_id
 from raftnode.cli_common.advice import completed
 from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.cluster_file import ClusterFile
@@ -17,7 +17,7 @@ from raftnode.config.settings import SettingsError
 
 def open_cluster_file(ctx: CommandContext, path: str, *, warn: Callable[..., None] | None = None) -> ClusterFile:
     """Return the cluster file, and make it an origin of the command's target. Raises as `load_compared_file()`."""
-    file = load_compared_file(path, warn=warn)
+    file = with_deployed_id(load_compared_file(path, warn=warn), ctx.note)
     ctx.use_cluster_file(file, _credentials_beside(file))
     return file
 
@@ -36,13 +36,13 @@ def _credentials_beside(file: ClusterFile) -> str:
 
 
 def asking_advice(ctx: CommandContext, word: str, **changes: object) -> str:
-    """Return the advice for a command that takes no cluster file: the same line, but for the cluster of that file.
+    """Return the advice to repeat a command with the options that reach the cluster of a file.
 
     `word` is the file or its directory. `changes` are as for `command_line()`. Any other file gets no advice.
     """
     try:
         file = load_compared_file(cluster_file_at(word), warn=lambda *_: None)
-        options = _options_for(file, ctx.flags.credentials or "")
+        options = _options_for(with_deployed_id(file, ctx.note), ctx.flags.credentials or "")
     except CommandError:
         return ""
     line = completed(ctx.command_line(**changes), lambda arguments: (*arguments, *options))
@@ -83,6 +83,8 @@ def check_answering_cluster(ctx: CommandContext, file: ClusterFile, view: View) 
     elif not file.given_id:
         why = "the names differ, and the file has no id"
         next_step = f"if it is the same cluster, {correct}; otherwise {next_step}"
+    elif ctx.recording is None and not ctx.target.origin.file:
+        next_step = asking_advice(ctx, str(file.path)) or next_step
     if ctx.recording is None:
         why += f"; the endpoints come from the {ctx.target.origin.name}"
     raise UsageError(what, why, next_step, code="E_WRONG_CLUSTER")

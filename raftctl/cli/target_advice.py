@@ -40,7 +40,8 @@ def _id_advice(cause: WrongCluster, target: Target, deployment: str) -> str:
     if deployment:
         # Without its id, a drill's context would write through production's tunnel.
         return advise("check the deployment, and any tunnels to it", "deploy", deployment, "--dry-run")
-    return advise("if its cluster was recreated, clear the id", "context set", owner, "--cluster-id", "")
+    reason = f"check the addresses of context {owner}, and any tunnel; only if its cluster was recreated, clear the id"
+    return advise(reason, "context set", owner, "--cluster-id", "")
 
 
 def _credentials_advice(flags: Flags, target: Target, *, is_plain: bool) -> str:

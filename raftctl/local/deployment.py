@@ -1,20 +1,56 @@
-"""Finds the cluster file through which a node is operated, for advice."""
+"""Finds the cluster file through which a node is operated, and the id of a deployed cluster."""
 
 import os
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
+from typing import Final
+
+import msgspec
 
 from raftctl.local.cluster_files import load_cluster_file
+from raftctl.local.contexts import share_address
 from raftctl.local.processes import LOG_FILE
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.deployed import deployed_from
+from raftnode.wire.files import decode_text
+
+_STATE: Final = "deployed/state.json"
+
+
+class _Member(msgspec.Struct):
+    address: str
+
+
+class _Recorded(msgspec.Struct):
+    """The fields of the deployment's `State` that other commands need."""
+
+    cluster_id: str = ""
+    members: tuple[_Member, ...] = ()
 
 
 def is_deployment(directory: Path) -> bool:
     """Return whether `raftctl deploy` has used this directory."""
-    return os.path.exists(directory / "deployed" / "state.json")
+    return os.path.exists(directory / _STATE)
+
+
+def with_deployed_id(file: ClusterFile, warn: Callable[[str], None]) -> ClusterFile:
+    """Return a cluster file with the id that `raftctl deploy` has recorded for its nodes, if it gives none."""
+    if file.given_id or not is_deployment(file.path.parent):
+        return file
+    path = file.path.parent / _STATE
+    try:
+        recorded = msgspec.json.decode(decode_text(path.read_bytes()), type=_Recorded)
+    except (OSError, ValueError, msgspec.DecodeError) as error:
+        warn(f"warning: the cluster's id is not checked, because {path} cannot be used: {error}")
+        return file
+    # Until its restore, a drill in a copy of the directory has production's record, but other nodes.
+    is_own = share_address([member.address for member in recorded.members], [node.address for node in file.nodes])
+    if not is_own or not recorded.cluster_id:
+        return file
+    return replace(file, id=recorded.cluster_id, given_id=recorded.cluster_id)
 
 
 def deployment_of(credentials: str) -> str:

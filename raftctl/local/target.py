@@ -24,6 +24,9 @@ from raftnode.wire.files import expand_home
 
 DEFAULT_ENDPOINT: Final = "127.0.0.1:7001"
 
+PINNED: Final = "RAFTCTL_PINNED"
+"""A command passes its cluster id to its program in this variable, as "ID ENDPOINTS". Other endpoints ignore it."""
+
 
 class Flags(NamedTuple):
     """The options that choose a cluster. None means that an option is not given."""
@@ -98,7 +101,7 @@ def find_target(flags: Flags, file: NamedFile | None = None) -> Target:
     credentials, credentials_origin = _first("credentials", ranked)
     token_file, token_origin = _first("token_file", ranked)
 
-    with_id = [_given("flag --cluster-id", cluster_id=flags.cluster_id or ""), named, origin]
+    with_id = [_given("flag --cluster-id", cluster_id=flags.cluster_id or ""), named, origin, _pinned(endpoints)]
     if fallback in (credentials_origin, token_origin):
         # The user has not chosen these credentials, so only their own cluster may get them.
         with_id.append(fallback)
@@ -154,6 +157,11 @@ def _credentials_fallback(flags: Flags, origin: Origin) -> Origin:
             # The file names the cluster, so a broken local node must not stop the command.
             return ABSENT
     return ABSENT
+
+
+def _pinned(endpoints: Sequence[str]) -> Origin:
+    cluster_id, _, listed = os.environ.get(PINNED, "").rpartition(" ")
+    return _given(f"environment {PINNED}", cluster_id=cluster_id) if listed == ",".join(endpoints) else ABSENT
 
 
 def _first(field: str, origins: Sequence[Origin]) -> tuple[str, Origin]:

@@ -1,9 +1,11 @@
 """The variables of a program that runs under a lock, and the writes that depend on them: those with `--locked`."""
 
 import os
+from collections.abc import Sequence
 from typing import Final, TypeVar
 
 from raftctl.cli.context import CommandContext
+from raftctl.local.target import PINNED
 from raftctl.locks.advice import about_key
 from raftctl.output.text import escape_key
 from raftctl.store.requests import read, write
@@ -38,7 +40,7 @@ def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, st
         found["RAFTCTL_CONTEXT"] = current
     if ctx.flags.endpoint or ctx.flags.context or ctx.flags.credentials:
         found |= _credential_variables(ctx)
-    return found | member_variables(ctx)
+    return found | _id_variable(ctx, ctx.target.endpoints) | member_variables(ctx)
 
 
 def member_variables(ctx: CommandContext) -> dict[str, str]:
@@ -46,7 +48,13 @@ def member_variables(ctx: CommandContext) -> dict[str, str]:
     endpoints = ctx.current_endpoints
     if set(endpoints) <= set(ctx.target.endpoints):
         return {}
-    return {"RAFTCTL_ENDPOINTS": ",".join(endpoints), **_credential_variables(ctx)}
+    return {"RAFTCTL_ENDPOINTS": ",".join(endpoints), **_id_variable(ctx, endpoints), **_credential_variables(ctx)}
+
+
+def _id_variable(ctx: CommandContext, endpoints: Sequence[str]) -> dict[str, str]:
+    """Return the variable that keeps a program with its cluster, even if a tunnel later leads to another."""
+    cluster_id = ctx.target.cluster_id
+    return {PINNED: f"{cluster_id} {','.join(endpoints)}"} if cluster_id else {}
 
 
 def _credential_variables(ctx: CommandContext) -> dict[str, str]:

@@ -189,6 +189,7 @@ NO_READERS = {
     "raftctl.deploy.ssh:SshCall.messages": "makes text of what ssh reports",
     "raftctl.deploy.ssh:_end_jump": "reads the kernel's list of its own child processes",
     "raftctl.deploy.state:load_state": "reads what deploy has written",
+    "raftctl.local.deployment:with_deployed_id": "reads what deploy has written",
     "raftctl.deploy.survey:_traces": "reads the copy of the cluster file that a deployment has sent",
     "raftctl.deploy.machines:Machines.reports.report": "reads what its own script reports",
     "raftctl.deploy.adoption:Adoption._keep_aside": "copies any bytes",

@@ -10,6 +10,7 @@ import pytest
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
 from raftctl.cli.named_file import open_cluster_file
+from raftctl.deploy.state import Placement, State, save_state
 from raftnode.config.cluster_file import ClusterNode, render
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
@@ -70,7 +71,8 @@ def test_the_name_and_a_given_id_must_match(cli: Cli, clusters: Clusters, line, 
 
 def test_a_mismatch_names_the_origin_of_the_endpoints(cli: Cli, clusters: Clusters, monkeypatch) -> None:
     monkeypatch.setenv("RAFTCTL_ENDPOINTS", clusters["b"].endpoints)
-    assert "RAFTCTL_ENDPOINTS" in cli("cluster health a").err
+    got = cli("cluster health a")
+    assert ("RAFTCTL_ENDPOINTS" in got.err, cli(got.advice[0]).code) == (True, 0)
 
 
 @pytest.mark.parametrize("line", READERS)
@@ -176,3 +178,33 @@ def test_an_empty_file_does_not_mean_the_ca_in_the_working_directory(cli: Cli) -
     cli("cluster init . --name prod --tls --nodes 1 --base-port 1")
     assert cli("tls client alice --role admin -f ''").error == "E_USAGE"
     assert cli("tls client alice --role admin -f '' --pki pki").code == 0
+
+
+def deploy_without_id(address: str, member: str) -> None:
+    """Only a restore writes the id into the file of a deployment."""
+    Path("a/cluster.toml").write_text(f'[cluster]\nname = "a"\n[[node]]\nid = 1\nname = "n1"\naddress = "{address}"\n')
+    save_state(Path("a/cluster.toml"), State(cluster_id="a", members=(Placement("n1", member),)))
+
+
+@pytest.mark.parametrize("line", READERS)
+def test_the_file_of_a_deployment_has_the_recorded_id(cli: Cli, clusters: Clusters, line: str) -> None:
+    """Only the context's tunnel reaches the nodes, and another cluster has the same name."""
+    deploy_without_id("127.0.0.1:1", member="127.0.0.1:1")
+    clusters["b"].name = "a"
+    cli("context use to-a")
+    assert (is_refused(cli(f"{line} a")), asked(clusters)) == (False, ["a"])
+    assert is_refused(cli(f"{line} a --context to-b"))
+    assert cli("top a").advice == ["top --context to-a"]
+
+
+def test_the_copied_record_of_a_drill_does_not_lead_to_production(cli: Cli, clusters: Clusters) -> None:
+    deploy_without_id("127.0.0.1:1", member=clusters["a"].endpoints)
+    cli("context use to-a")
+    assert (cli("cluster apply a --yes --timeout 1s").code, asked(clusters)) == (4, [])
+
+
+def test_a_damaged_record_causes_a_warning(cli: Cli, clusters: Clusters) -> None:
+    deploy_without_id(clusters["a"].endpoints, member=clusters["a"].endpoints)
+    Path("a/deployed/state.json").write_text("[")
+    got = cli("cluster health a")
+    assert (got.code, "state.json" in got.err) == (0, True)

@@ -119,3 +119,20 @@ def test_a_program_gets_the_cluster_of_its_lock_if_the_context_changes_during_th
     with ctx.cluster():
         cli("context use staging")
         assert environment_for(ctx, b"k", 1)["RAFTCTL_CONTEXT"] == "prod"
+
+
+@pytest.mark.parametrize("option", [{"context": "staging"}, {"cluster_id": "staging-id"}])
+@pytest.mark.parametrize("new_members", [(), ("127.0.0.1:2",)])
+def test_a_program_keeps_the_id_if_the_tunnel_of_its_lock_changes(
+    cli: Cli, prod: FakeCluster, monkeypatch: pytest.MonkeyPatch, option, new_members
+) -> None:
+    lock = registry.load("lock")
+    ctx = CommandContext(lock, lock.bind({"key": "k", "endpoint": [prod.endpoints], **option}))
+    monkeypatch.setattr(CommandContext, "current_endpoints", (*ctx.target.endpoints, *new_members))
+    for name, value in environment_for(ctx, b"k", 1).items():
+        monkeypatch.setenv(name, value)
+    assert (cli("kv put k v --timeout 1s").code != 0, prod.count(wire.Write)) == (True, 0)
+    # The program may still choose another cluster.
+    assert cli("kv put k v --context prod").code == 0
+    monkeypatch.setenv("RAFTCTL_ENDPOINTS", prod.nodes[1].address)
+    assert cli("kv put k v").code == 0
