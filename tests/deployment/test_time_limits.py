@@ -15,7 +15,7 @@ from raftctl.deploy import backups, site, ssh
 from raftctl.deploy.machine import backup as job
 from raftctl.deploy.machines import BEGIN, DONE, Machines
 from raftctl.deploy.ssh import MachineError
-from raftctl.deploy.state import Placement
+from raftctl.deploy.state import Placement, State
 from raftnode.cli_common.errors import Unreachable
 
 PLACE = Placement("n1", "127.0.0.1:7001")
@@ -60,7 +60,7 @@ def test_only_an_unreadable_survivor_may_be_given_up(
     monkeypatch.setattr(backups, "_holders", lambda _: [PLACE])
     deployment = SimpleNamespace(machines=Machines("", 300), files_for=lambda _: {})
     with pytest.raises(Unreachable) as caught:
-        backups.rescue(deployment, None, Path("unused"))
+        backups.rescue(deployment, SimpleNamespace(state=State()), Path("unused"))
     assert advice in caught.value.next_step
 
 
@@ -73,6 +73,15 @@ def test_a_command_gets_the_limit_of_the_deployment(monkeypatch: pytest.MonkeyPa
     deployment = Mock(machines=Machines("", 300, is_fixed=is_fixed), timeout=300, endpoints=[PLACE.address])
     site.Site.ask(deployment, "member add", "n1", "--address", PLACE.address, cluster_id="a" * 32)
     assert (seen[0].idle_s, seen[0].is_fixed, command.timeout) == (300, is_fixed, 60)
+
+
+@pytest.mark.parametrize(("recorded", "given", "expected"), [("a", "", "a"), ("a", "b", "b"), ("", "", None)])
+def test_a_command_gets_the_id_of_the_deployment(monkeypatch: pytest.MonkeyPatch, recorded, given, expected) -> None:
+    monkeypatch.setattr(site, "run_command", run_command := Mock())
+    monkeypatch.setattr(site, "admin_credentials", lambda _: "admin")
+    deployment = Mock(machines=Machines("", 300), endpoints=[PLACE.address], state=State(cluster_id=recorded))
+    site.Site.ask(deployment, "member list", cluster_id=given)
+    assert run_command.call_args.args[1]["cluster_id"] == expected
 
 
 def test_the_job_keeps_its_limit_with_any_raftctl(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -180,6 +180,12 @@ def test_an_empty_file_does_not_mean_the_ca_in_the_working_directory(cli: Cli) -
     assert cli("tls client alice --role admin -f '' --pki pki").code == 0
 
 
+@pytest.mark.usefixtures("clusters")
+def test_a_watch_gives_the_advice_before_it_waits(cli: Cli) -> None:
+    note, error, *_ = cli("status a --watch").err.splitlines()
+    assert ("--cluster-id a" in note, error.startswith("error: ")) == (True, True)
+
+
 def deploy_without_id(address: str, member: str) -> None:
     """Only a restore writes the id into the file of a deployment."""
     Path("a/cluster.toml").write_text(f'[cluster]\nname = "a"\n[[node]]\nid = 1\nname = "n1"\naddress = "{address}"\n')
