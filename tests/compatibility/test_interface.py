@@ -37,6 +37,14 @@ def test_the_changelog_explains_each_difference(table: str) -> None:
     assert [words for words in BREAKS[table].values() if words not in text] == []
 
 
+@pytest.mark.parametrize("release", RELEASES)
+def test_the_changelog_gives_the_commit_of_each_release(release: str) -> None:
+    """Releases have no tags, so a user needs the commit to get a checkout."""
+    version = release.partition("-")[0]
+    [section] = [each for each in CHANGELOG.split("\n## ") if each.startswith(f"{version} ")]
+    assert f"`{RELEASES[release]['commit'][:8]}`" in section
+
+
 def test_the_names_to_record_are_taken_from_documents() -> None:
     """From imports and from sentences, and from the help of the modules that they name."""
     found = documented(
