@@ -4,6 +4,8 @@ The words are rewritten by `OTHER_NAMES` until no entry matches. Then each unkno
 declarations supply a missing verb, and the option for an extra argument. The result is suggested only if every word has
 found a place and the whole line parses. It is never run. If the words lead to one of the `TASKS`, its function makes
 the suggestion, which may have several commands.
+
+The first word alone can mislead, as in `list snapshots`. So a line is also read as one of the `_NOUNS` with a verb.
 """
 
 import os
@@ -28,6 +30,8 @@ OTHER_NAMES: Final = {
         "list|ls|topology|leader|info|cluster-info|stat|stats|state",
         "cluster|member status|info|state|leader",
         "member show|describe|get|inspect",
+        "leader status|info|show|get|list",
+        "show status",
         "describe",
         "describe|get|show member",
         "get nodes|node|no",
@@ -37,13 +41,16 @@ OTHER_NAMES: Final = {
     "status *": ("describe|show members|nodes|node *",),
     "status --output wide": ("describe members|nodes|node|cluster",),
     "top": ("top nodes|node", "cluster top"),
+    "wait --leader": ("leader wait",),
     "whoami": ("auth whoami",),
     "doctor": ("alarm list", "cluster doctor"),
     "metrics": ("cluster metrics",),
-    "cluster": ("endpoint|endpoints",),
+    "cluster": ("endpoint|endpoints", "restart cluster $"),
     "cluster init": ("cluster create|new", "init"),
     "cluster up": ("cluster start|run", "start"),
     "cluster down": ("cluster stop", "stop"),
+    "cluster up --node *": ("start member|node *",),
+    "cluster down --node *": ("stop member|node *",),
     "cluster list": ("cluster ls",),
     "cluster plan": ("cluster diff",),
     "cluster plan -f *": ("diff -f=*|--filename=*",),
@@ -66,9 +73,11 @@ OTHER_NAMES: Final = {
     "member drain": ("cordon", "member cordon"),
     "member undrain": ("uncordon", "member uncordon"),
     "member transfer": (
-        "move-leader",
+        "move-leader|transfer-leader",
+        "leader transfer|move|change|switch|set|elect|handover",
+        "cluster transfer",
         "switchover|failover $",
-        "member|cluster switchover|failover $",
+        "member|cluster|leader switchover|failover $",
         "member|cluster move-leader|transfer-leader",
         "operator raft transfer-leader",
         "member transfer --force",
@@ -76,11 +85,16 @@ OTHER_NAMES: Final = {
     "member transfer *": (
         "member transfer --candidate=*|-id=*|--to=*",
         "switchover|failover * --candidate=*",
-        "member|cluster switchover|failover * --candidate=*",
+        "member|cluster|leader switchover|failover * --candidate=*",
     ),
     # patronictl's argument is the cluster, not the new leader.
-    "member transfer --help": ("switchover|failover *", "member|cluster switchover|failover *"),
-    "member step-down": ("step-down", "cluster step-down"),
+    "member transfer --help": ("switchover|failover *", "member|cluster|leader switchover|failover *"),
+    "member step-down": (
+        "step-down|stepdown",
+        "cluster|leader|operator step-down|stepdown|resign",
+        "member stepdown",
+        "leader step down",
+    ),
     "log range": (
         "log list|ls|show|get|entries|entries_range|entries-range|log_entries_range",
         "log entries range",
@@ -95,11 +109,11 @@ OTHER_NAMES: Final = {
     "snapshot list": ("snapshot ls", "snapshots $"),
     "snapshot inspect": ("snapshot status|info|show",),
     "events list": ("events ls|show", "get events"),
-    "events list --type leader.changed": ("history",),
+    "events list --type leader.changed": ("history", "leader history"),
     "events tail": ("logs $",),
     "events tail --node *": ("logs *",),
     "events tail --follow --node *": ("logs * -f|--follow",),
-    "events tail --follow": ("monitor", "events follow|watch", "get events -w|--watch"),
+    "events tail --follow": ("monitor", "events follow|watch|monitor", "get events -w|--watch"),
     "bundle create": ("bundle save|make", "debug"),
     "kv": ("key|keys",),
     "kv get": ("kv read|cat|show", "get|read", "kv get --print-value-only"),
@@ -185,6 +199,20 @@ counts:
 The name of an option has no pattern. A long one also matches with one dash, as consul writes it.
 """
 
+_NOUNS: Final = {group: group for group in registry.GROUPS} | {
+    "node": "member",
+    "peer": "member",
+    "key": "kv",
+    "event": "events",
+    "backup": "snapshot",
+    "leader": "leader",
+    "leadership": "leader",
+}
+"""The things that a verb can act on, each with the first word of its commands or patterns. Plurals count too."""
+
+_KEY_COMMANDS: Final = ("kv get", "kv put", "kv delete", "kv watch")
+"""The commands whose key may be a noun in the singular, as in `get config`."""
+
 _NOT_TYPOS: Final = ("--user", "--key")
 """Options of other tools that are one letter away from an unrelated one of ours."""
 
@@ -221,8 +249,58 @@ class Guess(NamedTuple):
 def guess(words: Sequence[str]) -> Guess:
     """Return what a wrong command line means."""
     cut = words.index("--") if "--" in words else len(words)
-    line = translate_command(_command_first(words[:cut]))
-    literal = words[cut + 1 :]
+    typed, literal = _command_first(words[:cut]), words[cut + 1 :]
+    plain = _guess_line(translate_command(typed), literal)
+    line = _translate_noun_and_verb(typed)
+    if line is None:
+        return plain
+    if plain.advice and plain.path in _KEY_COMMANDS and not typed[1].endswith("s"):
+        return plain
+    return _guess_line(line, literal)
+
+
+def _translate_noun_and_verb(words: list[str]) -> list[str] | None:
+    """Translate words that begin with a noun and its verb, in either order. Return None for other words."""
+    if len(words) < 2 or registry.find(words) is not None:
+        return None
+    first, second, *rest = words
+    if first in _NOUNS and second.startswith("-") and (verb_first := _command_first(words[1:])):
+        return _translate_verb(first, verb_first[0], verb_first[1:])
+    if first in ("cluster", "member") and rest and (line := _translate_verb(second, rest[0], rest[1:])):
+        return line
+    if _has_pattern(first, second):
+        return None
+    return _translate_verb(first, second, rest) or _translate_verb(second, first, rest)
+
+
+def _has_pattern(first: str, second: str) -> bool:
+    """Return whether a pattern of `OTHER_NAMES` begins with these two words."""
+    for patterns in OTHER_NAMES.values():
+        for parts in map(str.split, patterns):
+            if len(parts) > 1 and first in parts[0].split("|") and second in parts[1].split("|"):
+                return True
+    return False
+
+
+def _translate_verb(noun: str, verb: str, rest: list[str]) -> list[str] | None:
+    """Return our words for a verb of one of the `_NOUNS`, or None if the noun has no such verb."""
+    group = _NOUNS.get(noun) or _NOUNS.get(noun.removesuffix("s"))
+    if group is None or verb.startswith("-"):
+        return None
+    if group == "leader":
+        verb = misspelled(verb, ("transfer", "step-down")) or verb
+        return translate_command([group, verb, *rest]) if _has_pattern(group, verb) else None
+    if verb in ("get", "show") and noun.endswith("s") and (not rest or rest[0].startswith("-")):
+        verb = "list"
+    line = translate_command([group, verb, *rest])
+    # The command must act on the noun: `remove cluster prod` does not remove a member.
+    if registry.find(line, {*registry.COMMANDS, *TASKS}) is None or line[0] not in (group, "status"):
+        return None
+    return line
+
+
+def _guess_line(line: list[str], literal: Sequence[str]) -> Guess:
+    """Return what a line means whose command is translated. `literal` followed `--`."""
     if (task := registry.find(line, TASKS)) is not None:
         name, given = task
         return Guess(line[0], TASKS[name](given, literal))

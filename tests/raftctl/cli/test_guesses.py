@@ -224,6 +224,32 @@ MISPLACED = {
     "events -f": "events tail -f",
     "kv --hex a": "kv --help",
 }
+SECOND_WORDS = {
+    "leader transfer n2": "member transfer n2",
+    "leader -e 127.0.0.1:1 transfer n2": "member transfer n2 -e 127.0.0.1:1",
+    "leader trasnfer n2": "member transfer n2",
+    "leader step-down": "member transfer",
+    "leader stepdown": "member transfer",
+    "leader step down": "member transfer",
+    "leader step-down n1": "member transfer --help",
+    "leader failover n1": "member transfer --help",
+    "leader remove n1": "status --help",
+    "cluster leader transfer n2": "member transfer n2",
+    "transfer leader": "member transfer",
+    "list snapshots": "snapshot list",
+    "ls members": "member list",
+    "info log": "log info",
+    "rm node n2": "member remove n2",
+    "delete lease 1f": "lease revoke 1f",
+    "stop cluster": "cluster down",
+    "stop node n2": "cluster down --node n2",
+    "backup list": "snapshot list",
+    "cluster members remove n2": "member remove n2",
+    "replace member n1": "member replace --help",
+    "remove cluster prod": "member remove --help",
+    "get config": "kv get config",
+    "set leader n2": "kv put leader n2",
+}
 TYPOS = {
     "stauts": "status",
     "STATUS": "status",
@@ -246,7 +272,7 @@ TYPOS = {
     "status --timout=3s": "status --timeout 3s",
     "lock a --tll 5s -- true": "lock a --ttl 5s -- true",
 }
-GUESSES = ETCDCTL | CONSUL | PATRONICTL | KUBECTL | OTHERS | MISPLACED | TYPOS
+GUESSES = ETCDCTL | CONSUL | PATRONICTL | KUBECTL | OTHERS | MISPLACED | SECOND_WORDS | TYPOS
 """Each guess with the one command that its error names. A --help means that there is no suggestion."""
 
 
