@@ -8,6 +8,7 @@ from raftctl.events.fields import INF, caller_of, duration_of, seconds_of, text_
 from raftctl.events.incident import Incident, lasting
 from raftctl.events.leaderships import Leadership
 from raftctl.events.outages import Outage
+from raftctl.events.sentences import why_role_changed
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
 
@@ -88,7 +89,7 @@ def _reason(old: Leadership | None, new: Leadership | None, near: Sequence[Event
     if new is None:
         return "quorum.lost", f"the leader, {leader}, was lost, and no successor has been elected", ""
     if old.end and old.end.type == "role.changed":
-        return "leader.lost", f"{leader} stopped leading ({text_of(old.end, 'reason')})", ""
+        return "leader.lost", f"{leader} stopped leading {why_role_changed(old.end)}".rstrip(), ""
     signs = [sign for event in near if (sign := _sign_of_loss(event, leader))]
     if not (signs or old.has_events or new.has_events):
         return "leader.elected", f"{leader} may have handed over", ""

@@ -1,7 +1,7 @@
 """One short sentence for each event. Its subject is the node that recorded the event, unless it names another one.
 
 A template names the event's fields in braces. A part in brackets is left out if the event lacks one of its fields.
-{file_name} is the field `file` without its directory.
+{file_name} is the field `file` without its directory, and {why} is the result of `why_role_changed()`.
 """
 
 import posixpath
@@ -9,10 +9,11 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any, Final
 
-from raftctl.events.fields import is_leaderless
+from raftctl.events.fields import is_leaderless, text_of
 from raftctl.output.formats import json_text
 from raftctl.output.text import escape_text, format_bytes, human_duration, local_time
 from raftnode.wire.client import EventRecord
+from raftnode.wire.codes import RoleCause, role_cause
 
 TEMPLATES: Final[Mapping[str, str]] = {
     "node.started": "started[ version {version}]",
@@ -24,7 +25,7 @@ TEMPLATES: Final[Mapping[str, str]] = {
     "node.refused": "refused node {peer}[ at {address}][: {reason}]",
     "node.removed": "was removed from the cluster",
     "node.wiped": "has lost its data and no longer campaigns",
-    "role.changed": "changed[ from {was}] to {now}[ ({reason})]",
+    "role.changed": "changed[ from {was}] to {now}[ {why}]",
     "leader.changed": "sees {to} as the leader of term {term}",
     "leader.ready": "accepts writes[ after a gap of {after_seconds}]",
     "leader.stopping": "is stopping, and waits for a voter to take over",
@@ -81,7 +82,7 @@ VARIANTS: Final[Mapping[str, Mapping[tuple[str, str | None], str]]] = {
     },
     "role.changed": {
         ("now", "leader"): "was elected leader of term {term}",
-        ("was", "leader"): "stepped down[ ({reason})]",
+        ("was", "leader"): "stepped down[ {why}]",
     },
     "leader.changed": {("to", None): "has no leader[; the last one was {from}]"},
     "storage.damaged": {("kind", kind): "found damage in {kind}[ {file_name}]" for kind in ("log", "snapshot")},
@@ -92,6 +93,29 @@ VARIANTS: Final[Mapping[str, Mapping[tuple[str, str | None], str]]] = {
 
 LEADERLESS: Final = "knows no leader: {reason}"
 """The template for quorum.lost of a node that did not lead."""
+
+_ROLE_CAUSES: Final[Mapping[str, str]] = {
+    RoleCause.NO_LEADER: "because it has no leader",
+    RoleCause.LEADER_DISCONNECTED: "because its connection to the leader broke",
+    RoleCause.LEADER_SILENT: "because the leader was silent",
+    RoleCause.NO_MAJORITY: "because no leader was elected",
+    RoleCause.PRE_VOTE: "after winning the pre-vote",
+    RoleCause.LOST: "after losing the election",
+    RoleCause.TRANSFER: "for a leadership transfer",
+    # The roles do not show which change it was: a node outside the configuration is a follower too.
+    RoleCause.MEMBERS: "after a membership change",
+    RoleCause.PRIORITY: "because it may no longer lead",
+    RoleCause.RESTART: "at startup",
+}
+"""The other causes are shown with the node's own reason, which names the nodes or the times at fault."""
+
+
+def why_role_changed(event: EventRecord) -> str:
+    """Return the end of a sentence about a role.changed event, or "" if the event has no reason."""
+    if known := _ROLE_CAUSES.get(role_cause(event)):
+        return known
+    reason = text_of(event, "reason")
+    return f"({reason})" if reason else ""
 
 
 def sentence(event: EventRecord) -> str:
@@ -105,6 +129,8 @@ def sentence(event: EventRecord) -> str:
         fields["until"] = local_time(fields["until"])
     if "file" in fields:
         fields["file_name"] = posixpath.basename(fields["file"])
+    if event.type == "role.changed" and (why := why_role_changed(event)):
+        fields["why"] = why
     if template is not None:
         template = re.sub(r"\[(.*?)\]", lambda part: part[1] if _can_fill(part[1], fields) else "", template)
         if _can_fill(template, fields):
