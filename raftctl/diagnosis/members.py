@@ -258,6 +258,9 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     if word in _EVIDENCE:
         evidence += _EVIDENCE[word](facts, member)
     evidence += _local_process(facts, member, word)
+    # A member that has run on another machine gets the advice of `_if_it_is_gone()`.
+    if word == DOWN and (not member.has_run or name in facts.processes):
+        evidence += if_it_is_unwanted(facts, member)
     if main.code == "leader.unreachable":
         evidence.append(f"no member reports that problem; if {name} has another address from here, add that to -e")
     finding = Finding(_severity(facts, member, word), main.code, name, text, evidence=tuple(evidence))
@@ -303,6 +306,14 @@ def _not_joined(facts: Facts, member: Member) -> Iterator[str]:
     if member.address not in facts.not_listening:
         reason = "if it is already running, it may be partitioned; check on its machine"
         yield advise(reason, "doctor --data-dir", facts.data_dir(member.name))
+
+
+def if_it_is_unwanted(facts: Facts, member: Member) -> Iterator[str]:
+    """Yield the advice that undoes an unfinished `member add`, if the removal costs no vote and can be committed."""
+    view = facts.view
+    can_commit = view.leader is not None and view.voters_up >= view.quorum and not view.joint
+    if can_commit and (member.kind == "learner" or not member.has_run):
+        yield facts.remedies.remove_unwanted(member.name)
 
 
 def _last_heard(facts: Facts, member: Member) -> Iterator[str]:

@@ -177,6 +177,10 @@ class Manual:
         """Return the advice for a member that was added, and has never answered."""
         return list(by_hand)
 
+    def remove_unwanted(self, name: str) -> Advice:
+        """Return the advice that undoes the addition of a member without a vote."""
+        return f"if {name} is no longer wanted, remove it instead: " + raftctl("member remove", name)
+
     def fill_empty_directory(self, by_hand: Iterable[str]) -> list[str]:
         """Return the advice for a data directory that is empty or missing."""
         return list(by_hand)
@@ -375,6 +379,9 @@ class Deployed(Manual):
     def join(self, by_hand: Iterable[str]) -> list[str]:
         # The next deployment lets it join.
         return []
+
+    def remove_unwanted(self, name: str) -> Advice:
+        return f"if {name} is no longer wanted, " + self.replace(name)
 
     def fill_empty_directory(self, by_hand: Iterable[str]) -> list[str]:
         return [self.deploy().advice("if its data is gone for good, this command says how to rebuild it")]

@@ -7,7 +7,7 @@ from raftctl.cluster.problems import COPIED, COPY_ADVICE
 from raftctl.cluster.split import SPLIT, describe_side, split_advice, split_headline
 from raftctl.cluster.view import HEALTHY, OTHER_CLUSTER
 from raftctl.diagnosis.findings import MANUAL, Facts, Finding, Severity, renew_before_joining
-from raftctl.diagnosis.members import ask_other_cluster
+from raftctl.diagnosis.members import ask_other_cluster, if_it_is_unwanted
 from raftctl.diagnosis.remedies import Step, Target
 from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.config.cluster_file import join_command, move_away
@@ -76,7 +76,8 @@ def find_forgotten_learners(facts: Facts) -> Iterator[Finding]:
     spare = (facts.view.voters + len(ready)) % 2 == 0
     for member in ready[: len(ready) - spare]:
         text = f"{member.name} has caught up, and is still a learner without a vote"
-        finding = Finding(Severity.NOTE, "learner.ready", member.name, text, raftctl("member promote", member.name))
+        promote, evidence = raftctl("member promote", member.name), tuple(if_it_is_unwanted(facts, member))
+        finding = Finding(Severity.NOTE, "learner.ready", member.name, text, promote, evidence=evidence)
         yield finding.shared("{} have caught up, and are still learners without a vote", "")
 
 

@@ -191,7 +191,10 @@ def _explain(ctx: CommandContext, view: View, warnings: list[Problem]) -> None:
     for reason in view._replace(problems=tuple(map(remedies.adapt, view.problems))).reasons:
         note("reason: " + reason)
     start = remedies.start_all()
-    if start is not None and any(member.state == DOWN for member in view.members):
+    down = [member for member in view.members if member.state == DOWN]
+    if start is not None and any(member.has_run for member in down):
         ctx.note(advise("see why", "doctor") + start.advice("; or start any stopped nodes"))
+    elif any(not member.has_run for member in down):
+        ctx.note(advise("see what to do", "doctor"))
     for warning in warnings:
         ctx.note("warning: " + remedies.adapt(warning).text)

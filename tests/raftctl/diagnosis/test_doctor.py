@@ -649,6 +649,27 @@ def test_a_member_that_was_added_and_never_ran_has_to_join() -> None:
         assert found.text.startswith(view.reasons[0])
 
 
+@pytest.mark.parametrize(
+    ("kind", "instance", "has_leader", "offers"),
+    [
+        ("learner", "", True, 1),
+        ("observer", "", True, 1),
+        ("learner", "met", True, 1),
+        ("learner", "", False, 0),
+        ("voter", "", True, 0),
+    ],
+)
+def test_an_unfinished_addition_can_be_undone(kind: str, instance: str, has_leader: bool, offers: int) -> None:
+    """The removal is never the next step, and it needs a leader."""
+    added = wire.MemberStatus(4, "n4", "10.0.0.4:1", kind, 0, 9, "probe", -1, False, instance_id=instance)
+    statuses = [m.status for m in make_view().members if m.status and (has_leader or m.role != "leader")]
+    shown = [msgspec.structs.replace(s, members=[*s.members, added], tls=wire.TlsStatus("off")) for s in statuses]
+    view = build_view(shown, Attempts(refused={added.address}, failures={added.address: "connection refused"}))
+    (found,) = [f for f in diagnose(replace(healthy(), view=view), HEALTH) if f.subject == "n4"]
+    assert sum(line.endswith("raftctl member remove n4") for line in found.evidence) == offers
+    assert "remove" not in found.next
+
+
 def test_a_new_member_that_is_cut_off_may_run() -> None:
     """The others know only that it has never answered them."""
     added = wire.MemberStatus(4, "n4", "10.0.0.4:1", "learner", 0, 9, "probe", -1, False)
