@@ -16,7 +16,7 @@ from raftctl.cluster.fetch import POLL_S, view_with_leader
 from raftctl.cluster.quota import falling_quota
 from raftctl.cluster.view import DOWN, Member, View, find_one_member
 from raftctl.local.cluster_files import data_dir_of
-from raftctl.local.removed_nodes import unlisted_nodes
+from raftctl.local.removed_nodes import outlives_removal, unlisted_nodes
 from raftctl.members.catch_up import certificate_hint, change_when_caught_up
 from raftctl.members.change import effect_text, say_how_to_revoke, say_if_access_differs
 from raftctl.members.operations import (
@@ -38,7 +38,7 @@ from raftctl.output.text import escape_text, format_bytes
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.text import printable, quote
-from raftnode.config.cluster_file import ClusterFile, join_command
+from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
 from raftnode.wire.address import same_address
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, MembersChanged
 from raftnode.wire.counted import counted
@@ -199,6 +199,8 @@ def apply(
     cluster_file = path or cluster_file
     file = open_cluster_file(ctx, cluster_file)
     done: list[Step] = []
+    removed: list[Member] = []
+    unlisted = {node.id: node for node in unlisted_nodes(file)}
     with ctx.cluster() as cluster:
         view = settled_view(ctx, cluster, file)
         steps = plan_steps(file.nodes, view)
@@ -218,13 +220,17 @@ def apply(
                 done.append(steps[0])
                 ctx.note(f"done: {steps[0]}")
                 if steps[0].action is Action.REMOVE:
-                    _say_if_it_runs(ctx, file, find_one_member(view, steps[0].member))
+                    removed.append(find_one_member(view, steps[0].member))
                 view = settled_view(ctx, cluster, file)
                 steps = plan_steps(file.nodes, view)
         except CommandError as error:
             if done:
                 error.details = (f"done before: {', '.join(map(str, done))}", *error.details)
             raise
+        finally:
+            # After the steps, so that waiting for an exit does not use up their time.
+            for member in removed:
+                _say_if_it_runs(ctx, file, member, unlisted.get(member.id))
     for member in view.members:
         if member.state == DOWN:
             # A node with a new address may still listen at the old one, and a new node may not have been started.
@@ -238,14 +244,18 @@ def apply(
             say_how_to_revoke(ctx, step.member)
 
 
-def _say_if_it_runs(ctx: CommandContext, file: ClusterFile, removed: Member) -> None:
-    """Say how to stop a member that was removed."""
-    what = f"{removed.name} keeps running; stop it"
-    is_here = file.node(removed.name) is None and any(node.id == removed.id for node in unlisted_nodes(file))
-    if is_here and all(node.data_dir for node in file.nodes):
-        ctx.note(advise(what, "cluster down -f", file.path, "--node", removed.name))
-    elif removed.up:
-        ctx.note(f"{what} on its machine")
+def _say_if_it_runs(ctx: CommandContext, file: ClusterFile, removed: Member, local: ClusterNode | None) -> None:
+    """Say how to stop a removed member, unless it exits. `local` is its node, if that was seen running here."""
+    name = removed.name
+    if local is None:
+        if removed.up:
+            ctx.note(f"{name} exits if it was started with --cluster-file; otherwise stop it on its machine")
+    elif outlives_removal(local.data_path):
+        what = f"{name} keeps running; stop it"
+        if file.node(name) is None and all(node.data_dir for node in file.nodes):
+            ctx.note(advise(what, "cluster down -f", file.path, "--node", name))
+        else:
+            ctx.note(f"{what} on its machine")
 
 
 def _check(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[Step]) -> None:

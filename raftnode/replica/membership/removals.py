@@ -14,7 +14,10 @@ from raftnode.core.types import NodeId
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.wire.hello import REJECT_INSTANCE, REJECT_REMOVED, Rejected, Welcome
 
-ADVICE: Final = "stop this node; it can rejoin only as a new member with an empty data directory: raftnode join --help"
+ADVICE: Final = (
+    "stop this node if it still runs; it can rejoin only as a new member with an empty data directory: "
+    "raftnode join --help"
+)
 
 ADVICE_WIPED: Final = (
     "stop this node: it comes back as a new member, raftctl member replace --help; if a majority has lost its data, "

@@ -5,6 +5,8 @@ import re
 import shlex
 import shutil
 import socket
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -156,6 +158,19 @@ def test_down_stops_a_node_that_apply_has_removed(cli: Cli, made: Path) -> None:
     assert cli("cluster down -o json --node n1 --node n2 -f", str(made)).json["stopped"] == ["n1", "n2"]
     assert cli("cluster down -o json -f", str(made)).json["stopped"] == ["n3"]
     assert running(made) == []
+
+
+def test_apply_does_not_advise_stopping_a_node_that_exits(cli: Cli, made: Path) -> None:
+    assert cli("cluster up --node n1 --node n2 -f", str(made)).code == 0
+    boot_line = [sys.executable, "-m", "raftnode", "run", "--cluster-file", str(made), "--name", "n3"]
+    with subprocess.Popen(boot_line, stderr=subprocess.DEVNULL) as node:
+        try:
+            assert cli("wait --up n3 -e", endpoints(made)).code == 0
+            delete_n3(made)
+            got = cli("cluster apply --yes -f", str(made))
+            assert (got.code, "stop it" in got.err, node.wait(READY_SECONDS)) == (0, False, 6), got
+        finally:
+            node.kill()
 
 
 def test_down_spares_a_removed_node_of_another_cluster(cli: Cli, made: Path, tmp_path: Path) -> None:

@@ -13,7 +13,10 @@ def test_a_removed_node_says_so_everywhere(tmp_path: Path, cli: Cli) -> None:
         cluster.wait_started()
         cluster.raftctl("member", "remove", "n3", "--yes")
         cluster.wait_for("n3 knows", lambda found: found["n3"].no_leader_reason == said)
-        assert f'event=node.removed term=1 reason="{said}" advice="stop this node; ' in cluster.log_text("n3")
+        assert (
+            f'event=node.removed term=1 reason="{said}" advice="stop this node if it still runs; '
+            in cluster.log_text("n3")
+        )
         assert "warning: n3 was removed" in cli("status -e", cluster.addresses["n3"]).err
         directory = str(cluster.data_dir("n3"))
         (running,) = cli("doctor -o json --data-dir", directory).json["findings"]
