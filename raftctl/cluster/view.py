@@ -325,15 +325,19 @@ def find_member(members: Sequence[Member], which: str) -> list[Member]:
     return by_id or [m for m in members if which in (m.name, m.address)]
 
 
-def find_one_member(view: View, which: str) -> Member:
-    """Return the one member that `which` names. Raises NotFound, or UsageError if it names several."""
+def find_one_member(view: View, which: str, *, suggest: bool = True) -> Member:
+    """Return the one member that `which` names. Raises NotFound, or UsageError if it names several.
+
+    A command that can take a member out of service must not `suggest` a similar name: if node4 is already gone, the
+    nearest name is that of a working member.
+    """
     found = find_member(view.members, which)
     if not found:
         names = [m.name for m in view.members]
         raise NotFound(
             f"there is no member {which!r}",
             f"the cluster has: {', '.join(names)}",
-            did_you_mean(nearest(which, names)) + advise("see", "member list"),
+            did_you_mean(nearest(which, names) if suggest else None) + advise("see", "member list"),
         )
     if len(found) > 1:
         raise UsageError(

@@ -113,10 +113,10 @@ def check_stop(cluster: Cluster, member: str) -> Stop:
     wait_limit = cluster.deadline.for_one_try(REDIAL_S)
     while True:
         view = fetch_view(cluster, ROUND_S)
-        stop = evaluate_stop(view, find_one_member(view, member))
+        stop = evaluate_stop(view, find_one_member(view, member, suggest=False))
         if stop.votes and not stop.obstacles and view.leader is None:
             view = view_with_leader(cluster)
-            stop = evaluate_stop(view, find_one_member(view, member))
+            stop = evaluate_stop(view, find_one_member(view, member, suggest=False))
         if not stop.lacks_links or not wait_limit.pause(POLL_S):
             return stop
 

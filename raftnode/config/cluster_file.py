@@ -203,8 +203,11 @@ class ClusterFile:
         """Return the node called `name`."""
         return next((node for node in self.nodes if node.name == name), None)
 
-    def pick(self, names: Sequence[str]) -> tuple[ClusterNode, ...]:
-        """Return the nodes with these names in the file's order, or all for no names. Raises NotFound."""
+    def pick(self, names: Sequence[str], *, suggest: bool = True) -> tuple[ClusterNode, ...]:
+        """Return the nodes with these names in the file's order, or all for no names.
+
+        Raises NotFound. A command that stops nodes must not `suggest` a similar name, which is another node's.
+        """
         for name in names:
             if self.node(name) is None:
                 known = [node.name for node in self.nodes]
@@ -212,7 +215,7 @@ class ClusterFile:
                     f"{self.path} has no node {name!r}",
                     f"its nodes are {', '.join(known)}",
                     advise_shell(
-                        f"{did_you_mean(nearest(name, known))}see them",
+                        f"{did_you_mean(nearest(name, known) if suggest else None)}see them",
                         f"raftctl cluster list -f {quote(str(self.path))}",
                     ),
                 )

@@ -99,7 +99,7 @@ def _to_stop(ctx: CommandContext, file: ClusterFile, names: Sequence[str]) -> li
             pid = locked_by(node.data_path)
             ctx.note(advise_shell(f"{node.name} is not in {file.path}, and keeps running; stop it", f"kill {pid}"))
     listed = [name for name in names if file.node(name) or all(node.name != name for node in removed)]
-    return [*(nodes_here(file, file.pick(listed)) if listed or not names else ()), *removed]
+    return [*(nodes_here(file, file.pick(listed, suggest=False)) if listed or not names else ()), *removed]
 
 
 def check_processes_seen(running: Sequence[ClusterNode]) -> None:

@@ -104,7 +104,7 @@ def _turn(
     kind = KIND_AFTER[action]
     with ctx.cluster() as cluster:
         view = as_leader_sees(cluster)
-        found = find_one_member(view, which)
+        found = find_one_member(view, which, suggest=action is MemberAction.PROMOTE)
         if found.kind == "observer":
             raise RefusedError(
                 f"{found.name} is an observer",
@@ -164,7 +164,7 @@ def remove(
     with ctx.cluster() as cluster:
         view = as_leader_sees(cluster)
         try:
-            found = find_one_member(view, member)
+            found = find_one_member(view, member, suggest=False)
         except NotFound as error:
             if not if_exists:
                 error.next_step = "pass --if-exists to ignore a missing member; " + error.next_step
@@ -253,7 +253,7 @@ def drain(
     """
     with ctx.cluster() as cluster:
         view = as_leader_sees(cluster)
-        found = find_one_member(view, member)
+        found = find_one_member(view, member, suggest=False)
         change = change_of(ctx, cluster, found, MemberAction.DRAIN)
         unchecked = _check_before_drain(cluster, found) if wait else []
 

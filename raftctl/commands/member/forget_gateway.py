@@ -33,7 +33,7 @@ def forget_gateway(
     """
     with ctx.cluster() as cluster:
         view = view_with_leader(cluster)
-        found = find_one_member(view, member)
+        found = find_one_member(view, member, suggest=False)
         assert view.leader is not None
         key, name = member_key(found.id, view.leader.level), escape_text(found.name)
         # Ask as for all keys. A denial would otherwise recommend a prefix with a zero byte, which no shell can pass.

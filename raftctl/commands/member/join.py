@@ -233,7 +233,7 @@ def _leaver(cluster: Cluster, view: View, old: str, present: Member | None) -> M
     """Return the voter to remove, or the learner that waits for its vote; None if the exchange was already made."""
     if present is not None and not find_member(view.members, old):
         return None
-    leaver = find_one_member(view, old)
+    leaver = find_one_member(view, old, suggest=False)
     if present is not None and present.id == leaver.id:
         raise UsageError(
             f"{leaver.name} cannot replace itself",

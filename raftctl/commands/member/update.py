@@ -127,7 +127,7 @@ def update(
         return
     with ctx.cluster() as cluster:
         view = as_leader_sees(cluster)
-        found = find_one_member(view, member)
+        found = find_one_member(view, member, suggest=False)
         change = moving(ctx, cluster, view, found, address, check=check)
         if not change.is_wanted("", yes=True, dry_run=dry_run):
             if found.address != address:

@@ -546,9 +546,9 @@ def _entries(authority: "Pki", which: str) -> list[tuple[str, str]]:
             return [("serial", parse_serial(which))]
     if damage := authority.damage():
         raise damage
-    question = did_you_mean(nearest(which, authority.current))
+    # Suggest no similar name: its certificate is probably in use.
     raise NotFound(
         f"there is no client, node or certificate {which!r}",
         f"no certificate in {authority.directory} has this name or serial number",
-        advise(f"{question}see all", "tls status", *authority.option),
+        advise("see all", "tls status", *authority.option),
     )

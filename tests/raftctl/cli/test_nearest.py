@@ -16,15 +16,24 @@ from tests.support.fake_node import FakeCluster
 @pytest.mark.parametrize(
     ("line", "code", "meant"),
     [
-        ("member drain n22 --dry-run", 3, "n2"),
+        ("member undrain n22 --dry-run", 3, "n2"),
+        ("member promote n22", 3, "n2"),
+        ("member remove n22 --yes", 3, None),
+        ("member replace n22 n4 --address 127.0.0.1:1 --yes", 3, None),
+        ("member demote n22", 3, None),
+        ("member drain n22", 3, None),
+        ("member can-stop n22", 3, None),
+        ("member update n22 --address 127.0.0.1:1", 3, None),
+        ("member forget-gateway n22", 3, None),
         ("log range 1 2 --node n33", 3, "n3"),
         ("status --context prdo", 3, "prod"),
         ("context use PROD", 3, "prod"),
         ("events list --type member", 0, "member.*"),
         ("events list --type snapshot.takn", 0, "snapshot.taken"),
         ("events tail --type 'leaders.*'", 0, "leader.*"),
-        ("cluster down -f cluster.toml --node noed", 3, "node"),
-        ("member drain zzz --dry-run", 3, None),
+        ("cluster up -f cluster.toml --node noed", 3, "node"),
+        ("cluster down -f cluster.toml --node node4", 3, None),
+        ("member undrain zzz --dry-run", 3, None),
         ("kv get usr/42", 3, "user/4"),
         ("kv get --hex 757365722f34ff", 3, "user/4"),
         ("kv delete User/4", 3, "user/4"),
@@ -41,7 +50,7 @@ def test_the_nearest_name_is_suggested(
     code: int,
     meant: str | None,
 ) -> None:
-    """A member, context, node, type of event or key, if one is much like it."""
+    """A member, context, node, type of event or key, if one is much like it. Never a node to take out of service."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("sys.stderr.isatty", lambda: True)
     Path("cluster.toml").write_text(
@@ -53,6 +62,14 @@ def test_the_nearest_name_is_suggested(
     assert done.code == code
     assert ("did you mean" in done.err) == (meant is not None), done.err
     assert f"did you mean '{meant}'?" in done.err or meant is None
+
+
+def test_no_certificate_is_suggested_for_revocation(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    assert cli("tls init --name demo").code == 0
+    assert cli("tls node node1").code == 0
+    done = cli("tls revoke node4")
+    assert (done.error, "node1" in done.err) == ("E_NOT_FOUND", False)
 
 
 def test_scripts_do_not_wait_for_a_suggested_key(cluster: FakeCluster, cli: Cli) -> None:
