@@ -28,7 +28,6 @@ from tests.support.printed_commands import check_command
 DOCUMENTS = [page.relative_to(ROOT) for page in pages.all_pages() if not page.match("docs/reference/python-*.md")]
 """The pages in Markdown, without those that are made of docstrings. test_site_processes.py checks those."""
 SNIPPET_TESTS = {
-    "README.md": "test_documents_processes.py",
     "docs/how-to/core.md": "test_documents.py",
     "docs/how-to/embedded.md": "test_python_guides_processes.py",
     "docs/how-to/python-client.md": "test_python_guides_processes.py",

@@ -6,6 +6,7 @@ import re
 import shlex
 import shutil
 import signal
+import socket
 import subprocess
 import tomllib
 from pathlib import Path
@@ -13,10 +14,9 @@ from pathlib import Path
 import tomli_w
 
 from raftctl import main as raftctl_main
-from tests.support.documents import OPERATIONS, README, blocks, shell_environment, snippets_of, with_ports
+from tests.support.documents import OPERATIONS, README, blocks, shell_environment, snippets_of, steps_of, with_ports
 from tests.support.paths import ROOT
 from tests.support.processes import (
-    PATIENT,
     ProcessCluster,
     free_ports,
     neighboring_ports,
@@ -53,9 +53,6 @@ unset RAFTCTL_ENDPOINTS
 {context}
 {wait}
 raftctl status
-python - <<'END'
-{program}
-END
 """
 
 
@@ -92,12 +89,11 @@ def test_the_readme_and_the_steps_that_form_a_cluster_can_be_typed(tmp_path: Pat
     table = picture[picture.index("$ raftctl status") + 1 :][:5]
     assert shape(first.splitlines()[-len(table) :]) == shape(table)
     assert "\ncluster prod  HEALTHY  3/3 voters up" in second
-    assert re.search(r"^b'hello'\n\Z", second, re.MULTILINE)
 
 
 def readme_session() -> str:
     """Return the snippets as one script, with the lines for the first machine repeated for the others."""
-    _tour_and_tests, start, _transcript, _deploy, program = blocks(README)
+    _tour_and_tests, start = blocks(README, "sh")
     assert start.startswith(INSTALL)
     certificates, _start, check, _id = snippets_of("Use cloud-init or Ansible")
     copy, bootstrap, _without_root = snippets_of("Use the bootstrap script")
@@ -114,25 +110,58 @@ def readme_session() -> str:
         bootstraps="\n".join(on_each(f'(HOME="$machines/10.0.0.11"; {bootstrap.strip()}) >&2 &')),
         context=context,
         wait=wait,
-        program=program,
     )
 
 
 def test_a_terminal_shows_the_transcript_of_the_readme(tmp_path: Path) -> None:
-    (transcript,) = blocks(README, "console")
-    with running_cluster(tmp_path, settings=PATIENT) as cluster:
-        environment = {
-            "RAFTCTL_ENDPOINTS": ",".join(cluster.endpoints),
-            "RAFTCTL_CONFIG": str(tmp_path / "contexts.toml"),
-        }
-        cluster.raftctl("wait", "--health", "healthy")
-        cluster.raftctl("kv", "put", "greeting", "hello, raft")
-        for step in transcript.split("$ raftctl ")[1:]:
-            typed, _, shown = step.partition("\n")
-            with Terminal(*shlex.split(typed), columns=120, environment=environment) as terminal:
-                assert terminal.end() == 0, terminal.text
-            assert stable_lines(terminal.text) == stable_lines(shown), terminal.text
-        assert cluster.raftctl("kv", "get", "greeting").stdout.strip() == "hello, raft"
+    """The tour and the installation have their own tests."""
+    _tour_and_tests, *steps = steps_of(README.replace(INSTALL, ""))
+    follow(steps, tmp_path, nodes=4)
+
+
+def test_a_terminal_shows_the_transcript_of_the_membership_guide(tmp_path: Path) -> None:
+    """The later sections need machines: see tests/deployment."""
+    local, _deployed = OPERATIONS["membership"].split("\n## Change a deployed cluster\n")
+    follow(steps_of(local), tmp_path, nodes=5)
+
+
+def follow(steps: list[tuple[str, str]], folder: Path, nodes: int) -> None:
+    """Run the steps in one shell on a terminal. Each must succeed and print its output, and no node may remain."""
+    base = neighboring_ports(nodes)
+    ports = range(base, base + nodes)
+    # A Terminal inherits this process's variables, which may name the user's cluster.
+    script = 'unset "${!RAFTCTL_@}"; export RAFTCTL_CONFIG="$TMPDIR/contexts.toml"; cd "$TMPDIR"\n'
+    for number, (typed, _) in enumerate(steps):
+        # -e alone would miss a failure before &&.
+        script += f'{with_ports(typed, base, ports)}echo "STEP {number} ENDED WITH $?"\n'
+    environment = shell_environment(folder) | {"TMPDIR": str(folder), "COLUMNS": "120"}
+    with Terminal(script, program=["bash", "-euc"], columns=120, lines=200, environment=environment) as terminal:
+        try:
+            for number in range(len(steps)):
+                terminal.wait_for(f"STEP {number} ENDED WITH 0")
+            assert terminal.end() == 0, terminal.text
+            for port in ports:
+                with socket.socket() as probe:
+                    assert probe.connect_ex(("127.0.0.1", port)) != 0, f"{port} is still open:\n{terminal.text}"
+            assert list(folder.glob("**/demo")) == []
+        finally:
+            stop_session(terminal.process, folder)
+    *outputs, _ = re.split(r"STEP \d+ ENDED WITH 0\n?", terminal.text)
+    for (typed, shown), printed in zip(steps, outputs, strict=True):
+        # Other lines may come between: for example, `member add` gives advice if the node starts slowly.
+        expected = [line for line in stable_lines(shown) if line != "..."]
+        assert [line for line in stable_lines(printed) if line in expected] == expected, f"{typed}{printed}"
+        for result in re.findall(r"^(?:changed:|cluster) .*", with_ports(shown, base, ports), re.MULTILINE):
+            assert result.partition(" in term ")[0] in printed, f"{typed}{printed}"
+
+
+def stop_session(shell: subprocess.Popen[bytes], folder: Path) -> None:
+    """Kill a shell with its background jobs, and stop the nodes that its `cluster up` started under `folder`."""
+    with contextlib.suppress(ProcessLookupError):  # no background job is left
+        os.killpg(shell.pid, signal.SIGKILL)
+    shell.wait()
+    for file in folder.glob("**/demo/cluster.toml"):
+        assert raftctl_main.run(["cluster", "down", "-f", str(file), "--kill"]) == 0
 
 
 def test_the_tutorial_can_be_typed_and_prints_what_it_shows(tmp_path: Path) -> None:
@@ -153,11 +182,7 @@ def test_the_tutorial_can_be_typed_and_prints_what_it_shows(tmp_path: Path) -> N
     try:
         assert shell.wait() == 0, log.read_text()
     finally:
-        with contextlib.suppress(ProcessLookupError):  # no background job is left
-            os.killpg(shell.pid, signal.SIGKILL)
-        shell.wait()
-        for file in tmp_path.glob("*/demo/cluster.toml"):
-            assert raftctl_main.run(["cluster", "down", "-f", str(file), "--kill"]) == 0
+        stop_session(shell, tmp_path)
     for (typed, shown), printed in zip(steps, log.read_text().split("NEXT STEP\n"), strict=True):
         expected = stable_lines(shown)
         assert [line for line in stable_lines(printed) if line in expected] == expected, f"{typed}{printed}"
@@ -165,9 +190,14 @@ def test_the_tutorial_can_be_typed_and_prints_what_it_shows(tmp_path: Path) -> N
 
 def stable_lines(output: str) -> list[str]:
     """Return the lines without what differs between runs: numbers, column widths, and which member has which role."""
-    lines = [re.sub(r"\d+", "0", line).split() for line in output.splitlines()]
-    members = sorted(words[:4] for words in lines if words[:2] == ["n0", "0"])
-    return [" ".join(words) for words in (*(words for words in lines if words[:2] != ["n0", "0"]), *members)]
+    lines, members = [], []
+    for line in output.splitlines():
+        words = re.sub(r"\d+", "0", line).split()
+        if words[:2] in (["n0", "0"], ["n0", "voter"], ["n0", "leader"]):
+            members.append(" ".join(words[:4]))
+        else:
+            lines.append(" ".join(words))
+    return lines + sorted(members)
 
 
 def shape(table: list[str]) -> tuple[list[str], list[list[str]]]:

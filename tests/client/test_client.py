@@ -423,7 +423,6 @@ def test_endpoints_must_be_given_and_be_addresses(endpoints: Any) -> None:
 
 
 def test_the_example_runs(nodes: FakeCluster) -> None:
-    """The README shows it."""
     root = Path(raftnode.client.__file__).parents[2]
     done = subprocess.run(
         [sys.executable, "examples/client.py", nodes.endpoints],

@@ -15,7 +15,7 @@ import pytest
 
 from tests.compatibility.releases import RELEASES
 from tests.deployment.machines import Machine, host, make_image, network
-from tests.support.documents import OPERATIONS, README, blocks
+from tests.support.documents import OPERATIONS, blocks
 from tests.support.paths import ROOT
 
 CACHE = os.environ.get("RAFT_TEST_MACHINES", "")
@@ -188,9 +188,8 @@ def edit_nodes(ops: Machine, *, delete: tuple[int, ...] = (), add: tuple[int, ..
 
 
 def install(ops: Machine) -> None:
-    *lines, last = blocks(README, "sh")[2].splitlines()
-    assert last == DEPLOY
-    step("build and install", ops, "\n".join(["cd checkout", *lines]))
+    assert documented("install", "raftctl deploy") == DEPLOY
+    step("build and install", ops, "cd checkout\n" + blocks(OPERATIONS["install"], "sh")[0].rstrip())
 
 
 def assert_gateways_serve(ops: Machine, nodes: dict[str, Machine], value: str) -> None:

@@ -22,6 +22,17 @@ def blocks(text: str, languages: str = r"\w+") -> list[str]:
     return re.findall(rf"^```(?:{languages})\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
 
+def steps_of(text: str) -> list[tuple[str, str]]:
+    """Return what a reader types, and the output shown for it. In the output, a line of "..." stands for any lines."""
+    steps = []
+    for language, code in re.findall(r"^```(sh|console)\n(.*?)^```$", text, re.MULTILINE | re.DOTALL):
+        if language == "sh":
+            steps.append((code, "...\n"))
+        else:
+            steps += re.findall(r"^\$ (.*\n)((?:(?!\$ ).*\n)*)", code, re.MULTILINE)
+    return steps
+
+
 def long_paragraphs(page: Path) -> list[str]:
     """Return the first words of each paragraph, list item or table cell that is too long."""
     texts = (plain(node).split() for node in parse(page).walk() if node.type == "inline")
