@@ -1,4 +1,4 @@
-"""What holds for every test: its part, its clock, its signals, the closed ports, and garbage collection."""
+"""What holds for every test: its part, its clock, its signals, its network, and garbage collection."""
 
 import gc
 import os
@@ -6,6 +6,7 @@ import signal
 import socket
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -20,6 +21,7 @@ try:
     from raftnode.testing.nodes import reserved_ports
     from tests.support.clock import Clock
     from tests.support.idle_time import idle_seconds
+    from tests.support.loopback_guard import LoopbackGuard
     from tests.support.parts import PARTS, is_slow, parts_of
     from tests.support.scale import scaled
 except ModuleNotFoundError as error:
@@ -133,6 +135,21 @@ def _nothing_listens_on_the_default_ports() -> Iterator[None]:
         for name in ("connect", "connect_ex"):
             patch.setattr(socket.socket, name, redirected(getattr(socket.socket, name)))
         yield
+
+
+@pytest.fixture(autouse=True, scope="module")
+def loopback_guard(request: pytest.FixtureRequest) -> Iterator[LoopbackGuard]:
+    """Guard the default tests and their shared fixtures. The slow files may dial into their own network namespaces."""
+    guard = LoopbackGuard()
+    with nullcontext() if is_slow(request.path) else guard.installed():
+        yield guard
+    guard.check()
+
+
+@pytest.fixture(autouse=True)
+def _stays_on_loopback(loopback_guard: LoopbackGuard) -> Iterator[None]:
+    yield
+    loopback_guard.check()
 
 
 @pytest.fixture(autouse=True)

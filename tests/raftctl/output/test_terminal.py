@@ -53,7 +53,7 @@ LINES = (
     "member remove 2 --dry-run",
     "member remove 2 --yes --timeout 0.1s",
     "member transfer 2 --dry-run",
-    "member replace 2 n9 --address h:9 --dry-run",
+    "member replace 2 n9 --address 127.0.0.1:7009 --dry-run",
     "snapshot trigger --all",
     "snapshot list",
     "log info",
