@@ -7,14 +7,12 @@ has the removal, but its events do once a member has refused it. The logs of the
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
-from raftctl.cluster.fetch import POLL_S
 from raftctl.local.cluster_files import cluster_id_here
-from raftctl.local.processes import lock_held, locked_directories
+from raftctl.local.processes import locked_by, locked_directories
 from raftctl.offline.data_dir import committed_to, members_record
 from raftnode.client.connections.tls import TlsConfig
-from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.leader_search import ask_up_to_leader, settled_leader
 from raftnode.config import data_files
 from raftnode.config.cluster_file import NODE_ID_MAX, ClusterFile, ClusterNode
@@ -22,12 +20,6 @@ from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S
 from raftnode.provisioning.peer_records import has_recorded_removal, readable_identity
 from raftnode.storage.data_dir import NodeIdentity
 from raftnode.storage.inspect import DataDirError, DataDirReader, SerializationError, StorageError
-
-NOTICE_S: Final = 4.0
-"""How long a running node may take to record its removal."""
-
-EXIT_S: Final = 1.0
-"""How long a node that runs from the boot line may then take to exit."""
 
 
 class _Members(NamedTuple):
@@ -72,15 +64,16 @@ def non_members(file: ClusterFile, nodes: Sequence[ClusterNode], trust: TlsConfi
     return [n for n in judged if (newest and newest.lacks(n, identities[n])) or has_recorded_removal(n.data_path)]
 
 
-def outlives_removal(data_dir: str) -> bool:
-    """Wait for a node that was just removed, and return whether it keeps running. A node of the boot line exits."""
-    deadline = Deadline(NOTICE_S + EXIT_S)
-    while lock_held(data_dir):
-        if deadline.remaining() > EXIT_S and has_recorded_removal(data_dir):
-            deadline = Deadline(EXIT_S)
-        if not deadline.pause(POLL_S):
-            return True
-    return False
+def outlives_removal(node: ClusterNode) -> bool:
+    """Return whether a local node is known to keep running if it is removed. A node of the boot line exits."""
+    if (pid := locked_by(node.data_path)) is None:
+        return False
+    try:
+        arguments = Path(f"/proc/{pid}/cmdline").read_bytes()
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+    # A process that has just exited has no arguments.
+    return bool(arguments) and b"\0--cluster-file" not in arguments
 
 
 def _newest_members(data_dirs: Iterable[str]) -> _Members | None:

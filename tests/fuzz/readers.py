@@ -222,6 +222,7 @@ NO_READERS = {
     "raftctl.local.toml_edit:change_toml": "reads text again that load_contexts has read",
     "raftctl.diagnosis.node_directory:is_stopped": "reads what the kernel says of a process",
     "raftctl.local.processes:_has_locked": "reads what the kernel says of a process",
+    "raftctl.local.removed_nodes:outlives_removal": "reads what the kernel says of a process",
     "raftctl.local.process_tree:_read": "reads what the kernel says of processes",
     "raftctl.locks.environment:environment_for": "reads what the kernel says of this process",
     "raftctl.locks.advice:about_key": "makes text of keys, whatever bytes they have",

@@ -199,7 +199,6 @@ def apply(
     cluster_file = path or cluster_file
     file = open_cluster_file(ctx, cluster_file)
     done: list[Step] = []
-    removed: list[Member] = []
     unlisted = {node.id: node for node in unlisted_nodes(file)}
     with ctx.cluster() as cluster:
         view = settled_view(ctx, cluster, file)
@@ -220,17 +219,14 @@ def apply(
                 done.append(steps[0])
                 ctx.note(f"done: {steps[0]}")
                 if steps[0].action is Action.REMOVE:
-                    removed.append(find_one_member(view, steps[0].member))
+                    removed = find_one_member(view, steps[0].member)
+                    _say_if_it_runs(ctx, file, removed, unlisted.get(removed.id))
                 view = settled_view(ctx, cluster, file)
                 steps = plan_steps(file.nodes, view)
         except CommandError as error:
             if done:
                 error.details = (f"done before: {', '.join(map(str, done))}", *error.details)
             raise
-        finally:
-            # After the steps, so that waiting for an exit does not use up their time.
-            for member in removed:
-                _say_if_it_runs(ctx, file, member, unlisted.get(member.id))
     for member in view.members:
         if member.state == DOWN:
             # A node with a new address may still listen at the old one, and a new node may not have been started.
@@ -250,7 +246,7 @@ def _say_if_it_runs(ctx: CommandContext, file: ClusterFile, removed: Member, loc
     if local is None:
         if removed.up:
             ctx.note(f"{name} exits if it was started with --cluster-file; otherwise stop it on its machine")
-    elif outlives_removal(local.data_path):
+    elif outlives_removal(local):
         what = f"{name} keeps running; stop it"
         if file.node(name) is None and all(node.data_dir for node in file.nodes):
             ctx.note(advise(what, "cluster down -f", file.path, "--node", name))
