@@ -27,7 +27,7 @@ try:
 except ModuleNotFoundError as error:
     sys.exit(MISSING.format(error.name))
 
-pytest_plugins = ["tests.compatibility.plugin"]
+pytest_plugins = ["tests.compatibility.plugin", "tests.support.durations"]
 
 
 def use_default_signals() -> None:

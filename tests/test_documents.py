@@ -323,6 +323,7 @@ def dead_citations(text: str) -> list[str]:
     return dead
 
 
+@pytest.mark.long
 def test_every_page_and_section_that_the_programs_cite_exists() -> None:
     """A citation has a heading in capitals: "see REPLACE A NODE in raft-operations(7)"."""
     text = shipped_text()
@@ -330,6 +331,7 @@ def test_every_page_and_section_that_the_programs_cite_exists() -> None:
     assert dead_citations(text) == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("release", RELEASES)
 def test_every_page_and_section_that_a_release_cites_still_exists(release: str) -> None:
     """During an upgrade, an operator reads the messages of old nodes and scripts with the new manual."""

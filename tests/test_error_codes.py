@@ -126,6 +126,7 @@ def differences(page: str, source: Iterable[Pair]) -> list[str]:
     return missing + extra
 
 
+@pytest.mark.long
 def test_the_page_has_the_codes_and_exit_codes_of_the_source() -> None:
     assert differences(PAGE, pairs_of_source()) == []
 

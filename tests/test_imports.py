@@ -261,6 +261,7 @@ def circles(arrows: dict[str, set[str]]) -> list[list[str]]:
     return found
 
 
+@pytest.mark.long
 def test_no_modules_import_each_other_in_a_circle() -> None:
     """Arrows point down only, those inside functions and behind TYPE_CHECKING included."""
     assert circles(arrows_of(ROOT)) == []

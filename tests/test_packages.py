@@ -77,6 +77,7 @@ def build(checkout: Path, *options: str) -> str:
     return subprocess.check_output([checkout / "packaging/build.sh", *options], text=True).strip()
 
 
+@pytest.mark.long
 def test_the_version_has_the_feature_level_the_libraries_and_the_python(checkout: Path) -> None:
     def version(python: str) -> str:
         os.utime(checkout / PINS, (0, 0))

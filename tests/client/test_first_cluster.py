@@ -100,12 +100,14 @@ def test_every_public_call_is_tried(kind):
     assert public == {name.split()[0] for name in CALLS} | ASK_NO_NODE
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", CALLS)
 def test_a_client_stays_after_any_first_call(call, nodes, first):
     call(first)
     check_stays(call, nodes)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("first", ["status", "watch", "get locally", "call"])
 def test_a_client_stays_with_a_last_survivor_that_has_answered_it(call, nodes, first):
     nodes.stop(1)
@@ -116,6 +118,7 @@ def test_a_client_stays_with_a_last_survivor_that_has_answered_it(call, nodes, f
     assert {type(request) for request in requests} <= {wire.GetStatus}
 
 
+@pytest.mark.long
 def test_a_client_stays_after_a_write_to_a_leader_that_gave_no_status(call, nodes):
     nodes.interfere = lambda node, request: HANG_UP if node == 1 and isinstance(request, wire.GetStatus) else None
     call("put")
@@ -124,6 +127,7 @@ def test_a_client_stays_after_a_write_to_a_leader_that_gave_no_status(call, node
         call("get")
 
 
+@pytest.mark.long
 def test_a_client_stays_after_a_first_call_that_found_no_leader(call, nodes):
     nodes.leader = 0
     with pytest.raises(NoLeader):
@@ -131,6 +135,7 @@ def test_a_client_stays_after_a_first_call_that_found_no_leader(call, nodes):
     check_stays(call, nodes)
 
 
+@pytest.mark.long
 def test_a_wrongly_formatted_node_that_starts_first_does_not_capture_a_writer(call, nodes):
     nodes.format_wrongly(3)
     nodes.stop(1)

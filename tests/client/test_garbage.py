@@ -28,6 +28,7 @@ def no_cycles() -> Iterator[None]:
     assert not {kind.__name__: count for kind, count in kinds.items() if kind.__module__.startswith("raftnode.client")}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [Client, AsyncClient])
 @pytest.mark.parametrize("fault", ["no quorum", "all down", "rejected", HANG_UP, SILENCE])
 def test_failed_calls_leave_no_cycles(nodes: FakeCluster, kind: Any, fault: str) -> None:

@@ -197,6 +197,7 @@ def test_a_call_of_a_signal_handler_does_not_wait_for_the_call_that_it_interrupt
         assert number > 200
 
 
+@pytest.mark.long
 def test_greenlets_share_a_client() -> None:
     """gevent replaces threads, locks and sockets before it loads the program: `gunicorn -k gevent` does so."""
     with FakeCluster(level=2) as nodes:

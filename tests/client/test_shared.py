@@ -238,6 +238,7 @@ def test_a_block_opens_a_closed_client_again(nodes: FakeCluster) -> None:
     asyncio.run(story())
 
 
+@pytest.mark.long
 def test_an_endpoint_that_passes_to_another_cluster_is_no_outage(nodes: FakeCluster) -> None:
     """The client knows its cluster by then."""
     with Client(nodes.endpoints, timeout=4.0) as client:

@@ -3,6 +3,8 @@
 import textwrap
 from pathlib import Path
 
+import pytest
+
 from tests.support.certificates import authority
 from tests.support.fake_node import FakeCluster
 from tests.support.old_python import WITHOUT_LINUX
@@ -36,6 +38,7 @@ PROGRAM = """
 """
 
 
+@pytest.mark.long
 def test_both_clients_and_raftctl_work_with_host_names_and_tls(tmp_path: Path) -> None:
     node = authority().issue(tmp_path / "n1", "raft://demo/node/n1")
     admin = authority().issue(tmp_path / "admin", "raft://demo/client/admin?role=admin")

@@ -2,7 +2,7 @@
 
 It looks at every test that runs commands through the fixture `cli`. Such a test fails if a field has another type than
 in a release, or is missing where it never was, or if a table's headings are not recorded. Whether a rare field or a
-table is gone is known when all tests of raftctl have run. tests/run checks that with `--require-fields`.
+table is gone is known when all tests of raftctl have run. `tests/run --all` checks that with `--require-fields`.
 """
 
 import json

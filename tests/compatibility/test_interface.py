@@ -23,6 +23,7 @@ def now() -> dict[str, Any]:
     return interface_of(Path(sys.executable), HERE.parents[1], known)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("release", RELEASES)
 def test_programs_for_an_earlier_release_find_what_they_use(release: str, now: dict[str, Any]) -> None:
     """Each difference is in breaks.toml, and nothing else is."""

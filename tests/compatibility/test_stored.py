@@ -10,6 +10,7 @@ from tests.compatibility.releases import HERE, RELEASES
 from tests.compatibility.stored import ARCHIVE, find, pack, unpack
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("release", RELEASES)
 def test_unpacked_data_packs_to_the_same_archive(release: str, tmp_path: Path) -> None:
     """It compares them decompressed, because the output of zlib depends on its version."""

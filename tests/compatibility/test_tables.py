@@ -78,6 +78,7 @@ def schemas_of_tables(tree: ast.AST) -> Iterator[ast.expr]:
             yield arguments["schema"]
 
 
+@pytest.mark.long
 def test_every_table_in_the_source_is_recorded() -> None:
     """The plugin sees only what the tests print. Once a table is recorded, a test must print it."""
     named, computed = set(), []

@@ -4,6 +4,8 @@ import subprocess
 import sys
 import time
 
+import pytest
+
 from raftnode import MemStorage, RaftConfig, RaftNode
 from raftnode.core.clock import BOOT_CLOCK
 
@@ -47,6 +49,7 @@ print(old.take_ready().reads)
 """
 
 
+@pytest.mark.long
 def test_a_leader_that_was_suspended_serves_no_read_by_its_old_lease() -> None:
     """CLOCK_MONOTONIC stands still in suspend: by it, the lease would be as young as when the machine fell asleep."""
     done = subprocess.run([sys.executable, "-c", SUSPENDED], capture_output=True, text=True)

@@ -9,6 +9,7 @@ from tests.support.scale import EXPLORED_DEPTH_MIN, EXPLORED_STATES, SECONDS_MAX
 pytestmark = pytest.mark.timeout(SECONDS_MAX)
 
 
+@pytest.mark.long
 def test_no_order_of_events_breaks_a_rule() -> None:
     """Figure 3 and linearizable reads, in every state within the bounds, until enough were visited."""
     outcomes = explore_all(EXPLORED_STATES)
@@ -18,6 +19,7 @@ def test_no_order_of_events_breaks_a_rule() -> None:
         assert outcome.depth >= EXPLORED_DEPTH_MIN, outcome
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.name)
 def test_an_event_changes_only_the_copy_of_a_node(scenario: Scenario) -> None:
     """The exploration remembers states of nodes: a copy that shared something with its original would spoil them."""

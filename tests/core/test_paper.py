@@ -533,6 +533,7 @@ def history_of(seed: int) -> History:
     return recorder.history
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_election_safety_at_most_one_leader_is_elected_in_a_given_term(seed: int) -> None:
     """Figure 3: "Election Safety: at most one leader can be elected in a given term"."""

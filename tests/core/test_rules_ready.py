@@ -116,6 +116,7 @@ def test_entries_that_nobody_needs_leave_the_memory_early(least: int | None, cac
     assert bench.node._state.log.cached_bytes in cached
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [0, 1000])
 def test_a_member_that_stores_faster_than_it_applies_keeps_its_memory_within_the_budget(size: int) -> None:
     bench = Bench([1], log_cache_bytes_max=200_000, ready_bytes_max=1)

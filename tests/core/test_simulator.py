@@ -52,12 +52,14 @@ def summaries() -> list[Summary]:
         return list(pool.map(run_seed, SEEDS, chunksize=8))
 
 
+@pytest.mark.long
 def test_no_sequence_of_faults_breaks_a_property_or_stops_progress(summaries: list[Summary]) -> None:
     """Figure 3, linearizable reads, and liveness once everything is healed."""
     failures = [summary.failure for summary in summaries if summary.failure]
     assert not failures, f"{len(failures)} of {len(summaries)} seeds failed; the first: {failures[0]}"
 
 
+@pytest.mark.long
 def test_every_kind_of_fault_really_fired(summaries: list[Summary]) -> None:
     """A simulation that breaks nothing shows nothing."""
     fired: Counter[str] = Counter()

@@ -55,6 +55,7 @@ def test_a_snapshot_is_sent_in_chunks_and_installed_with_the_last() -> None:
     assert lines[-1] == "[b'one', b'two', b'three']"
 
 
+@pytest.mark.long
 def test_a_durable_node_finds_what_it_had(tmp_path: Path) -> None:
     """Step 3: entry 2 is the first run's word, and entry 4 the second's, after each term's first entry."""
     assert run_step("durable_node.py", str(tmp_path)) == ["word-1"]
@@ -66,6 +67,7 @@ def test_clients_read_what_they_wrote(tmp_path: Path) -> None:
     assert run_step("clients.py", str(tmp_path)) == ["ok", "ok", "ok one two", "leader; voters (1,)"]
 
 
+@pytest.mark.long
 def test_two_groups_share_their_connections(tmp_path: Path) -> None:
     """Step 7: each of the three hosts has applied what was proposed to each group, and nothing else."""
     groups = [f"group {group}: [b'for-group-{group}']" for group in (7, 8)]

@@ -61,6 +61,7 @@ def test_every_line_of_an_error_of_raftctl_has_the_priority(
     assert {line.startswith("<3>") for line in capfd.readouterr().err.splitlines()} == {is_journal}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("program", "first"), [(("-m", "raftnode"), "<3>error: "), (("-c", BUG), "<3>Traceback")], ids=["error", "bug"]
 )

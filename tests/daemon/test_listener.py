@@ -46,6 +46,7 @@ def run_inside(program: str, *arguments: str) -> tuple[str, str]:
     return done.stdout, done.stderr
 
 
+@pytest.mark.long
 def test_a_node_at_all_addresses_of_a_machine_is_reached_by_both_families() -> None:
     """Event loops bind [::] for IPv6 only, whatever the system's default is."""
     assert run_inside(REACH_BOTH) == ("7001 0.0.0.0:7001 [::]:7001\n" * 2, "")
@@ -85,6 +86,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("listen", "ips", "situation", "expected"),
     [

@@ -371,6 +371,7 @@ async def with_an_answer_of_8_mib(node: Node) -> Wire:
     return wire
 
 
+@pytest.mark.long
 def test_a_client_that_reads_nothing_for_a_time_is_closed(run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
     """Counted and logged. Whoever goes on reading may take as long as it likes."""
     monkeypatch.setattr(accepted, "WRITE_TIMEOUT", 0.2)
@@ -1021,6 +1022,7 @@ def test_the_timer_gives_a_turn_when_the_replica_asked_for_it(run: Run) -> None:
     run(main())
 
 
+@pytest.mark.long
 def test_no_timer_begins_a_turn_before_it_is_due(run: Run) -> None:
     """That turn would find nothing to do, and a second one would follow."""
 
@@ -1048,6 +1050,7 @@ def test_reconnect_pauses_are_bounded() -> None:
     assert links.RECONNECT_FIRST < links.RECONNECT_MAX <= 2.0
 
 
+@pytest.mark.long
 def test_a_peer_that_cannot_read_what_it_is_sent_is_redialed_less_and_less_often(run: Run) -> None:
     """An older version's node closes each connection on an entry that it does not know: ten times a second before."""
 

@@ -189,6 +189,7 @@ def test_every_exit_code_is_in_the_reference() -> None:
     assert [int(code) for code, _ in rows(reference("raftnode", "Exit status"))] == sorted(EXIT_STATUS)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", ["--data-dir={0} --config {0}/node.toml", "--data-dir {0}"])
 def test_a_running_node_has_loaded_neither_typer_nor_what_only_http_needs(tmp_path: Path, line: str) -> None:
     """It would keep them for as long as it runs. A command line that it cannot read gets typer's answer."""
@@ -740,6 +741,7 @@ def test_join_refuses_endpoints_of_two_clusters(raftnode: Command, tmp_path: Pat
     assert not (tmp_path / "d9").exists()
 
 
+@pytest.mark.long
 def test_join_without_a_leader_fails_in_time(
     raftnode: Command, join: Callable[..., int], fake_cluster: FakeCluster
 ) -> None:

@@ -168,6 +168,7 @@ def test_a_certificate_of_another_authority_gets_an_alert(run: Run, files: Files
     run(main())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "noise",
     [

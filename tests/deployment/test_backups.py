@@ -225,6 +225,7 @@ def test_an_interrupted_copy_of_full_size_is_completed(backups: Path) -> None:
     assert copy(backups) == {"a.snap": b"intact"}
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("rclone")
 @pytest.mark.parametrize("content", [b"int", b"intakt"])
 @pytest.mark.parametrize("description", ["", '{"index": 1}'], ids=["with-sha256", "of-0.5.0"])

@@ -73,6 +73,7 @@ def history(tmp_path: Path) -> History:
 STEPS = ("before", "trust", "sign", "renew", "forget")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("recorded", STEPS)
 @pytest.mark.parametrize("copied", STEPS)
 def test_a_copy_is_refused_only_if_it_trusts_a_ca_that_the_record_has_forgotten(

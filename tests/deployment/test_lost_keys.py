@@ -65,6 +65,7 @@ def scene(tmp_path: Path) -> Scene:
     return Scene(tmp_path)
 
 
+@pytest.mark.long
 @both_commands
 @pytest.mark.parametrize("case", ["same", "alone", "other port", "moved"])
 def test_a_listed_machine_that_is_off_keeps_its_certificates(scene: Scene, wishes: Wishes, case: str) -> None:
@@ -93,6 +94,7 @@ def test_machines_that_keep_their_disks_keep_their_certificates(scene: Scene, wi
     assert (scene.revoked, scene.notes, scene.warnings()) == (set(), "", "")
 
 
+@pytest.mark.long
 @both_commands
 @pytest.mark.parametrize(("due", "reused"), [("n3", "n3-gateway"), ("n3-gateway", "n3")])
 def test_each_key_of_a_replaced_machine_is_revoked_or_named(

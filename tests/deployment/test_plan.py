@@ -152,6 +152,7 @@ def assert_matches(world: World) -> None:
                 assert at in world.off or not service.is_on
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("task", TASKS)
 def test_a_task_continues_after_an_interruption_at_any_step(world: World, task: Callable[[World], Options]) -> None:
     """No node joins or restarts twice, the cluster gets one new id at most, and a further run has no step."""

@@ -90,6 +90,7 @@ def test_the_job_keeps_its_limit_with_any_raftctl(monkeypatch: pytest.MonkeyPatc
     assert job.save_command()[-2:] == ("--timeout", "120s")
 
 
+@pytest.mark.long
 def test_the_limit_of_the_job_reaches_the_command(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """A limit of 0 is refused before any connection."""
     monkeypatch.setattr(job, "CLUSTER_TIMEOUT", "0s")

@@ -326,6 +326,7 @@ def test_a_failed_disk_fails_every_call_and_the_node_can_start_again(alone: Alon
     asyncio.run(main())
 
 
+@pytest.mark.long
 def test_a_failure_that_the_program_has_not_seen_ends_the_block(alone: Alone, tmp_path: Path) -> None:
     async def main() -> None:
         async with alone() as node:

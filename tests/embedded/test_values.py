@@ -105,6 +105,7 @@ def text(value: Any) -> Any:
     return (type(value), text(value.one), text(value.two)) if hasattr(value, "one") else repr(value)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(VALUE_SEEDS))
 def test_a_random_value_is_the_same_after_a_call_a_replay_and_a_snapshot(seed: int) -> None:
     rng = random.Random(seed)

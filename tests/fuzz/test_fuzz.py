@@ -27,6 +27,7 @@ def every() -> Iterator[dict[str, Target]]:
         yield named
 
 
+@pytest.mark.long
 def test_every_reader_takes_mutated_bytes(every: dict[str, Target]) -> None:
     """Frames, messages, a live node, and every file: only the documented errors, and no growth of memory."""
     assert len(every) > 40

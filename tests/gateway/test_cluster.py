@@ -225,6 +225,7 @@ def test_a_refusal_names_the_call_and_a_command_that_exists(method: str, path: s
     assert f"# raftctl {wanted}\n" in (ROOT / "docs/reference/raftctl.md").read_text()
 
 
+@pytest.mark.long
 @with_gateways
 async def test_a_gateway_registers_again_after_its_key_was_deleted(
     gateways: Gateways, monkeypatch: pytest.MonkeyPatch

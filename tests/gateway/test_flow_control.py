@@ -58,6 +58,7 @@ def test_prompt_readers_of_both_protocols_wait_for_room() -> None:
     assert "cause=slow" not in play(story)
 
 
+@pytest.mark.long
 def test_a_slow_reader_keeps_its_connection_while_others_wait() -> None:
     async def story(rig: Rig) -> None:
         slow = await rig.send(_range())
@@ -87,6 +88,7 @@ def test_smaller_responses_pass_those_that_wait_and_a_waiting_write_is_not_repea
     play(story)
 
 
+@pytest.mark.long
 def test_a_stalled_json_client_is_closed_only_when_others_wait() -> None:
     async def story(rig: Rig) -> None:
         stalled = await rig.send(_range())
@@ -99,6 +101,7 @@ def test_a_stalled_json_client_is_closed_only_when_others_wait() -> None:
     assert play(story).count("cause=slow") == 1
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("stream_window", "window"), [(0, 1), (1 << 30, 1), (1 << 30, 1 << 30)], ids=["stream", "connection", "socket"]
 )
@@ -124,6 +127,7 @@ def test_a_stalled_stream_does_not_end_a_connection_that_makes_progress() -> Non
     assert "cause=slow" not in play(story)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("window", [1, 1 << 30])
 def test_a_renewal_passes_a_large_response_on_its_connection(window: int) -> None:
     async def story(rig: Rig) -> None:

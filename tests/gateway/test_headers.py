@@ -103,6 +103,7 @@ async def test_the_keys_of_a_lease_are_those_of_the_revision(gateways):
     assert found.keys == await keys(service, key=b"k", range_end=b"l", revision=found.header.revision)
 
 
+@pytest.mark.long
 @with_gateways
 async def test_a_progress_notification_does_not_pass_an_event_that_the_mirror_lacks(gateways):
     service = await gateways.start()

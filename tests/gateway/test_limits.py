@@ -176,6 +176,7 @@ def test_a_connection_is_idle_only_two_seconds_after_its_call_has_ended(one_slot
     play(story)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("protocol", ["grpc", "json"])
 @pytest.mark.parametrize("proof", ["none", "certificate", "token"])
 @pytest.mark.parametrize("use", ["once", "twice", "call", "watch", "lease"])
@@ -352,6 +353,7 @@ def test_idle_grpc_clients_that_redial_do_not_replace_each_other_forever(monkeyp
     play(story)
 
 
+@pytest.mark.long
 def test_a_call_beyond_the_limit_is_refused_and_the_health_checks_succeed(monkeypatch):
     async def story(rig):
         await keep_busy(rig, Frames().call("KV/Put", b"", end=False).call("KV/Put", bytes(5)).data_to_send(), **LEAKER)

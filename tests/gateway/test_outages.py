@@ -37,6 +37,7 @@ async def sends_elsewhere(call: Awaitable[object]) -> bool:
     return failed.value.code is Code.UNAVAILABLE and failed.value.text != no_leader().text
 
 
+@pytest.mark.long
 @with_gateways
 async def test_watches_outlast_an_outage_and_can_begin_in_it(gateways: Gateways) -> None:
     service = await gateways.start()
@@ -65,6 +66,7 @@ async def test_an_outage_ends_and_refuses_the_calls_that_need_a_leader(gateways:
     assert (await gateways.watch(service, key=b"a", needs_leader=True)).created.created
 
 
+@pytest.mark.long
 @with_gateways
 async def test_a_renewal_that_fails_can_be_sent_elsewhere(gateways: Gateways) -> None:
     service = await gateways.start()
@@ -73,6 +75,7 @@ async def test_a_renewal_that_fails_can_be_sent_elsewhere(gateways: Gateways) ->
         assert await sends_elsewhere(anext(service.lease_keep_alive(ANONYMOUS, only(request))))
 
 
+@pytest.mark.long
 @with_gateways
 async def test_waiters_outlast_an_outage_and_can_leave_in_it(gateways: Gateways) -> None:
     service = await gateways.start()
@@ -101,6 +104,7 @@ async def test_the_gateways_own_pause_is_no_outage(gateways: Gateways, clock: An
     assert await waiting
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("needs_leader", [False, True])
 @with_gateways
 async def test_a_gateway_that_the_nodes_refuse_sends_its_clients_elsewhere(
@@ -114,6 +118,7 @@ async def test_a_gateway_that_the_nodes_refuse_sends_its_clients_elsewhere(
     assert await sends_elsewhere(service.put(ANONYMOUS, etcd.PutRequest(b"a"), needs_leader))
 
 
+@pytest.mark.long
 @with_gateways
 async def test_the_health_service_reports_an_outage(gateways: Gateways) -> None:
     service, request = await gateways.start(), etcd.HealthCheckRequest()

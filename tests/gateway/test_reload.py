@@ -19,6 +19,7 @@ from raftnode.wire.replay import Replay
 from tests.gateway.services import Gateways, error_of, grant, keys, only, put, until, with_gateways
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("cause", ["fell behind", "lost its registration"])
 @with_gateways
 async def test_a_reload_holds_one_copy(gateways: Gateways, monkeypatch: pytest.MonkeyPatch, cause: str) -> None:

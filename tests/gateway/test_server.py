@@ -31,6 +31,7 @@ def test_a_stalled_request_gives_up_memory_that_is_short(monkeypatch: pytest.Mon
     assert "has not advanced" in play(story)
 
 
+@pytest.mark.long
 def test_a_grpc_call_counts_while_its_request_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     async def story(rig: Rig) -> None:
         frames = Frames().call("KV/Put", b"", end=False).call("KV/Put", b"", end=False)

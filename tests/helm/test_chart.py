@@ -129,6 +129,7 @@ def test_only_members_beyond_the_replicas_are_removed_and_the_last_one_first() -
     assert [removals[weight] for weight in sorted(removals)] == ["db-6", "db-5"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("override", "name"), [("", "db"), ("locks", "locks")])
 @pytest.mark.parametrize(("replicas", "leaving"), [(3, [3, 4]), (5, []), (6, [])])
 def test_an_upgrade_removes_the_members_whose_pods_it_ends(
@@ -174,6 +175,7 @@ def test_a_failed_removal_is_printed_and_deleted_and_ends_before_helm_gives_up()
     assert job["spec"]["activeDeadlineSeconds"] < 300
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "change", ["image.tag=v2", "replicas=5", "resources.limits.memory=2Gi", "podLabels.team=a", "nodeSelector.disk=ssd"]
 )

@@ -125,6 +125,7 @@ def test_values_that_a_transaction_keeps_count_as_written():
     assert apply(machine, NOW, Txn([], [Assign(b"a", None), Assign(b"b", None)])) == TOO_MANY
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", [DeleteRange(b"1", b""), Revoke(1), kv.Expire([(lease_key(1), 1)])])
 def test_the_deletion_of_long_keys_fits_into_every_answer(command):
     machine = machine_after(*leased(1, 300, b"k" * 60_000))

@@ -92,6 +92,7 @@ class Run:
         self.happened["past list"] += revision < present.revision
 
 
+@pytest.mark.long
 def test_the_machine_agrees_with_the_model():
     happened = Counter()
     for seed in range(MODEL_EXAMPLES):

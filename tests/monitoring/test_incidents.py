@@ -18,7 +18,7 @@ from tests.replica.failures import set_back, wal_of
 from tests.support.full_disk import fill
 from tests.support.replicas import CLUSTER_NAME, address_of, change, remove
 
-pytestmark = needs_promtool
+pytestmark = [needs_promtool, pytest.mark.long]
 
 INCIDENT_S = 300 + 2 * SCRAPE_S
 """Five minutes, one scrape to see the incident, and one more if it began with a restart."""

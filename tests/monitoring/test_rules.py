@@ -178,6 +178,7 @@ def test_every_alert_has_a_timing() -> None:
     assert {rule["alert"] for rule in RULES if "alert" in rule} == {timing[0] for timing in TIMINGS} | with_real_metrics
 
 
+@pytest.mark.long
 @needs_promtool
 @pytest.mark.parametrize("namespace", ["", "prod"], ids=["alone", "beside a namesake"])
 @pytest.mark.parametrize(("alert", "second", "inputs"), TIMINGS, ids=[timing[0] for timing in TIMINGS])
@@ -205,6 +206,7 @@ def backup_node(namespace: str, instance: str, up: str, backup: str) -> list[Ser
     return [series("up", up, target), series("raftnode_backup_time_seconds", backup, f'node="n1",{target}')]
 
 
+@pytest.mark.long
 @needs_promtool
 @pytest.mark.parametrize("former", ["", "former"])
 @pytest.mark.parametrize(("next_backup", "firing"), [(86400, []), (0, ["prod"])])
@@ -216,6 +218,7 @@ def test_after_a_change_of_the_namespace_only_the_new_one_can_have_an_old_backup
     check_alert(tmp_path, "RaftBackupOld", before + after, {27 * 3600: firing})
 
 
+@pytest.mark.long
 @needs_promtool
 @pytest.mark.parametrize("namespace", ["", "prod"])
 @pytest.mark.parametrize(

@@ -42,6 +42,7 @@ def test_only_the_dispatcher_lies_outside_the_folders():
     assert {path.name for path in PACKAGE.glob("*.py")} == {"__init__.py", "__main__.py", "main.py"}
 
 
+@pytest.mark.long
 def test_imports_keep_the_order():
     assert list(wrong_imports(arrows_of(ROOT))) == []
 

@@ -8,6 +8,7 @@ from raftnode.client.backoff import Outage
 from raftnode.wire import client as wire
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("command", "slows_down"), [("kv get k", False), ("kv watch --after 0", True), ("lock k -- true", True)]
 )

@@ -213,6 +213,7 @@ def test_a_deposed_leader_whose_tail_filled_segments_restarts_after_its_next_sna
     cluster.settle()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(5))
 def test_lost_requests_are_sent_again_while_the_archive_grows(seed, monkeypatch):
     monkeypatch.setattr(catch_up, "ENTRIES_AT_ONCE", 2)

@@ -74,6 +74,7 @@ def test_a_transfer_to_a_node_that_has_just_started_loses_nothing() -> None:
     assert clock_s(cluster) - before == pytest.approx(cluster.clock.now - begun, abs=0.3)
 
 
+@pytest.mark.long
 def test_the_steps_grow_to_one_a_minute() -> None:
     cluster = with_long_ttl(1)
     cluster.run_for(660.0)
@@ -100,6 +101,7 @@ def test_a_step_of_the_former_leader_that_commits_late_is_not_counted_twice() ->
     assert machine_of(cluster, new).times.clock_ms / 1000 <= cluster.clock.now - started
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_the_clock_never_runs_ahead_whatever_happens_to_the_nodes(seed: int) -> None:
     rng = random.Random(seed)

@@ -76,6 +76,7 @@ class Writer:
         return self.node.running.snapshots.newest.index - self.node.running.node.log_snapshot_index
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("retain", [0, 86400], ids=["no past", "a past"])
 @pytest.mark.parametrize("backups", [False, True], ids=["no backups", "backups"])
 @pytest.mark.parametrize(("size", "keys"), [(4 * MIB, 1), (4 * MIB, 60), (200, 10)])
@@ -104,6 +105,7 @@ def test_the_lower_of_both_limits_applies_and_more_entries_raise_that_of_the_byt
     assert writer.trailing == kept
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("retain", [0, 86400], ids=["no past", "a past"])
 def test_a_start_frees_a_disk_that_trailing_entries_have_filled(retain):
     # As in 0.7.0, only their number limits them at first.
@@ -148,6 +150,7 @@ def new_member(**settings):
     return writer, writer.cluster.nodes[4]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("retain", "disk"), [(0, None), (86400, None), (86400, 1600 * MIB)], ids=["no past", "a past", "a past that yields"]
 )
@@ -161,6 +164,7 @@ def test_a_member_that_gets_a_snapshot_under_steady_writes_needs_no_second_one(r
     assert writer.trailing == 15
 
 
+@pytest.mark.long
 def test_held_entries_go_without_another_snapshot_once_the_member_has_them():
     writer, _ = new_member()
     writer.write(50)
@@ -171,6 +175,7 @@ def test_held_entries_go_without_another_snapshot_once_the_member_has_them():
     assert writer.trailing == 15
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("disk", [None, needed_bytes(40 * MIB)], ids=["a large disk", "a small disk"])
 def test_a_member_that_stalls_holds_a_bounded_log(disk):
     writer, member = new_member(disk=disk)
@@ -199,6 +204,7 @@ def test_a_large_snapshot_raises_the_limit_of_the_held_entries(monkeypatch):
     assert writer.trailing > 30
 
 
+@pytest.mark.long
 def test_healing_ends_a_hold_and_the_log_is_compacted_again_afterward():
     writer, member = new_member()
     member.paused = True
@@ -211,6 +217,7 @@ def test_healing_ends_a_hold_and_the_log_is_compacted_again_afterward():
     assert writer.trailing == 15
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ["caught up", "too far behind"])
 def test_a_leader_with_damaged_files_keeps_its_log_when_a_hold_ends(end, monkeypatch):
     """The disk damages each new snapshot, so the held entries are the leader's only copy of those writes."""

@@ -35,6 +35,7 @@ def campaigns(cluster: Cluster, *nodes: int) -> int:
     return sum(cluster.replica(node).counters["elections_no_leader"] for node in nodes)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("voters", [2, 3, 5])
 def test_a_whole_start_needs_no_election_timeout_and_elects_once(voters: int) -> None:
     for seed in SEEDS:
@@ -58,6 +59,7 @@ def test_the_early_election_waits_for_the_last_voter_but_not_for_a_learner() -> 
     cluster.run_until(cluster.leading, ALMOST_A_TIMEOUT - EARLY, "a leader")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("count", [1, 2], ids=["one follower", "a majority"])
 @pytest.mark.parametrize(
     "settings",
@@ -116,6 +118,7 @@ def test_answers_from_the_start_do_not_count_once_a_leader_was_known() -> None:
     assert campaigns(cluster, other) == before
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("priorities", [(0.5, 1.0, 0.5), (0.25, 0.5, 0.25)])
 def test_the_preferred_node_wins_a_whole_start(priorities: tuple[float, ...]) -> None:
     for seed in SEEDS:

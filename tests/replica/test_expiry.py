@@ -177,6 +177,7 @@ def test_a_ttl_below_three_election_timeouts_is_refused_with_the_calculation() -
     assert not cluster.levels
 
 
+@pytest.mark.long
 def test_a_long_time_ends_by_the_cluster_clock_whoever_leads() -> None:
     """Eleven minutes with ten elections: the key ends neither early nor much later."""
     cluster = Cluster(settings=SLOW)

@@ -72,6 +72,7 @@ def test_a_damaged_segment_is_replaced_whatever_trailing_entries_says(segment):
     check_restart(cluster, node)
 
 
+@pytest.mark.long
 def test_a_scrub_finds_every_flipped_bit_that_a_start_would_refuse():
     """Heads, batches, the zeros after the last batch, and both snapshots."""
     rng = random.Random(1)
@@ -255,6 +256,7 @@ def test_a_damaged_entry_that_is_not_applied_stops_the_node():
     assert isinstance(node.failure, WalDamaged)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("keep", [lambda piece: False, lambda piece: True, lambda piece: piece % 2 == 0])
 def test_after_a_crash_at_any_point_of_the_healing_the_node_has_everything_or_refuses_to_start(keep):
     outcomes = []

@@ -214,6 +214,7 @@ def test_a_lock_never_has_more_holders_than_the_largest_number_of_slots(counts: 
     assert most == max(counts)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 def test_after_any_history_the_lock_is_offered_and_no_waiter_is_left(seed: int) -> None:
     """Places are repeated and invented, offers are ignored, clients hang up, and the leader changes."""

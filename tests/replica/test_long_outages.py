@@ -115,6 +115,7 @@ def events_during(cluster: Cluster, seconds: float) -> list[EventRecord]:
     return [event for log, cursor in zip(logs, cursors, strict=True) for event in log.after(cursor, limit=100_000)[0]]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.__name__)
 def test_a_lasting_fault_soon_stops_filling_the_record(fault: Fault, monkeypatch: pytest.MonkeyPatch) -> None:
     """A small allowance is used up sooner. Doctor needs one refusal a minute to see that a node still tries."""
@@ -126,6 +127,7 @@ def test_a_lasting_fault_soon_stops_filling_the_record(fault: Fault, monkeypatch
     assert not found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", [lossy_network, breaking_connections])
 def test_a_fault_with_random_symptoms_stops_filling_the_record(fault: Fault, monkeypatch: pytest.MonkeyPatch) -> None:
     """These faults cause events every few seconds. A new symptom is recorded, and chance decides when it appears.

@@ -30,6 +30,7 @@ def flapping(rounds: int) -> tuple[EventLog, Clock]:
     return log, clock
 
 
+@pytest.mark.long
 def test_a_night_of_every_problem_at_once_keeps_its_beginning() -> None:
     clock, types = Clock(1000.0), sorted(EVENT_LEVELS.keys() - NEVER_HELD)
     log, rounds = EventLog("n1", 1, 1, clock, clock=clock), 12 * 3600 // 20

@@ -21,6 +21,7 @@ def demote(node: int) -> MemberOperation:
     return MemberOperation(MemberAction.DEMOTE, node)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ENDS, ids=lambda end: end.__name__)
 @pytest.mark.parametrize("seconds", MOMENTS)
 @pytest.mark.parametrize("operation", [remove, demote], ids=lambda operation: operation.__name__)
@@ -164,6 +165,7 @@ def transfer(client: Client, target: int, *, dry_run: bool = False) -> wire.Tran
     return wire.TransferLeadership(client.next_id(), target, dry_run)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ENDS, ids=lambda end: end.__name__)
 @pytest.mark.parametrize("seconds", MOMENTS)
 @pytest.mark.parametrize("dry_run", [False, True])

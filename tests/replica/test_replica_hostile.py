@@ -16,6 +16,7 @@ from tests.support.replicas import Cluster, local_value, put, unframe
 from tests.support.scale import HOSTILE_SEEDS
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(HOSTILE_SEEDS))
 def test_no_request_stops_a_node_or_stays_without_an_answer(seed: int) -> None:
     """Whatever passes the decoder gets one answer, in at most the longest time that a client may wait."""

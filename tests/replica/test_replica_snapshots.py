@@ -819,6 +819,7 @@ def install_and_crash_at(change_number: int, keep: Callable[[int], bool]) -> boo
     return crashed
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("keep", [lambda piece: False, lambda piece: True, lambda piece: piece % 2 == 0])
 def test_a_crash_at_any_point_of_an_install_is_recovered(keep: Callable[[int], bool]) -> None:
     """The snapshot newer than the log, or the log newer than the snapshot: each state opens and goes on."""

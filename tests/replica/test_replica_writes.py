@@ -428,6 +428,7 @@ def test_a_write_without_room_for_its_result_counts_as_a_refusal():
     assert ("refusal", "result_bytes") in cluster.nodes[leader].journal
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("spare", "code"), [(40, ErrorCode.TOO_LARGE), (70_000, None)])
 def test_a_command_that_fits_a_request_but_no_message_between_nodes_is_refused(
     spare: int, code: ErrorCode | None

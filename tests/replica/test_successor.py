@@ -41,6 +41,7 @@ def successor(cluster, client, how="stop"):
     return cluster.leading()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("how", ["stop", "transfer", "drain", "demote", "remove"])
 @pytest.mark.parametrize(("priorities", "expected"), [((0.25, 1), 3), ((1, 1), 2), ((0.25, 0.25, 0.25, 0.5), 5)])
 def test_the_voter_with_the_highest_priority_takes_over(how, priorities, expected):

@@ -44,6 +44,7 @@ OFTEN = (
 SOMETIMES = ("awaited voter unlisted", "forms beside a cluster", "operator wipes a stray node")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(SECONDS_MAX)
 def test_the_rules_hold_in_every_story() -> None:
     happened: Counter[str] = Counter()
@@ -52,6 +53,7 @@ def test_the_rules_hold_in_every_story() -> None:
     assert not [kind for kind in (*OFTEN, *(SOMETIMES if DEEP else ())) if not happened[kind]]
 
 
+@pytest.mark.long
 def test_a_seed_replays_its_story() -> None:
     first, second = World(0), World(0)
     first.run()

@@ -8,6 +8,7 @@ from tests.support.scale import CALLER_SEEDS, SECONDS_MAX
 pytestmark = pytest.mark.timeout(SECONDS_MAX)
 
 
+@pytest.mark.long
 def test_what_is_denied_is_never_in_a_log_and_everybody_else_goes_on_as_before() -> None:
     """See intruder.py for the rules; every other promise is checked as in the runs without callers.
 

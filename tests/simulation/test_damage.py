@@ -14,6 +14,7 @@ EXTRA_SEEDS_MAX = 40
 """Few runs heal a snapshot, and even a new version number changes which ones do."""
 
 
+@pytest.mark.long
 def test_no_promise_is_broken_while_nodes_heal() -> None:
     """See damage.py and world.py for what is checked.
 

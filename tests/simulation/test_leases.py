@@ -27,6 +27,7 @@ OFTEN = (
 SOMETIMES = ("ending", "Renew: PutResult", "old-member", "start refused", "leader killed", "snapshot.installed")
 
 
+@pytest.mark.long
 @pytest.mark.timeout(SECONDS_MAX)
 def test_every_answer_is_that_of_the_model_and_linearizable(monkeypatch: pytest.MonkeyPatch) -> None:
     """With odd seeds, each node applies only one entry in a turn."""

@@ -39,6 +39,7 @@ SOMETIMES = (
 )
 
 
+@pytest.mark.long
 @pytest.mark.timeout(SECONDS_MAX)
 def test_a_lock_has_one_holder_at_a_time() -> None:
     """Checked after every event. After the faults, the lock can be taken again."""

@@ -8,6 +8,7 @@ from tests.support.scale import MAINTENANCE_SEEDS, SECONDS_MAX
 pytestmark = pytest.mark.timeout(SECONDS_MAX)
 
 
+@pytest.mark.long
 def test_no_promise_is_broken_while_voters_are_drained() -> None:
     """See world.py for what is checked.
 

@@ -2,10 +2,13 @@
 
 from collections import Counter
 
+import pytest
+
 from tests.simulation.mixed import MixedVersions
 from tests.support.scale import MIXED_SEEDS
 
 
+@pytest.mark.long
 def test_nodes_of_two_versions_restarted_at_any_moment_stay_equal() -> None:
     """Each run checks every machine's answers, and that no older version gets what it cannot read."""
     happened: Counter[str] = Counter()

@@ -19,6 +19,7 @@ AIMS = (
 )
 
 
+@pytest.mark.long
 def test_the_past_is_true_and_stays_within_its_bounds() -> None:
     """See past.py and past_checks.py for what is checked. A failure names its seed and how to replay it."""
     summary = run_seeds(range(PAST_SEEDS), kind=PastWorld)

@@ -1,5 +1,6 @@
 """Under random faults, a node that reports has applied every entry that was committed anywhere when it asked."""
 
+import pytest
 from msgspec.structs import replace
 
 from raftnode.replica.freshness import Freshness
@@ -10,6 +11,7 @@ from tests.simulation.world import EVENTS, World
 from tests.support.scale import scaled
 
 
+@pytest.mark.long
 def test_no_report_hides_a_committed_entry(monkeypatch):
     committed_at, reports = {}, []
     ask, watch = Freshness._ask, Watcher.ask

@@ -6,11 +6,19 @@ A failure names its seed and how to replay it.
 import pytest
 
 from tests.simulation.limits import HELD_LIMIT, TRAILING_LIMIT
-from tests.simulation.runs import Summary, run_everywhere
+from tests.simulation.runs import Summary, run_everywhere, run_seeds
 from tests.simulation.world import EVENTS
 from tests.support.scale import EFFECT_COUNT_MIN, FAULT_COUNT_MIN, SECONDS_MAX, SIMULATION_SEEDS
 
 pytestmark = pytest.mark.timeout(SECONDS_MAX)
+
+
+def test_one_seed_breaks_no_promise() -> None:
+    """The short case, with all checks of world.py, including that of linearizability."""
+    summary = run_seeds([0])
+    assert not summary.failures, summary.failures[0]
+    assert summary.operations > 0
+    assert any(summary.faults().values())
 
 
 @pytest.fixture(scope="module")
@@ -22,6 +30,7 @@ def summary() -> Summary:
     return total
 
 
+@pytest.mark.long
 def test_no_faults_break_a_promise_or_stop_progress(summary: Summary) -> None:
     """See world.py for what is checked after every event and at the end."""
     assert not summary.failures, (
@@ -30,12 +39,14 @@ def test_no_faults_break_a_promise_or_stop_progress(summary: Summary) -> None:
     assert summary.events >= SIMULATION_SEEDS * EVENTS
 
 
+@pytest.mark.long
 def test_every_kind_of_fault_really_fired(summary: Summary) -> None:
     """A simulation that breaks nothing shows nothing. Counted are the orders and, apart, what they came to."""
     rare = {kind: count for kind, count in summary.faults().items() if count < FAULT_COUNT_MIN}
     assert not rare, f"fired less than {FAULT_COUNT_MIN} times: {rare}"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", [
     "add_learner made", "add_observer made", "joined later", "joined in a joint phase", "promote made",
     "demote made", "remove made", "joint change made",

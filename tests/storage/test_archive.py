@@ -158,6 +158,7 @@ class Life:
         assert list(plain.load_entries_after(self.start)) == everything
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(ARCHIVE_SEEDS))
 def test_the_archive_and_the_log_together_are_one_long_log(seed, monkeypatch):
     monkeypatch.setattr(archive_module, "ROW_BYTES", 500)

@@ -163,6 +163,7 @@ def test_an_older_copy_of_the_log_is_refused_after_any_number_of_starts() -> Non
             start(fs)
 
 
+@pytest.mark.long
 def test_no_interrupted_start_hides_that_the_log_has_lost_its_end() -> None:
     """At each change of the disk the power goes, and an older copy of the log is put back."""
     old = log_of(used(1))

@@ -134,6 +134,7 @@ def test_the_log_continues_a_snapshot_at_its_start_or_at_a_new_term(
     assert reach(make_data_dir(tmp_path / "d", snapshot=snapshot, compact=compact)) == (snapshot, 12, 2, snapshot)
 
 
+@pytest.mark.long
 def test_a_lost_first_segment_needs_a_snapshot_that_covers_it(tmp_path: Path) -> None:
     path = make_data_dir(tmp_path / "d", entries=60, snapshot=0, segment_bytes=1024)
     min(path.glob("wal/segment-*")).unlink()

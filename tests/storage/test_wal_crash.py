@@ -45,8 +45,14 @@ def check_opens(fs: SimulatedFilesystem, allowed: list[LogState]) -> None:
     assert again.recovery.cut is None
 
 
-@pytest.mark.parametrize("room_bytes", [0, 1000, PREALLOCATE_BYTES], ids=["no room", "little room", "room"])
-@pytest.mark.parametrize("batch_bytes", [256 * 1024, 300], ids=["one batch", "several batches"])
+@pytest.mark.parametrize(
+    "room_bytes",
+    [pytest.param(0, marks=pytest.mark.long), 1000, pytest.param(PREALLOCATE_BYTES, marks=pytest.mark.long)],
+    ids=["no room", "little room", "room"],
+)
+@pytest.mark.parametrize(
+    "batch_bytes", [256 * 1024, pytest.param(300, marks=pytest.mark.long)], ids=["one batch", "several batches"]
+)
 def test_every_crash_point_opens_with_all_that_was_synced(
     batch_bytes: int, room_bytes: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:

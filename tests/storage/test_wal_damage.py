@@ -55,6 +55,7 @@ def reopened(fs: SimulatedFilesystem, data: bytes) -> Wal:
     return Wal.open(WAL, fs, read_only=True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("filler", [b"", b"\0", b"\0" * 1000], ids=["short", "one zero", "zeros"])
 def test_a_log_cut_at_any_byte_opens_with_every_whole_sync(filler: bytes) -> None:
     """A file that ends early, or in zeros, was never wholly written: what was synced before is all there."""

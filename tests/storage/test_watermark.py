@@ -80,6 +80,7 @@ def test_a_log_without_any_segment_is_not_begun_anew() -> None:
         Wal.open(WAL, fs)
 
 
+@pytest.mark.long
 def test_no_crash_makes_the_watermark_prove_too_much() -> None:
     """Written after every sync: at each change of the disk the power goes, and whatever survives opens."""
     expected = states()

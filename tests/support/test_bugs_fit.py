@@ -35,6 +35,7 @@ def words_of(pattern: str) -> frozenset[str]:
     return frozenset(word for path in ROOT.glob(pattern) for word in re.findall(r"\w+", path.read_text()))
 
 
+@pytest.mark.long
 def test_each_bug_can_be_planted(module: str) -> None:
     for bug in importlib.import_module(module).BUGS:
         with CheckedPatch.context() as patch:

@@ -77,6 +77,7 @@ def test_the_distance_follows_from_names_and_imports(module: str, test: str, exp
     assert distance(module, f"tests/{test}") is expected
 
 
+@pytest.mark.long
 def test_the_modules_take_turns_and_real_processes_follow_the_near_files() -> None:
     found = mirroring_tests([BOOT, "raftnode/provisioning/format.py"])
     assert found[0].startswith("tests/daemon/boot/test_member")
@@ -85,6 +86,7 @@ def test_the_modules_take_turns_and_real_processes_follow_the_near_files() -> No
     assert "tests/simulation/test_planted_boot.py" not in found
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", TARGETS)
 def test_each_target_has_modules_and_tests(name: str) -> None:
     target = TARGETS[name]

@@ -3,9 +3,12 @@
 import subprocess
 import sys
 
+import pytest
+
 from tests.support.paths import ROOT
 
 
+@pytest.mark.long
 def test_a_run_in_the_background_of_a_shell_uses_the_default_signals() -> None:
     """The shell ignores SIGINT and SIGQUIT for `command &`, and a child inherits that."""
     child = "import signal; print(signal.getsignal(signal.SIGINT).__name__, signal.getsignal(signal.SIGQUIT).name)"

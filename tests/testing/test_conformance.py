@@ -50,6 +50,7 @@ def few_stories(stories: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(conformance, "RANDOM_STORIES", FILE_STORIES)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("few_stories")
 def test_the_write_ahead_log_passes_on_real_files() -> None:
     """Whether its process dies or the power fails."""

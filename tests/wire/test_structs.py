@@ -28,6 +28,7 @@ DECODERS: list[Callable[[bytes], object]] = [
 ]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("struct", wire_structs(), ids=lambda struct: f"{struct.__module__}.{struct.__name__}")
 def test_every_struct_survives_the_journey_and_may_grow_at_its_end(struct: type[msgspec.Struct]) -> None:
     """A value is decoded as it was encoded, also if a newer program has added a last field."""

@@ -48,6 +48,7 @@ def test_a_welcome_that_has_arrived_during_a_stall_is_kept(nodes, run, monkeypat
     run(story())
 
 
+@pytest.mark.long
 def test_an_answer_that_has_arrived_during_a_stall_is_kept(nodes, run):
     async def story():
         with contextlib.closing(await connect(nodes.nodes[1].address, ClusterGuard(), Deadline(5))) as connection:
@@ -58,6 +59,7 @@ def test_an_answer_that_has_arrived_during_a_stall_is_kept(nodes, run):
     run(story())
 
 
+@pytest.mark.long
 def test_a_client_finds_the_leader_although_a_handshake_takes_longer_than_a_round(nodes):
     async def hog():
         while True:
@@ -75,6 +77,7 @@ def test_a_client_finds_the_leader_although_a_handshake_takes_longer_than_a_roun
     assert all(node.connections <= 1 for node in nodes.nodes.values())
 
 
+@pytest.mark.long
 def test_a_watch_that_loses_its_node_takes_a_spare_connection(nodes):
     async def story():
         async with AsyncClient(nodes.endpoints) as client:

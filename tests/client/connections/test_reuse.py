@@ -121,6 +121,7 @@ def test_a_straggler_that_stays_silent_is_replaced(link: Link, nodes: FakeCluste
     assert link.call(LONG_S)
 
 
+@pytest.mark.long
 @calls_and_rounds
 def test_the_answer_to_a_probe_may_follow_that_of_its_long_poll(link: Link, nodes: FakeCluster, ask: Any) -> None:
     def interfere(_: int, request: Any) -> Any:
@@ -139,6 +140,7 @@ def test_the_answer_to_a_probe_may_follow_that_of_its_long_poll(link: Link, node
     assert link.relay.connections == lanes
 
 
+@pytest.mark.long
 @calls_and_rounds
 def test_the_next_try_continues_a_handshake(link: Link, nodes: FakeCluster, clock: Any, ask: Any) -> None:
     link.relay.holds_all = True
@@ -169,6 +171,7 @@ def test_a_silent_handshake_is_not_continued_for_ever(link: Link, clock: Any) ->
     assert link.call(LONG_S)
 
 
+@pytest.mark.long
 @calls_and_rounds
 @pytest.mark.parametrize("frozen", [0, 1])
 def test_the_first_of_two_handshakes_at_a_balancer_serves(link_to: Any, clock: Any, ask: Any, frozen: int) -> None:
@@ -183,6 +186,7 @@ def test_the_first_of_two_handshakes_at_a_balancer_serves(link_to: Any, clock: A
     assert ask(link, SHORT_S).status.node_id == 2 - frozen
 
 
+@pytest.mark.long
 def test_short_tries_at_a_frozen_balancer_keep_few_descriptors(link_to: Any) -> None:
     link = link_to(1, 2)
     with socket.create_server(("127.0.0.1", 0)) as frozen:
@@ -196,6 +200,7 @@ def test_short_tries_at_a_frozen_balancer_keep_few_descriptors(link_to: Any) -> 
         assert len(os.listdir("/dev/fd")) <= before
 
 
+@pytest.mark.long
 @calls_and_rounds
 def test_dead_connections_cost_one_short_try(link: Link, nodes: FakeCluster, ask: Any) -> None:
     link.open_three()
@@ -213,6 +218,7 @@ def test_dead_connections_cost_one_long_poll(link: Link) -> None:
     assert link.call(SHORT_S)
 
 
+@pytest.mark.long
 @calls_and_rounds
 def test_a_slow_node_keeps_its_connections(link: Link, nodes: FakeCluster, ask: Any) -> None:
     link.open_three()
@@ -224,6 +230,7 @@ def test_a_slow_node_keeps_its_connections(link: Link, nodes: FakeCluster, ask: 
     assert link.relay.connections == nodes.nodes[1].open_connections == 3
 
 
+@pytest.mark.long
 def test_a_ping_saves_a_connection_whose_request_is_never_answered(link: Link, nodes: FakeCluster) -> None:
     assert link.call(LONG_S)
     nodes.interfere = lambda _, asked: SILENCE if isinstance(asked, wire.OpenSession) else None
@@ -252,6 +259,7 @@ def test_threads_that_time_out_together_ping_each_connection_once(nodes: FakeClu
     assert ping.call_count == len(connections)
 
 
+@pytest.mark.long
 def test_the_unread_answer_to_an_earlier_ping_does_not_vouch_for_a_connection(link: Link) -> None:
     link.open_three()
     link.relay.holds_all = True

@@ -87,6 +87,7 @@ def test_both_clients_read_write_and_follow_the_leader(cluster: FakeCluster, ali
     assert asyncio.run(read()) == b"v"
 
 
+@pytest.mark.long
 def test_a_forked_process_leaves_its_parents_connection_alone(cluster: FakeCluster, alice: Path) -> None:
     """A goodbye, or anything else that it sent there, would break the parent's encryption."""
     printed = run_program(

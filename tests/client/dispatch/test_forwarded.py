@@ -97,6 +97,7 @@ def test_the_status_is_complete_when_every_member_has_answered(
         assert [status.node_id for status in connect(nodes.endpoints)("status")] == [1, 2, 3]
 
 
+@pytest.mark.long
 def test_the_address_of_a_dead_leader_is_tried_only_during_the_search(
     nodes: FakeCluster, connect: Callable[[str], Call]
 ) -> None:
@@ -114,6 +115,7 @@ def test_the_address_of_a_dead_leader_is_tried_only_during_the_search(
         call("put", "key", "value")
 
 
+@pytest.mark.long
 def test_the_error_names_the_leaders_address_to_forward(nodes: FakeCluster, connect: Callable[[str], Call]) -> None:
     with pytest.raises(NoLeader) as failed:
         connect(nodes.nodes[2].address)("put", "key", "value")
@@ -122,6 +124,7 @@ def test_the_error_names_the_leaders_address_to_forward(nodes: FakeCluster, conn
         assert f"forward a port to {nodes.members[0].address}" in str(error)
 
 
+@pytest.mark.long
 def test_the_error_of_a_command_names_the_leaders_address_to_forward(nodes: FakeCluster) -> None:
     with Cluster([nodes.nodes[2].address], Deadline(2.0)) as cluster, pytest.raises(NoLeaderError) as failed:
         cluster.write(b"")
@@ -129,6 +132,7 @@ def test_the_error_of_a_command_names_the_leaders_address_to_forward(nodes: Fake
     assert f"forward a port to {nodes.members[0].address}" in failed.value.next_step
 
 
+@pytest.mark.long
 def test_no_port_is_missing_for_a_leader_that_its_followers_do_not_hear(
     nodes: FakeCluster, connect: Callable[[str], Call], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -175,6 +179,7 @@ def test_a_balancer_is_dialed_until_the_leader_answers(nodes: FakeCluster, conne
         assert balancer.connections == 3 + 0 + 2 + 2
 
 
+@pytest.mark.long
 def test_a_command_gets_past_a_stopped_and_a_cut_off_node(nodes: FakeCluster) -> None:
     nodes.stop(2)
     cut_off(nodes, 3)
@@ -237,10 +242,12 @@ def distant_balancer(nodes: FakeCluster) -> Iterator[Relay]:
         yield relay
 
 
+@pytest.mark.long
 def test_a_distant_balancer_leads_to_the_leader(distant_balancer: Relay, connect: Callable[[str], Call]) -> None:
     connect(distant_balancer.address)("put", "key", "value", timeout=4)
 
 
+@pytest.mark.long
 def test_a_survey_that_ends_during_a_redial_does_not_leave_the_next_without_answers(distant_balancer: Relay) -> None:
     with contextlib.closing(BlockingNetwork(ClusterGuard())) as network:
         dispatcher = Dispatcher([distant_balancer.address], network)

@@ -160,6 +160,7 @@ def test_another_cluster_at_a_former_address_does_not_make_an_outage_final(nodes
             client.get("k", timeout=0.2)
 
 
+@pytest.mark.long
 def test_unreachable_members_are_not_waited_for_again(nodes: FakeCluster, always_due: None) -> None:
     """Behind a proxy, only the endpoint answers. Its node has no leader, so each read would prefer another node."""
     with socket.create_server(("127.0.0.1", 0)) as silent, Client(nodes.nodes[1].address) as client:

@@ -48,6 +48,7 @@ def until_a_long_pause(client):
     until(lambda: client._store.dispatcher._search._pause.remaining() > 1.2)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_service_without_a_quorum_asks_and_dials_rarely(nodes, kind, monkeypatch):
     monkeypatch.setattr("raftnode.client.backoff.jittered", lambda seconds: 0.75 * seconds)
@@ -64,6 +65,7 @@ def test_a_service_without_a_quorum_asks_and_dials_rarely(nodes, kind, monkeypat
     assert dials <= 1.5 * 14
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("stopped", "reporting"), [((1, 2), {3}), ((1, 2), set()), ((1, 2, 3), set())])
 def test_a_waiting_call_slows_down_and_a_survivor_ends_its_pause(nodes, background, client, stopped, reporting):
     nodes.reporting = reporting
@@ -81,6 +83,7 @@ def test_a_waiting_call_slows_down_and_a_survivor_ends_its_pause(nodes, backgrou
     assert not client._network.guard.outage.is_on
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("stopped", [(1, 2), (1, 2, 3)])
 def test_a_short_call_makes_a_try_during_the_pause_of_another_and_ends_it(nodes, background, client, stopped):
     nodes.reporting.clear()
@@ -93,6 +96,7 @@ def test_a_short_call_makes_a_try_during_the_pause_of_another_and_ends_it(nodes,
     assert time.monotonic() - back_at < 0.8
 
 
+@pytest.mark.long
 def test_a_short_call_does_not_wait_for_another_call_at_a_cut_off_survivor(nodes, background, client):
     client.put("k", "v")
     stop(nodes, 1, 2)
@@ -105,6 +109,7 @@ def test_a_short_call_does_not_wait_for_another_call_at_a_cut_off_survivor(nodes
     assert client.get("k", timeout=0.4).value == call.result().value == b"v"
 
 
+@pytest.mark.long
 def test_a_dead_leader_that_a_survivor_still_names_does_not_end_the_outage(nodes, background, client):
     client.put("k", "v")
     outdated = wire.StatusResult(0, nodes.status(3))
@@ -116,6 +121,7 @@ def test_a_dead_leader_that_a_survivor_still_names_does_not_end_the_outage(nodes
     assert call.result().value == b"v"
 
 
+@pytest.mark.long
 def test_closing_the_client_ends_a_pause(nodes, background, client):
     client.put("k", "v")
     stop(nodes, 1, 2, 3)
@@ -127,6 +133,7 @@ def test_closing_the_client_ends_a_pause(nodes, background, client):
     assert time.monotonic() - closed_at < 0.5
 
 
+@pytest.mark.long
 def test_a_lock_survives_an_outage_that_ends_just_in_time_behind_another_search(nodes, background):
     with Client(nodes.endpoints) as client, client.lock("job", ttl=6):
         stop(nodes, 1, 2, 3)
@@ -139,6 +146,7 @@ def test_a_lock_survives_an_outage_that_ends_just_in_time_behind_another_search(
     until(lambda: not client._network.guard.outage.lease_clocks)
 
 
+@pytest.mark.long
 def test_a_balancer_is_dialed_rarely_while_no_node_knows_a_leader(nodes, background):
     stop(nodes, 1, 2)
     nodes.members[2] = wire.MemberStatus(3, "n3", nodes.nodes[2].address, "voter")
@@ -152,6 +160,7 @@ def test_a_balancer_is_dialed_rarely_while_no_node_knows_a_leader(nodes, backgro
         assert call.result() is None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("targets", [(3,), (1, 2, 3)], ids=["with health checks", "without"])
 def test_a_service_behind_a_balancer_slows_down_too(nodes, kind, targets, monkeypatch):
@@ -174,6 +183,7 @@ def test_a_service_behind_a_balancer_slows_down_too(nodes, kind, targets, monkey
     assert dials <= (15 if len(targets) == 1 else 40)
 
 
+@pytest.mark.long
 def test_a_wait_at_a_distant_survivor_allows_for_the_round_trip(nodes, monkeypatch):
     stop(nodes, 1, 2)
     given_up = []

@@ -98,6 +98,7 @@ def test_a_watch_waits_for_a_limited_time(nodes: FakeCluster, client: Client) ->
     assert 0.3 <= time.monotonic() - began < 1.5
 
 
+@pytest.mark.long
 def test_a_limited_watch_does_not_end_quietly_if_no_node_answers(nodes: FakeCluster) -> None:
     """No change is not the same as no answer."""
     nodes.interfere = lambda _node, _request: SILENCE
@@ -182,6 +183,7 @@ def test_a_step_of_a_watch_can_be_cancelled(nodes: FakeCluster) -> None:
     asyncio.run(story())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", ["silent", "without a leader"])
 def test_a_watch_leaves_a_node_that_is_gone(nodes: FakeCluster, fault: str) -> None:
     """It shows no sign of life, or it is cut off from the others and would never learn of a change."""
@@ -487,6 +489,7 @@ def test_a_mirror_recovers_from_a_denial(nodes: FakeCluster, client: Client) -> 
         assert copy["a"] == b"2"
 
 
+@pytest.mark.long
 def test_readers_share_the_changes_of_one_watch(nodes: FakeCluster, client: Client) -> None:
     """Each change is given once, to one thread or task."""
 

@@ -197,6 +197,7 @@ def test_concurrent_increments_with_a_lease_each_count_once(nodes: FakeCluster) 
     asynchronously(nodes, story)
 
 
+@pytest.mark.long
 def test_an_increment_that_is_always_overtaken_is_not_done(nodes: FakeCluster, client: Client) -> None:
     with client.lease() as lease:
         nodes.interfere = lambda _, asked: change(nodes, kv.Increment(b"n", 2)) if type(asked) is wire.Write else None

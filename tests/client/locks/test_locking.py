@@ -277,6 +277,7 @@ def test_a_key_that_somebody_deletes_is_lost_at_once(
     assert held.lease.is_lost(now())
 
 
+@pytest.mark.long
 def test_a_silent_leader_does_not_cost_the_lock(
     nodes: FakeCluster, dispatcher: Dispatcher, renewer: LeaseRenewer
 ) -> None:
@@ -405,6 +406,7 @@ def test_a_tiny_ttl_does_not_become_none(nodes: FakeCluster, dispatcher: Dispatc
     assert nodes.ttl_ms(KEY) == 1
 
 
+@pytest.mark.long
 def test_renewals_go_on_if_the_watch_is_refused(
     nodes: FakeCluster, dispatcher: Dispatcher, renewer: LeaseRenewer
 ) -> None:
@@ -421,6 +423,7 @@ def test_renewals_go_on_if_the_watch_is_refused(
     assert renewed.wait(10)
 
 
+@pytest.mark.long
 def test_the_deletion_of_any_of_several_keys_is_noticed(
     nodes: FakeCluster, dispatcher: Dispatcher, renewer: LeaseRenewer
 ) -> None:

@@ -418,6 +418,7 @@ def test_closing_the_client_cancels_the_block_in_time(nodes: FakeCluster) -> Non
     asynchronously(nodes, body)
 
 
+@pytest.mark.long
 def test_the_locks_of_an_event_loop_share_their_renewals(nodes: FakeCluster) -> None:
     """One client serves two loops. The loss of a lock cancels only its own block, and no task is left at the end."""
     client = AsyncClient(nodes.endpoints)

@@ -2,10 +2,13 @@
 
 import socket
 
+import pytest
+
 from raftnode.client import Change, Client
 from tests.support.fake_node import FakeCluster
 
 
+@pytest.mark.long
 def test_a_watch_still_finds_a_node_after_connecting_to_a_frozen_one() -> None:
     """The kernel accepts the connection, and the wait for the Welcome takes longer than the client's timeout."""
     with (

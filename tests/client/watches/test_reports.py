@@ -29,6 +29,7 @@ def until_held(nodes):
     until(lambda: any(watch.hold_ms > watch.wait_ms == 1000 for watch in watches(nodes, 1, 2, 3)))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", KINDS)
 def test_an_idle_client_only_renews_its_key_and_its_watches(nodes, kind):
     with service(kind, nodes.endpoints) as (flags, _):
@@ -39,6 +40,7 @@ def test_an_idle_client_only_renews_its_key_and_its_watches(nodes, kind):
     assert dials == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", ["behind", "frozen"])
 def test_a_held_watch_leaves_its_node_as_soon_as_one_that_polls(nodes, fault):
     with Client(nodes.nodes[1].address) as client, client.mirror(silence=60):
@@ -52,6 +54,7 @@ def test_a_held_watch_leaves_its_node_as_soon_as_one_that_polls(nodes, fault):
         assert 1.5 < time.monotonic() - began < (3.5 if fault == "behind" else 5)
 
 
+@pytest.mark.long
 def test_the_rare_comparison_finds_a_node_that_is_wrong_about_itself(nodes, monkeypatch):
     monkeypatch.setattr("raftnode.client.watches.lag.TRUST_S", 1.0)
     monkeypatch.setattr("raftnode.client.watches.lag.LONG_POLL_S", 1.5)
@@ -63,6 +66,7 @@ def test_the_rare_comparison_finds_a_node_that_is_wrong_about_itself(nodes, monk
         until(lambda: watches(nodes, 2, 3))
 
 
+@pytest.mark.long
 def test_a_report_shows_new_members(nodes):
     with Client(nodes.nodes[1].address) as client, client.mirror():
         until_held(nodes)
@@ -72,6 +76,7 @@ def test_a_report_shows_new_members(nodes):
         assert len(watches(nodes, 1)) == 2
 
 
+@pytest.mark.long
 def test_a_report_clears_the_failure_without_a_comparison(nodes, caplog):
     with Client(nodes.nodes[1].address) as client, client.mirror() as copy:
         until_held(nodes)
@@ -93,6 +98,7 @@ def test_a_watch_whose_time_ends_before_a_distant_answer_stays_at_its_node(nodes
         assert client._store.dispatcher.node == nodes.nodes[1].address
 
 
+@pytest.mark.long
 def test_a_failure_lasts_while_a_balancer_leads_to_the_same_stale_node(nodes):
     nodes.stop(2)
     nodes.stop(3)

@@ -167,6 +167,7 @@ def taken_address():
         yield f"127.0.0.1:{taken.getsockname()[1]}"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("fault", "words"),
     [

@@ -185,6 +185,7 @@ def test_the_status_is_of_the_time_after_silent_nodes_were_waited_for(
     assert cli("status --bundle fault.zip -o json").json["leader"]["name"] == "n2"
 
 
+@pytest.mark.long
 def test_what_there_was_no_time_for_is_named(cluster: FakeCluster, cli: Cli) -> None:
     """The bundle is there all the same, with the status of every node. Each of them had its share of the time."""
     cluster.interfere = lambda node, request: None if isinstance(request, wire.GetStatus) else SILENCE
@@ -353,6 +354,7 @@ def _change(name: str, old: bytes, new: bytes, *, kind: int = zipfile.ZIP_DEFLAT
     return change
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("damage", "said"),
     [

@@ -83,6 +83,7 @@ def command_lines() -> Iterator[Sequence[str]]:
                 yield *path.split(), *valid, f"{param.declaration.names[-1]}={VALUES[next(turn) % len(VALUES)]}"
 
 
+@pytest.mark.long
 def test_raftctl_takes_garbage_for_every_argument_and_option(refusing: None, cli: Cli) -> None:
     """Words, numbers, and files that are something else."""
     for line in command_lines():
@@ -98,6 +99,7 @@ def test_raftctl_takes_garbage_from_the_environment(cli: Cli, monkeypatch: pytes
                 check(cli(line), (name, value, line))
 
 
+@pytest.mark.long
 def test_raftnode_takes_garbage_for_every_option(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -276,6 +276,7 @@ GUESSES = ETCDCTL | CONSUL | PATRONICTL | KUBECTL | OTHERS | MISPLACED | SECOND_
 """Each guess with the one command that its error names. A --help means that there is no suggestion."""
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("guess", GUESSES)
 def test_a_guess_gets_a_whole_command_or_none(cluster: FakeCluster, cli: Cli, guess: str) -> None:
     """The fixture checks that each printed command parses. The guess itself is not run."""

@@ -174,6 +174,7 @@ def test_output_that_cannot_be_written_is_not_exit_0() -> None:
     ]
 
 
+@pytest.mark.long
 def test_a_closed_standard_output_is_a_plain_error() -> None:
     """Nothing is done: the first socket would take the closed descriptor's place."""
     script = f"{shlex.quote(sys.executable)} -m raftctl.main version >&-"
@@ -340,6 +341,7 @@ def told(call: ast.Call) -> list[bool]:
     return [not (isinstance(given, ast.Constant) and not given.value) for given in call.args]
 
 
+@pytest.mark.long
 def test_every_error_says_what_why_and_what_to_do_next() -> None:
     """The constructor asks for all three, and none of them is the empty text."""
     calls = [

@@ -51,6 +51,7 @@ def random_line(rng: random.Random) -> tuple[str, dict[str, Any]]:
     return " ".join(parts), dict(meanings[part] for part in parts if part in meanings)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 def test_no_option_is_dropped_wherever_it_and_the_separators_stand(cli: Cli, runs: Runs, seed: int) -> None:
     rng = random.Random(seed)

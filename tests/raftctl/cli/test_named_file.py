@@ -89,6 +89,7 @@ def test_without_an_argument_no_file_is_read(cli: Cli, clusters: Clusters, monke
     assert (is_refused(cli(line)), asked(clusters)) == (False, ["b"])
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", ["cluster health a", "cluster verify a --timeout 1s", "doctor -f a"])
 def test_the_advice_of_a_failed_check_asks_the_same_cluster(cli: Cli, clusters: Clusters, line: str) -> None:
     clusters["a"].leader = 0
@@ -99,6 +100,7 @@ def test_the_advice_of_a_failed_check_asks_the_same_cluster(cli: Cli, clusters: 
     assert asked(clusters) == ["a"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("current", ["to-a", "to-b", "silent"])
 @pytest.mark.parametrize(
     "line",

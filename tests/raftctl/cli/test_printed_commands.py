@@ -55,6 +55,7 @@ def problems(parts: Parts) -> list[str]:
     return fewest or []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("package", PACKAGES, ids=lambda path: path.name)
 def test_every_command_in_a_message_can_be_typed(package: Path) -> None:
     wrong = [

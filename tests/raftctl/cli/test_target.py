@@ -121,6 +121,7 @@ def found(row: Row) -> tuple[str, str, str] | str:
     return *target.endpoints, target.cluster_id, target.credentials
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("saved", [Saved(*has) for has in itertools.product((True, False), repeat=3)], ids=str)
 def test_each_combination_has_the_documented_target(monkeypatch: pytest.MonkeyPatch, saved: Saved) -> None:
     """An empty file name fails before a target is needed: see test_named_file.py."""
@@ -144,6 +145,7 @@ def test_a_given_id_and_given_credentials_have_the_documented_rank(monkeypatch: 
             assert found(row) == documented(row, saved), row
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("current", STATES)
 def test_config_explain_prints_the_documented_target(cli: Cli, monkeypatch: pytest.MonkeyPatch, current) -> None:
     saved = Saved(has_id=True, has_credentials=True, has_tunnel=False)

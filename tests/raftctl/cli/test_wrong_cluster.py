@@ -44,6 +44,7 @@ def connections(nodes: FakeCluster) -> int:
     return sum(node.connections for node in nodes.nodes.values())
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", CONNECTING)
 def test_a_command_asks_only_what_find_target_returns(
     cli: Cli, prod: FakeCluster, monkeypatch: pytest.MonkeyPatch, tmp_path: Path, path: str
@@ -63,6 +64,7 @@ def test_a_command_asks_only_what_find_target_returns(
     assert {hello.cluster_id for node in chosen.nodes.values() for hello in node.hellos} == {CLUSTER_ID}
 
 
+@pytest.mark.long
 def test_only_the_listed_modules_connect_to_a_cluster() -> None:
     root = Path(raftctl.__file__).parent
     connecting = set()
@@ -73,6 +75,7 @@ def test_only_the_listed_modules_connect_to_a_cluster() -> None:
     assert connecting == OWN_TARGETS.keys()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", CONNECTING)
 def test_an_empty_context_or_id_is_a_usage_error(cli: Cli, prod: FakeCluster, tmp_path: Path, path: str) -> None:
     arguments = arguments_for(path, tmp_path, prod)
@@ -82,6 +85,7 @@ def test_an_empty_context_or_id_is_a_usage_error(cli: Cli, prod: FakeCluster, tm
     assert connections(prod) == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", CONNECTING)
 def test_a_named_context_keeps_its_id_through_a_tunnel(cli: Cli, prod: FakeCluster, tmp_path: Path, path: str) -> None:
     got = cli(f"--context staging -e {prod.endpoints} --timeout 2s {path}", *arguments_for(path, tmp_path, prod))

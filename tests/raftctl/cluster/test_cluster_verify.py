@@ -153,6 +153,7 @@ def test_a_node_that_knows_no_digests_is_compared_by_its_entries_and_keys(writte
     assert (asked[wire.GetKeysDigest], asked[wire.Read]) == (1, 1)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("page", [1, 5, 1000])
 @pytest.mark.parametrize("fields", [{"data": b"other"}, {"term": 6}, {"kind": EntryKind.NOOP}])
 def test_another_entry_on_one_member_is_found(
@@ -247,6 +248,7 @@ def test_the_log_shows_which_of_two_values_is_wrong() -> None:
     assert not is_written_by(item, entry(b"", EntryKind.NOOP))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("page", [1, 5, 1000])
 @pytest.mark.parametrize(
     ("key", "change"),
@@ -337,6 +339,7 @@ def test_a_sandwiched_reading_differs_exactly_where_something_was_planted(seed: 
     assert first_surplus(before, surplus, b"k9") is None
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("impatient")
 @pytest.mark.parametrize(
     ("fields", "what"),
@@ -520,6 +523,7 @@ def test_members_of_one_name_are_told_apart_by_their_ids(written: FakeCluster, c
     assert "raftctl log range 8 8 --node 3" in got.err
 
 
+@pytest.mark.long
 def test_another_cluster_at_a_members_address_is_a_difference(written: FakeCluster, cli: Cli) -> None:
     """Exit 3: the cluster ids differ, and nothing of the stranger is compared."""
     with FakeNode(lambda _request: "", cluster_id="another") as stranger:
@@ -567,6 +571,7 @@ def test_where_all_that_was_to_be_compared_is_discarded_meanwhile_later_entries_
     assert cli("cluster verify -o json").json["differences"][0]["index"] == 25
 
 
+@pytest.mark.long
 def test_a_log_that_is_discarded_faster_than_it_is_read_is_not_chased_for_ever(written: FakeCluster, cli: Cli) -> None:
     """--timeout is how long a member may take for its next page; without one it was not checked."""
 

@@ -72,6 +72,7 @@ def refusing(credentials: Path | Credentials | None, rejects: Rejected | str = "
     return FakeNode(lambda _: wire.StatusResult(0, make_status(1, [])), credentials=credentials, rejects=rejects)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", sorted(path for path in registry.COMMANDS if registry.load(path).connects))
 def test_a_command_asks_nodes_over_tls_only(
     secured: FakeCluster, cli: Cli, alice: Path, tmp_path: Path, path: str
@@ -88,6 +89,7 @@ def test_a_command_asks_nodes_over_tls_only(
     assert sum(node.refused for node in secured.nodes.values()) == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("path", sorted(path for path in registry.COMMANDS if registry.load(path).connects))
 def test_a_command_that_is_denied_something_ends_with_exit_9(
     secured: FakeCluster, cli: Cli, alice: Path, tmp_path: Path, path: str
@@ -386,6 +388,7 @@ def test_whoami_at_a_plain_cluster_says_so(cluster: FakeCluster, cli: Cli) -> No
     assert cli("whoami -o json").json["name"] is None
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("options", "loads"), [([], False), (["--credentials"], True)])
 def test_only_credentials_load_ssl(secured: FakeCluster, alice: Path, options: list[str], *, loads: bool) -> None:
     """A plain command does not pay for it."""

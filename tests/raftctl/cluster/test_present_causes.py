@@ -55,6 +55,7 @@ def test_the_wait_for_a_leader_notices_that_all_nodes_have_stopped(cluster: Fake
         view_with_leader(asked)
 
 
+@pytest.mark.long
 def test_member_add_says_that_the_leader_was_lost_during_the_wait(cluster: FakeCluster, cli: Cli) -> None:
     def step_down(_node: int, request: Any) -> Reply | None:
         if not isinstance(request, wire.ChangeMembers) or len(cluster.members) == 3:

@@ -14,6 +14,7 @@ from tests.support.fake_node import CLUSTER_ID
 from tests.support.replacement import replaced
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "command",
     ["wait --voters 5", "top --count 3 --every 0.1s", "status --watch", "events tail --follow", "log tail --follow"],

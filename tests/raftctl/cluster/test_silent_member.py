@@ -62,6 +62,7 @@ def hanging(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> Iterator[F
         yield cluster
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("timeout", ["400ms", "1s", "2s"])
 def test_the_leader_is_healthy_whatever_the_timeout(hanging: FakeCluster, cli: Cli, timeout: str) -> None:
     """It waits for n4 before it proves who is up. With less time than that, it is asked for what it knows."""
@@ -72,6 +73,7 @@ def test_the_leader_is_healthy_whatever_the_timeout(hanging: FakeCluster, cli: C
     assert [m["state"] for m in got["members"][:3]] == ["healthy"] * 3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("command", "shown"),
     [
@@ -132,6 +134,7 @@ def node(tmp_path: Path) -> SnapshotNode:
     return SnapshotNode(Path(make_snapshot(tmp_path / "store", log_entries(60)).path))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("reply", [SILENCE, HANG_UP])
 @pytest.mark.parametrize("moment", [TriggerSnapshot, ReadSnapshot])
 def test_a_backup_outlives_the_leader_that_gives_it(
@@ -149,6 +152,7 @@ def test_a_backup_outlives_the_leader_that_gives_it(
     assert not list(tmp_path.glob("*.part"))
 
 
+@pytest.mark.long
 def test_a_member_that_is_up_to_date_gives_the_backup_if_nobody_leads(
     cluster: FakeCluster, node: SnapshotNode, tmp_path: Path, cli: Cli
 ) -> None:
@@ -184,6 +188,7 @@ def test_another_member_gives_the_backup_if_a_disk_is_full(
     assert got.advice == ["doctor"]
 
 
+@pytest.mark.long
 def test_a_backup_fails_if_nobody_can_give_it(
     cluster: FakeCluster, node: SnapshotNode, tmp_path: Path, cli: Cli
 ) -> None:
@@ -207,6 +212,7 @@ def test_a_backup_fails_if_nobody_can_give_it(
     assert time.monotonic() - began < SILENT_S + 2
 
 
+@pytest.mark.long
 def test_a_copy_into_a_pipe_does_not_begin_again(
     cluster: FakeCluster, node: SnapshotNode, cli: Cli, tmp_path: Path
 ) -> None:
@@ -250,6 +256,7 @@ def test_no_word_follows_the_command_in_a_denial(
     assert (got.code, got.err.count(command), got.err.count(f"{command}\n")) == (9, 1, 1), got.err
 
 
+@pytest.mark.long
 def test_a_member_that_is_slow_keeps_its_time(
     cluster: FakeCluster, node: SnapshotNode, tmp_path: Path, cli: Cli
 ) -> None:
@@ -282,6 +289,7 @@ def slow_down(cluster: FakeCluster, node: SnapshotNode, moment: type, offset: in
     cluster.interfere = answer
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("moment", "offset"), [(TriggerSnapshot, 0), (ReadSnapshot, 0), (ReadSnapshot, FIRST_PIECE)])
 def test_a_backup_does_not_depend_on_a_slow_leader(
     cluster: FakeCluster, node: SnapshotNode, tmp_path: Path, cli: Cli, moment: type, offset: int
@@ -294,6 +302,7 @@ def test_a_backup_does_not_depend_on_a_slow_leader(
     assert (tmp_path / "a").read_bytes() == node.data
 
 
+@pytest.mark.long
 def test_a_backup_into_a_pipe_does_not_depend_on_a_slow_leader(
     cluster: FakeCluster, node: SnapshotNode, tmp_path: Path, cli: Cli
 ) -> None:
@@ -310,6 +319,7 @@ def test_a_backup_into_a_pipe_does_not_depend_on_a_slow_leader(
     os.close(reader)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("command", "shown"),
     [
@@ -340,6 +350,7 @@ def test_a_log_names_the_member_that_gave_it(cluster: FakeCluster, cli: Cli) -> 
     assert cli("log stats -o json --timeout 1s").json["node"] in ("n2", "n3")
 
 
+@pytest.mark.long
 def test_the_events_of_the_others_do_not_wait_for_a_slow_member(cluster: FakeCluster, cli: Cli) -> None:
     """events list: each member has six pages, and n2 needs 0.3 s for each of them."""
 
@@ -380,6 +391,7 @@ def test_a_bundle_has_the_data_of_the_others_if_a_member_is_slow(
     assert {missing["node"] for missing in got.json["missing"]} == {"n1"}, got.err
 
 
+@pytest.mark.long
 def test_a_slow_member_has_the_time_that_the_others_leave(cluster: FakeCluster, cli: Cli, tmp_path: Path) -> None:
     """bundle create: a third of the time would not be enough for it."""
     cluster.append(b"x", "entry")
@@ -394,6 +406,7 @@ def test_a_slow_member_has_the_time_that_the_others_leave(cluster: FakeCluster, 
     assert (got.json["nodes"], got.json["missing"]) == (["n1", "n2", "n3"], []), got.err
 
 
+@pytest.mark.long
 def test_the_settings_of_another_member_are_shown_if_the_leader_is_slow(cluster: FakeCluster, cli: Cli) -> None:
     """config effective: it says whose they are. If the user named the leader, that is an error."""
     cluster.interfere = lambda node, request: SILENCE if node == 1 and isinstance(request, GetDetails) else None
@@ -409,6 +422,7 @@ def test_a_slow_leader_may_still_take_a_snapshot(cluster: FakeCluster, cli: Cli)
     assert (got.code, "have another member take one: raftctl snapshot trigger --node n2" in got.err) == (7, True)
 
 
+@pytest.mark.long
 def test_the_newest_existing_snapshot_is_saved(
     cluster: FakeCluster, node: SnapshotNode, tmp_path: Path, cli: Cli
 ) -> None:
@@ -449,6 +463,7 @@ def test_a_member_that_hangs_between_two_requests_is_left_out(cluster: FakeClust
     assert f"n2 does not answer at {address}: some of its events are missing until it answers" in got.err
 
 
+@pytest.mark.long
 def test_the_snapshots_of_the_others_are_listed_if_a_member_stops_answering(cluster: FakeCluster, cli: Cli) -> None:
     """Also if it hangs up, or hangs, between two requests."""
     cluster.snapshots = {1: [SNAPSHOT], 2: [SNAPSHOT], 3: [SNAPSHOT]}

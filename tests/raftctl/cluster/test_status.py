@@ -489,6 +489,7 @@ def test_wait_says_what_was_missing_although_the_last_round_was_cut_short(
     assert "n1 has applied 0, not 99" in got.err
 
 
+@pytest.mark.long
 def test_a_change_that_is_not_seen_everywhere_in_time_names_who_lacks_it(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -516,6 +517,7 @@ def test_wait_with_no_time_looks_once(cluster: FakeCluster, cli: Cli) -> None:
     assert cli("wait --leader --timeout 0").code == 5
 
 
+@pytest.mark.long
 def test_a_silent_member_costs_little_once_the_leader_and_a_majority_have_answered(
     cluster: FakeCluster, cli: Cli
 ) -> None:
@@ -721,6 +723,7 @@ def test_a_member_that_runs_but_cannot_be_reached_is_not_just_down() -> None:
     assert build_view([msgspec.structs.replace(leader, members=MEMBERS), FOLLOWER]).reasons == ("n3 is down",)
 
 
+@pytest.mark.long
 def test_commands_that_need_the_leader_say_that_it_cannot_be_reached(cluster: FakeCluster, cli: Cli) -> None:
     """And not that there is none."""
     cluster.stop(1)

@@ -74,6 +74,7 @@ def leader(cluster, tmp_path, monkeypatch):
     return leader
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("command", "late"), [("save b.snap --from n1", 4), ("trigger", 7), ("trigger --node n1", 7), ("trigger --all", 7)]
 )
@@ -82,6 +83,7 @@ def test_a_snapshot_that_advances_is_awaited_unless_a_timeout_is_given(leader, c
     assert cli(f"snapshot {command} {option}").code == (late if option else 0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("progress", "source"),
     [
@@ -99,6 +101,7 @@ def test_a_backup_stays_with_a_member_only_while_its_snapshot_advances(leader, c
     assert (got.code, got.json["node"]) == (0, source)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("part", "slow"), [("keys", wire.GetKeysDigest), ("log", wire.GetLogDigest)])
 @pytest.mark.parametrize(
     ("index", "option", "is_awaited"), [(INDEX, "", True), (INDEX, "--timeout 30s", False), (INDEX - 1, "", False)]

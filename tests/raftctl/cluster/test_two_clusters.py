@@ -42,6 +42,7 @@ def nodes() -> Iterator[FakeCluster]:
         yield cluster
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lists_founder", [True, False])
 @pytest.mark.parametrize(("founder_id", "term"), [(CLUSTER_ID, 2), (CLUSTER_ID, 7), (CLUSTER_ID, 9), ("beef", 2)])
 def test_all_endpoints_that_show_both_clusters_say_so(

@@ -91,6 +91,7 @@ def check_later(cli: Cli, command: str) -> None:
         assert wrong not in got.err, command
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("module", ["data_dir", "segment", "snapshot_file", ""])
 def test_a_data_directory_of_a_later_version_is_not_called_damaged(
     cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, module: str

@@ -20,6 +20,7 @@ from tests.support.certificates import authority
 from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode, Reply
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["status", "doctor", "cluster health", "wait --leader --timeout 1s"])
 def test_if_all_nodes_wait_their_reasons_are_the_error(cli: Cli, cluster: FakeCluster, command: str) -> None:
     for number in (1, 2):

@@ -189,6 +189,7 @@ def test_a_node_on_this_kernel_is_here_only_if_its_address_is(
     assert ("  install" in said, "| ssh" in said) == (is_here, not is_here)
 
 
+@pytest.mark.long
 def test_revoke_says_which_nodes_do_not_have_the_file(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:
     """Until all have it, it prints the commands for the others, and fails if it was repeated to see whether it holds.
 

@@ -90,6 +90,7 @@ def checks() -> Iterator[tuple[Path, str, ast.FunctionDef | ast.Call]]:
                 yield file, name, node
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", CASES)
 def test_a_case_causes_its_finding(name: str) -> None:
     assert name.split()[0] in [finding.code for finding in CASES[name]()]

@@ -937,6 +937,7 @@ def test_doctor_examines_data_directories_without_their_nodes(cli: Cli, tmp_path
     assert cli("doctor --check --data-dir", str(one)).code == 3
 
 
+@pytest.mark.long
 def test_doctor_says_why_a_node_does_not_start(cli: Cli, tmp_path: Path) -> None:
     """In the words of `raftnode run`, with a command, and without changing a file."""
     free = free_ports(1)[0]
@@ -1010,6 +1011,7 @@ def test_doctor_names_the_files_that_keep_a_node_from_starting(
         assert finding["next"].startswith("sudo chown -R ")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("columns", [40, 80])
 def test_doctor_breaks_its_lines_between_words(well: FakeCluster, columns: int) -> None:
     """On a terminal, whether findings, notes or the error at the end."""
@@ -1044,6 +1046,7 @@ def test_a_command_in_the_advice_of_a_node_can_be_pasted(
             assert command in re.sub(r" \\\n +", " ", evidence), evidence
 
 
+@pytest.mark.long
 def test_the_verdict_and_the_severities_have_colors(well: FakeCluster, cli: Cli) -> None:
     well.details = {i: describe(f"n{i}", settings_problem="a critical warning here") for i in well.nodes}
     green, yellow = "1;32mHEALTHY", "1;33mwarning"

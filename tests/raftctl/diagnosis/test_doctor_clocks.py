@@ -76,6 +76,7 @@ def test_elections_in_the_future_are_not_those_of_the_last_hour(cli: Cli, cluste
     assert "leader.flapping" not in findings(cli, cluster, simulation.events(ago=2 * HOUR))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(DOCTOR_CLOCK_SEEDS))
 def test_a_clock_that_jumped_and_returned_neither_prolongs_an_alarm_nor_hides_one(
     cli: Cli, cluster: FakeCluster, seed: int

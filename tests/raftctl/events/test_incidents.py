@@ -86,6 +86,7 @@ def wiped(cluster: Cluster, leader: int) -> None:
         cluster.replica(node).check_hello(Hello(PROTOCOL_VERSION, CLUSTER_ID, leader, "wiped", node))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("night", "code", "text"),
     [

@@ -58,6 +58,7 @@ def history(cluster: FakeCluster) -> History:
     return made
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("options", "events_max"),
     [
@@ -88,6 +89,7 @@ def test_a_terminal_counts_the_same_routine_events(cli: Cli, history: History, m
     assert got == cli("events tail").out
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("option", ["--type snapshot.saved", "--level error", "--type tls.* -n 70"])
 def test_old_lines_do_not_need_the_history_after_them(cli: Cli, history: History, option: str) -> None:
     command = f"events tail -o jsonl {option}"
@@ -135,6 +137,7 @@ def test_doctor_counts_all_recent_elections(cli: Cli, history: History) -> None:
     assert got == cli("doctor -o json").json["findings"]
 
 
+@pytest.mark.long
 def test_nothing_follows_from_events_that_were_not_read(cli: Cli, cluster: FakeCluster, history: History) -> None:
     history.is_old = True
     history.logs[2].keep("storage.healed", 1, file="a")

@@ -206,6 +206,7 @@ def assert_near(found: list[tuple[float, float]], measured: list[tuple[float, fl
                 assert others.count(pytest.approx((begun, ended), abs=TOLERANCE_S)) == 1, (found, measured)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", FAULTS)
 def test_explain_knows_what_a_writer_measures(fault: Fault) -> None:
     """Beginning and end, whatever was lost; and the incidents tell each outage once."""
@@ -302,6 +303,7 @@ def test_a_node_that_led_twice_and_does_not_answer_has_led_twice() -> None:
     assert_near(told(others, first), workload.measured)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("lone", [0, 1])
 def test_a_leader_led_until_the_last_node_lost_it(lone: int) -> None:
     """A follower that was cut off before the leader was stopped had lost it alone, whoever is elected then."""
@@ -422,6 +424,7 @@ def test_a_stall_of_a_second_is_reported_soon_after_a_shorter_one() -> None:
         assert gap - COMMIT_CHECK_SECONDS - 0.01 <= outage.seconds <= gap + 0.01
 
 
+@pytest.mark.long
 @pytest.mark.timeout(max(SECONDS_MAX, 60 * HISTORIES))
 def test_the_outages_of_random_histories_are_those_of_their_writers() -> None:
     """No outage is false or missed. 95% are timed to a second or a fifth, and the rest say "unknown" or "at least"."""

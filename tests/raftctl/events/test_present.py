@@ -81,6 +81,7 @@ def test_a_majority_without_a_leader_stops_writes(cluster: FakeCluster, cli: Cli
     assert "writes" not in said(cli, "--bundle", str(tmp_path / "old.zip"))
 
 
+@pytest.mark.long
 def test_silent_voters_may_have_a_quorum(cluster: FakeCluster, cli: Cli, monkeypatch) -> None:
     cut_off_n1(cluster)
     use_terminal(monkeypatch)

@@ -130,6 +130,7 @@ def test_snapshots_are_taken_and_listed(cluster: FakeCluster, cli: Cli) -> None:
     assert cli("snapshot list --node n2").out.splitlines()[1].split()[:3] == ["n2", "3", "7"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("reply", [SILENCE, HANG_UP])
 @pytest.mark.parametrize("which", ["--all", "--node n1 --node n2 --node n3"])
 def test_a_member_that_falls_silent_does_not_hide_the_snapshots_of_the_others(
@@ -275,6 +276,7 @@ def test_a_form_that_was_asked_for_is_kept_when_piped(cluster: FakeCluster, cli:
     assert cli("events tail -o name").out == "1:1,2:1,3:0\n1:1,2:2,3:0\n"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "words", ["kv watch", "events tail -f", "log tail -f", "top --every 60s", "status --watch=60s"]
 )
@@ -401,6 +403,7 @@ def test_if_no_node_runs_the_events_are_read_from_a_directory(
         assert got.err.rstrip().endswith(f"; or read the events of a stopped node on its machine: raftctl {offline}")
 
 
+@pytest.mark.long
 def test_events_tail_outlives_an_absence_that_is_longer_than_its_timeout(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -640,6 +643,7 @@ def test_the_events_of_a_dead_node_are_read_from_its_directory(tmp_path: Path, c
     assert cli(f"events list --data-dir {tmp_path / 'events'}").code == 2
 
 
+@pytest.mark.long
 def test_events_tail_goes_on_through_members_that_change(cluster: FakeCluster, cli: Cli) -> None:
     """One comes back, and another node takes the place of a member, at its address: nothing ends the stream."""
     cluster.events = [event(1, 1), event(2, 2)]

@@ -281,6 +281,7 @@ class Story:
         return dict(done.json)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(RESTORE_SEEDS))
 def test_every_restore_equals_the_model(
     logged: LoggedCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, seed: int

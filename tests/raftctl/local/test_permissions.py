@@ -40,6 +40,7 @@ def test_a_denial_is_not_a_missing_file(monkeypatch: pytest.MonkeyPatch) -> None
             look("c/cluster.toml")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("closed", "line"),
     [

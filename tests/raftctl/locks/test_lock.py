@@ -50,6 +50,7 @@ def test_lock_shows_who_has_its_slots(cluster: FakeCluster, cli: Cli) -> None:
     ]
 
 
+@pytest.mark.long
 def test_an_outage_is_not_taken_for_another_holder(cluster: FakeCluster, cli: Cli) -> None:
     """The lock became free, and then no write succeeded: --busy-exit 0 must not hide that the job did not run."""
     take(cluster, b"h2")

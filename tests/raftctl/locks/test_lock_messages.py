@@ -19,6 +19,7 @@ def test_the_command_that_shows_the_holder_has_the_same_key(key: bytes) -> None:
     assert decode_key(pasted(about_key("lock", key))["key"], hex_=False) == key
 
 
+@pytest.mark.long
 def test_an_outage_during_the_wait_is_named(cli: Cli) -> None:
     """Nobody knows who has the lock now. The outage still counts as waiting."""
     with FakeCluster(level=2) as cluster:

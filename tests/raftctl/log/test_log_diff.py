@@ -205,6 +205,7 @@ def test_members_are_compared_with_few_requests(cluster: FakeCluster, cli: Cli) 
     assert (got.code, got.json["index"], got.json["requests"]) == (3, 2001, 6)
 
 
+@pytest.mark.long
 def test_a_member_that_stands_still_is_not_waited_for_until_the_end(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -284,6 +284,7 @@ def test_the_biggest_entries_are_kept_without_their_data() -> None:
     assert operation_of(b"\xc1") == "other"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("words", ["log stats", "log export 1 200 --file {out}"])
 def test_a_log_larger_than_the_memory_is_read(tmp_path: Path, words: str) -> None:
     """What is in memory at once is a small part of 20 MB of log."""

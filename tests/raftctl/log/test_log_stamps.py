@@ -20,6 +20,7 @@ def indexes(cli: Cli, line: str) -> list[int]:
     return [record["index"] for record in got.lines if "index" in record]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("seconds", "options", "found"),
     [

@@ -23,6 +23,7 @@ def saved_state(file: Path) -> list[bytes]:
     return list(chunks_of(read_head(str(file), RealFilesystem())))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(3))
 def test_the_replayed_state_equals_the_recorded_one(logged: LoggedCluster, cli: Cli, tmp_path: Path, seed: int) -> None:
     """With sessions, leases, transactions, and the upgrade of the gateways' keys to feature level 4."""
@@ -99,6 +100,7 @@ def test_a_log_that_is_read_in_parts_is_applied_once(
     assert cli(f"kv export --revision {revision}").lines[1]["value"] == "10"
 
 
+@pytest.mark.long
 def test_the_last_member_gives_its_newest_revision_with_a_warning(
     logged: LoggedCluster, cli: Cli, tmp_path: Path
 ) -> None:

@@ -102,6 +102,7 @@ def test_a_bad_older_snapshot_does_not_stop_an_undo(logged: LoggedCluster, cli: 
     assert (done.code, "warning" in done.err, b"a/1" in contents(logged)) == (0, True, True)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("second", [50, 450, 500, 501, 1000, 2000])
 @pytest.mark.parametrize("skew", [0, 150, -150])
 def test_a_time_costs_its_interval_whatever_the_members_clock_says(

@@ -30,6 +30,7 @@ def shown(cli: Cli, options: str) -> list[int]:
     return [line["index"] for line in cli(f"log range {options} -o jsonl").lines]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(CLOCK_SEEDS))
 def test_a_wrong_clock_gives_no_wrong_state_and_hides_no_entry(logged: LoggedCluster, cli: Cli, seed: int) -> None:
     """Entry n is written at second 10 n. Some in the middle have a wrong time, and so may their snapshots."""

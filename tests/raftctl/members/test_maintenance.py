@@ -86,6 +86,7 @@ def report_links(cluster, lost, field="cannot_dial", seconds=math.inf):
     cluster.interfere = answer
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("field", ["cannot_dial", "dialing"])
 def test_the_leader_cannot_stop_if_the_followers_cannot_connect_to_each_other(cluster, cli, field):
     """An older node reports only `cannot_dial`, and a node that has just started only `dialing`."""
@@ -105,6 +106,7 @@ def test_one_follower_that_reaches_the_other_is_enough(cluster, cli):
     assert (got.code, got.json["voters_left"], got.json["reasons"]) == (0, 2, [])
 
 
+@pytest.mark.long
 def test_can_stop_waits_for_a_link_that_is_being_dialed_again(cluster, cli):
     report_links(cluster, {2: (3,), 3: (2,)}, seconds=4)
     assert cli("member can-stop n1").code == 0
@@ -147,6 +149,7 @@ def test_a_drain_ends_when_another_node_leads(cluster: FakeCluster, cli: Cli) ->
     assert cli("member drain n1 -o json").json["changed"] is False
 
 
+@pytest.mark.long
 def test_update_changes_an_address_once(cluster: FakeCluster, cli: Cli) -> None:
     """It asks who answers there: nobody, or the member itself."""
     old, new = cluster.members[2].address, "127.0.0.1:9"

@@ -43,6 +43,7 @@ def test_add_makes_a_learner_and_then_a_voter(cluster: FakeCluster, cli: Cli) ->
 JOINS = ["member add n4", "member replace n3 n4 --yes"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", JOINS)
 def test_a_new_member_waits_for_nodes_that_are_starting(cluster: FakeCluster, cli: Cli, command: str) -> None:
     """At first nothing listens. The election then takes longer than other commands wait for a leader."""
@@ -65,6 +66,7 @@ def test_a_new_member_waits_for_nodes_that_are_starting(cluster: FakeCluster, cl
     assert [member.kind for member in cluster.members if member.name == "n4"] == ["voter"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", JOINS)
 def test_a_new_member_waits_for_the_nodes_until_its_timeout(cli: Cli, command: str) -> None:
     (port,) = free_ports(1)
@@ -75,6 +77,7 @@ def test_a_new_member_waits_for_the_nodes_until_its_timeout(cli: Cli, command: s
     assert "connection refused" in got.err.partition("error:")[2]
 
 
+@pytest.mark.long
 def test_add_without_a_leader_reports_its_whole_wait(cluster: FakeCluster, cli: Cli) -> None:
     cluster.leader = 0
     got = cli("member add n4 --timeout 12s --address", ADDRESS)
@@ -89,6 +92,7 @@ def test_add_does_not_wait_for_a_node_of_another_protocol(cluster: FakeCluster, 
     assert "waiting" not in got.err
 
 
+@pytest.mark.long
 def test_add_waits_if_one_of_the_endpoints_may_still_start(cluster: FakeCluster, cli: Cli) -> None:
     cluster.nodes[1].refuse(Rejected(REJECT_VERSION, "protocol 1 is too old"))
     (port,) = free_ports(1)
@@ -97,6 +101,7 @@ def test_add_waits_if_one_of_the_endpoints_may_still_start(cluster: FakeCluster,
     assert "waiting up to 8 s" in got.err
 
 
+@pytest.mark.long
 def test_add_does_not_wait_for_a_gateway(cli: Cli) -> None:
     class Gateway(socketserver.BaseRequestHandler):
         def handle(self) -> None:
@@ -181,6 +186,7 @@ def test_the_last_moments_of_a_wait_do_not_flood_the_leader(cluster: FakeCluster
     assert cluster.count(wire.ChangeMembers) - before < 10
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("name", ["quorum5", "full", "leader", "not-found", "timeout"])
 @pytest.mark.parametrize("code", [Refusal.NOT_CAUGHT_UP.value, ""])
 def test_the_name_of_a_learner_does_not_decide_whether_it_is_waited_for(
@@ -443,6 +449,7 @@ def test_a_change_with_no_leader_is_exit_5(cluster: FakeCluster, cli: Cli) -> No
     assert cluster.count(wire.ChangeMembers) == 0
 
 
+@pytest.mark.long
 def test_a_change_gives_a_cluster_without_a_leader_a_few_seconds_and_says_who_is_down(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -679,6 +686,7 @@ def behind(cluster: FakeCluster, then: Callable[[], None]) -> Callable[[int, Any
     return interfere
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ["no leader", "no node"])
 @pytest.mark.parametrize("seconds", [0.3, 0.5, 1.3])
 def test_a_deadline_ends_an_addition_with_what_was_known_last(

@@ -44,6 +44,7 @@ def at_first_change(then: Callable[[int, Any], Reply]) -> Callable[[int, Any], R
     return interfere
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_deadline_after_the_question_is_exit_7(cluster: FakeCluster, cli: Cli, command: str) -> None:
     """The answer does not come, and nobody leads then: it may have been done, and a command says how to find out."""
@@ -60,6 +61,7 @@ def test_a_deadline_after_the_question_is_exit_7(cluster: FakeCluster, cli: Cli,
     assert "raftctl " in got.err.splitlines()[-1]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["member remove n3 --yes", "member promote n4", "member transfer n2"])
 def test_a_deadline_after_the_answer_says_that_it_was_done(cluster: FakeCluster, cli: Cli, command: str) -> None:
     """Exit 7: it was made, and is not seen on every member."""
@@ -75,6 +77,7 @@ def test_a_deadline_after_the_answer_says_that_it_was_done(cluster: FakeCluster,
     assert "was applied, but not confirmed on every member within 0.3 s" in got.err
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("applied", [True, False])
 @pytest.mark.parametrize("command", MEMBER_COMMANDS)
 def test_a_leader_that_dies_over_the_question_costs_nothing(

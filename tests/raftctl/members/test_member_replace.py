@@ -260,6 +260,7 @@ def split_command(text: str) -> list[str]:
     return words
 
 
+@pytest.mark.long
 def test_a_question_that_is_answered_late_costs_no_time(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -126,6 +126,7 @@ def as_nodes(wanted: Mapping[str, tuple[str, str]]) -> list[ClusterNode]:
     return [ClusterNode(i, name, address, None, kind) for i, (name, (kind, address)) in enumerate(wanted.items(), 1)]
 
 
+@pytest.mark.long
 @settings(deadline=None)
 @given(clusters(), files())
 def test_the_steps_lead_to_the_file_and_keep_the_best_tolerance(
@@ -269,6 +270,7 @@ def test_apply_does_not_give_up_tolerance_on_the_way(demo: Demo, cli: Cli) -> No
     assert "stops here" in cli(f"cluster plan {option}").out
 
 
+@pytest.mark.long
 def test_members_move_to_addresses_that_only_this_machine_cannot_reach(demo: Demo, cli: Cli) -> None:
     """The members answer the leader, as they do behind NAT."""
     for name, address in (("n2", "127.0.0.1:1"), ("n3", "127.0.0.1:2")):
@@ -277,6 +279,7 @@ def test_members_move_to_addresses_that_only_this_machine_cannot_reach(demo: Dem
     assert (got.code, demo.changes, "listen" in got.err) == (0, ["update 2", "update 3"], False)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_reached", [True, False])
 @pytest.mark.parametrize("name", ["n1", "n2"], ids=["leader", "follower"])
 def test_the_members_decide_whether_a_new_address_works(demo: Demo, cli: Cli, name: str, is_reached: bool) -> None:
@@ -287,6 +290,7 @@ def test_the_members_decide_whether_a_new_address_works(demo: Demo, cli: Cli, na
     assert (got.json["answers"], "listen" in got.json["next"]) == (is_reached, not is_reached)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("wait", ["--wait", "--no-wait"])
 @pytest.mark.parametrize(("timeout", "advice"), [("30s", "listen"), ("3s", "doctor")], ids=["reported", "not yet"])
 def test_a_leaders_mistyped_address_is_not_reported_as_working(
@@ -300,6 +304,7 @@ def test_a_leaders_mistyped_address_is_not_reported_as_working(
     assert (got.json["answers"], advice in got.json["next"]) == (False, True)
 
 
+@pytest.mark.long
 def test_apply_moves_no_other_member_after_the_leader_got_a_mistyped_address(demo: Demo, cli: Cli) -> None:
     report_as_unreached(demo.nodes, "127.0.0.1:1")
     for name, address in (("n1", "127.0.0.1:1"), ("n2", "127.0.0.1:2")):
@@ -308,6 +313,7 @@ def test_apply_moves_no_other_member_after_the_leader_got_a_mistyped_address(dem
         assert (got.code, got.error, demo.changes) == (7, "E_NOT_MOVED", ["update 1"])
 
 
+@pytest.mark.long
 def test_without_other_members_a_new_address_is_not_called_wrong(demo: Demo, cli: Cli) -> None:
     demo.nodes.members = demo.nodes.members[:1]
     got = cli(f"member update n1 --address 127.0.0.1:1 -o json -e {demo.all['n1'].address}")

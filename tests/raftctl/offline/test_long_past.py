@@ -64,6 +64,7 @@ def test_a_command_reads_only_the_segments_of_its_entries(
     assert len(read_segments) <= segments_max < len(segments) / 4
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     "line",
     [

@@ -30,6 +30,7 @@ def put(cluster: FakeCluster, *keys: str | bytes) -> None:
         cluster.machine.apply(number, kv.encode(kv.Put(name, str(number).encode())))
 
 
+@pytest.mark.long
 @given(st.one_of(st.binary(min_size=1), st.text(min_size=1).map(lambda t: t.encode("utf-8", "surrogatepass"))))
 @example(b" a ")
 @example(b"c\\d")

@@ -404,6 +404,7 @@ def test_standard_output_is_a_script(tmp_path: Path, cli: Cli) -> None:
     assert all(line.startswith("#") for line in both.splitlines() if line)
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("addresses")
 def test_a_path_that_begins_with_a_dash_is_no_option(tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
     """recover: neither for raftctl nor for cp; the script is read by a shell."""

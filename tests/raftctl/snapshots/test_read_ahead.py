@@ -50,6 +50,7 @@ def test_a_whole_window_is_requested_before_an_answer(node, tmp_path, cli):
     assert node.offsets == [*range(0, len(node.data), PIECE), len(node.data)]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", [HANG_UP, SILENCE, wire.Failed(0, wire.ErrorCode.BUSY, "busy"), "short"])
 def test_a_fault_in_the_middle_of_a_window_costs_at_most_that_window(node, tmp_path, cli, fault):
     faults = [fault]
@@ -65,6 +66,7 @@ def test_a_fault_in_the_middle_of_a_window_costs_at_most_that_window(node, tmp_p
     assert len(node.offsets) <= len(node.data) // PIECE + WINDOW_CHUNKS_MAX + 3
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_at_end", [False, True])
 def test_a_slow_reader_keeps_the_lease(node, tmp_path, cli, clock, monkeypatch, is_at_end):
     """No piece is requested while the window shrinks, or after the last one."""

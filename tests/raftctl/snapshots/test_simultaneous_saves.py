@@ -70,6 +70,7 @@ class Directory:
                     pending.append(state)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("keep", [1, 2])
 @pytest.mark.parametrize("count", [2, 3])
 @pytest.mark.parametrize("has_lock", [True, False], ids=["one machine", "no common lock"])

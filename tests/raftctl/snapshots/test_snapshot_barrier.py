@@ -78,6 +78,7 @@ def index_in(record: dict[str, Any]) -> int:
 AT_N2 = ["save b.snap --from n2", "save --to backups --keep 1 --from n2", "trigger --node n2", "trigger --all"]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["save b.snap", "trigger", *AT_N2])
 @pytest.mark.parametrize("leader", [1, 0])
 def test_a_snapshot_that_was_under_way_is_not_the_answer(nodes: Nodes, cli: Cli, command: str, leader: int) -> None:

@@ -150,6 +150,7 @@ def test_a_copy_that_fails_leaves_nothing_behind(
     assert not list(tmp_path.glob("b.snap*"))
 
 
+@pytest.mark.long
 def test_save_writes_to_standard_output(cluster: FakeCluster, node: SnapshotNode, tmp_path: Path, cli: Cli) -> None:
     """snapshot save -: the snapshot and nothing else; what it is goes to standard error. Built offline as well."""
     for words in ("", f"--data-dir {make_data_dir(tmp_path / 'n1')}"):
@@ -499,6 +500,7 @@ def test_restore_takes_a_snapshot_that_does_not_name_its_cluster(tmp_path: Path,
     assert "does not name its cluster" in got.err
 
 
+@pytest.mark.long
 def test_restore_leaves_the_settings_that_format_leaves(
     snapshot: Path, cluster_file: Path, tmp_path: Path, cli: Cli
 ) -> None:
@@ -535,6 +537,7 @@ def test_progress_is_a_share_an_amount_and_a_speed() -> None:
     assert progress_text("saving", 0, 0, 0.0) == "saving: 100%, 0 B of 0 B, 0 B/s"
 
 
+@pytest.mark.long
 def test_without_a_leader_the_furthest_member_gives_the_snapshot(
     cluster: FakeCluster, node: SnapshotNode, cli: Cli, tmp_path: Path
 ) -> None:
@@ -565,6 +568,7 @@ def test_without_a_leader_the_furthest_member_gives_the_snapshot(
     assert "1 entry or more may be missing: most voters do not answer\n" in got.err
 
 
+@pytest.mark.long
 def test_a_snapshot_that_was_there_is_not_called_taken(cluster: FakeCluster, cli: Cli) -> None:
     cluster.stop(1)
     got = [cli("snapshot trigger --timeout 1s") for _ in range(2)]

@@ -56,6 +56,7 @@ def test_bench_measures_and_leaves_nothing_behind(cluster: FakeCluster, cli: Cli
     assert cluster.count(wire.Read) == (record["operations"] if op == "get" else 0)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_forwarded", [False, True])
 def test_the_leader_may_change(cluster: FakeCluster, cli: Cli, is_forwarded: bool) -> None:
     """The load goes on at the new one, whether the old one says so or is gone; what was lost is counted by kind."""
@@ -119,6 +120,7 @@ def test_what_is_no_earlier_run_is_exit_2(
     assert all(not node.requests for node in cluster.nodes.values())
 
 
+@pytest.mark.long
 def test_a_terminal_shows_a_bar_and_then_the_histogram(cluster: FakeCluster) -> None:
     """In 80 columns."""
     with Terminal(*BENCH.replace("0.2", "1").split()) as terminal:
@@ -184,6 +186,7 @@ def test_a_process_that_has_just_begun_ends_with_the_benchmark(monkeypatch: pyte
         assert pipes[0].recv() == "begun"
 
 
+@pytest.mark.long
 def test_refusals_are_errors_and_nothing_but_errors_is_a_failure(cluster: FakeCluster, cli: Cli) -> None:
     """Nothing that failed exits 0."""
 

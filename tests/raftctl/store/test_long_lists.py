@@ -101,6 +101,7 @@ def test_a_pipe_gets_its_first_keys_after_three_pages(
         assert 0 < len(printed[-1]) < 65536
 
 
+@pytest.mark.long
 def test_the_time_limit_is_that_of_each_part(cluster: FakeCluster, cli: Cli) -> None:
     """A busy cluster with many keys ended with "no leader took the request". A part without an answer still does."""
     fill(cluster, 2500)
