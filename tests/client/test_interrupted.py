@@ -56,6 +56,7 @@ class Interrupted:
 
 
 # A socket or a coroutine may be lost at the moment when it is made.
+@pytest.mark.long
 @pytest.mark.filterwarnings("ignore::ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 def test_an_exception_at_any_line_leaves_the_client_usable() -> None:
     """The first write looks for the leader, opens a session and takes a permit: none of that may stay taken."""
@@ -178,6 +179,7 @@ def test_a_call_of_a_signal_handler_never_queues_while_its_thread_has_the_semaph
     assert (number > 10, blocked) == (True, [])
 
 
+@pytest.mark.long
 def test_a_call_of_a_signal_handler_does_not_wait_for_the_call_that_it_interrupts() -> None:
     """Both look for the leader and open a session, and both write."""
     with FakeCluster() as nodes:

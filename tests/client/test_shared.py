@@ -271,6 +271,7 @@ def test_calls_end_in_time_while_no_node_answers(nodes: FakeCluster) -> None:
     asyncio.run(story())
 
 
+@pytest.mark.long
 def test_a_burst_that_does_not_fit_does_not_block_the_client(nodes: FakeCluster, clock) -> None:
     """Some calls succeed, and the others were never sent."""
     nodes.interfere = lambda _node, _request: clock.advance(0.001)

@@ -92,6 +92,7 @@ def test_every_table_in_the_source_is_recorded() -> None:
     assert computed == COMPUTED_SCHEMAS
 
 
+@pytest.mark.long
 def test_every_column_in_the_source_is_recorded_or_wide() -> None:
     """This finds a column that appears only in a case that no test has."""
     named = set()

@@ -1,5 +1,7 @@
 """Observers: permanent copies that cost the leader neither memory nor the voters' time."""
 
+import pytest
+
 from raftnode.core.progress import ProgressState
 from tests.support.bench import Bench
 
@@ -7,6 +9,7 @@ HOUR_SECONDS = 3600
 ENTRY_BYTES = 1024
 
 
+@pytest.mark.long
 def test_an_observer_that_stops_reading_for_an_hour_costs_no_memory_and_no_latency() -> None:
     """Its window stays where it was, what is kept for it does not grow, and commits wait for voters only."""
     bench = Bench(

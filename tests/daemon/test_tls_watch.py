@@ -87,6 +87,7 @@ def test_files_that_could_not_be_read_for_a_while_are_taken_up(node: Running, mo
     assert node.security.access.revoked_names == {"billing"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", irregular.KINDS)
 @pytest.mark.parametrize("name", ["ca.crt", "node.crt", "node.key", "access.toml"])
 def test_a_running_node_does_not_wait_for_what_is_no_regular_file(node: Running, name: str, kind: str) -> None:

@@ -85,6 +85,7 @@ def test_a_listed_machine_that_is_off_keeps_its_certificates(scene: Scene, wishe
     assert "--remove n3" in scene.notes
 
 
+@pytest.mark.long
 @both_commands
 def test_machines_that_keep_their_disks_keep_their_certificates(scene: Scene, wishes: Wishes) -> None:
     scene.renew(3)
@@ -107,6 +108,7 @@ def test_each_key_of_a_replaced_machine_is_revoked_or_named(
     assert f"keys of {reused} are used again" in scene.notes
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("host", [3, 4], ids=["without data", "moved disk"])
 def test_the_certificates_that_a_listed_machine_reports_are_not_lost(scene: Scene, host: int) -> None:
     """No member's identity vouches for them, and pki/ has no keys for them. Only their predecessors are lost."""

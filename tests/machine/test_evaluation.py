@@ -13,6 +13,7 @@ from raftnode.wire import kv
 from raftnode.wire.kv import KEY_BYTES_MAX
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(30))
 def test_the_evaluation_is_what_the_store_then_answers(seed: int) -> None:
     """But for the new revision; and the state, its history and its next snapshot are the same as before."""

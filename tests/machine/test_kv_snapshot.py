@@ -97,6 +97,7 @@ def meddled(machine: KvMachine, rng: random.Random) -> list[bytes]:
     return chunks
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(20))
 def test_the_chunks_depend_only_on_the_state_at_the_call(seed: int) -> None:
     """What is applied while they are read leaves every byte, and every end of a chunk, as it was."""

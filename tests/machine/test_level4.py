@@ -90,6 +90,7 @@ def test_below_level_4_a_command_is_what_it_is_to_an_older_node(command):
     assert machine.apply(1, kv.encode(command)) == machine.apply(2, b"no command")
 
 
+@pytest.mark.long
 def test_one_entry_deletes_10000_keys_and_no_more():
     chunks, most = list(machine_after(*leased(1, DELETED_KEYS_MAX + 1)).snapshot()), DeleteRange(b"1/00001", b"")
     machine = restored(chunks)

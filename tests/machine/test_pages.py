@@ -18,6 +18,7 @@ def strings(longest: int) -> list[bytes]:
 KEYS = strings(6)[1:]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seed", range(4))
 def test_pages_hold_what_a_dict_would_hold(seed: int) -> None:
     """While they grow, shrink to nothing and grow again."""

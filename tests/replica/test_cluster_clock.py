@@ -34,6 +34,7 @@ def stop(cluster: Cluster, node: int) -> None:
     cluster.kill(node)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("size", [1, 3])
 @pytest.mark.parametrize("life", [3.0, 40.0])
 def test_a_crash_of_all_nodes_loses_a_tenth_of_the_term_at_most(size: int, life: float) -> None:

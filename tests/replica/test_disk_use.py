@@ -196,6 +196,7 @@ def test_a_reload_changes_the_trailing_entries():
     assert writer.trailing == 3
 
 
+@pytest.mark.long
 def test_a_large_snapshot_raises_the_limit_of_the_held_entries(monkeypatch):
     monkeypatch.setattr(f"{COMPACTION}.HELD_BYTES", 0)
     writer, _ = new_member()

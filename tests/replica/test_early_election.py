@@ -143,6 +143,7 @@ def test_a_drained_voter_does_not_campaign_early() -> None:
     assert campaigns(cluster, drained) == 0
 
 
+@pytest.mark.long
 def test_a_voter_with_a_full_disk_does_not_delay_a_whole_start() -> None:
     for seed in SEEDS:
         cluster = settled(seed=seed)

@@ -198,6 +198,7 @@ def test_a_long_time_ends_by_the_cluster_clock_whoever_leads() -> None:
     assert cluster.replica(cluster.leader()).node.last_log_index == last, "without such keys, nobody needs the clock"
 
 
+@pytest.mark.long
 def test_a_long_time_is_renewed_in_the_log() -> None:
     """The answer comes when the renewal is applied."""
     cluster = Cluster(settings=SLOW)
@@ -247,6 +248,7 @@ def test_a_renewal_that_was_confirmed_is_not_answered_after_the_leadership_is_lo
     assert parts.expiry.settle(KeepAlive(1, [(b"k", 1)])) == 0
 
 
+@pytest.mark.long
 def test_a_long_time_is_not_stretched_by_the_leader_that_stays() -> None:
     """The cluster clock keeps time, however long its entries take: the delays would add up."""
     cluster = Cluster(settings=SLOW)

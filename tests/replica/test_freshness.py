@@ -109,6 +109,7 @@ def test_a_watch_that_never_waits_gets_each_report_once_before_its_answer():
     assert {after for kind, after in pairwise(kinds) if kind == "report"} == {"answer"}
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("check_quorum", [True, False])
 @pytest.mark.parametrize("node", [LEADER, FOLLOWER])
 def test_a_cut_off_leader_and_its_follower_report_nothing_and_end_their_holds(check_quorum, node):
@@ -127,6 +128,7 @@ def test_a_cut_off_leader_and_its_follower_report_nothing_and_end_their_holds(ch
     assert not watcher.is_behind
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("late", ["everything", "entries", "answers"])
 def test_a_follower_whose_messages_come_steadily_but_late_is_behind(late):
     """If only the entries are late, heartbeats and the read index overtake them."""

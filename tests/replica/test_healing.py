@@ -117,6 +117,7 @@ def test_one_damaged_file_makes_the_node_check_the_others():
     check_restart(cluster, node)
 
 
+@pytest.mark.long
 def test_scrubs_beside_writes_and_compactions_raise_no_false_alarm(monkeypatch):
     monkeypatch.setattr(scrubbing, "STEP_BYTES", 1)
     cluster, _ = filled(3, 300, snapshot_entries=20, snapshot_trailing=10, scrub_interval=0.01, scrub_rate=1 << 20)

@@ -36,6 +36,7 @@ def test_a_voter_that_died_a_moment_ago_does_not_count(
     assert isinstance(client.ask(leader, put(client, b"k")), wire.Written)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ENDS, ids=lambda end: end.__name__)
 @pytest.mark.parametrize("seconds", MOMENTS)
 def test_the_dead_voter_itself_may_be_removed(seconds: float, end: End) -> None:

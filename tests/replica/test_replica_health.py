@@ -36,6 +36,7 @@ def events(cluster: Cluster, node: int, kind: str) -> list[dict[str, object]]:
     return [dict(r.data) for r in cluster.replica(node).events.after("", kind, limit=100_000)[0]]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("end", ENDS, ids=lambda end: end.__name__)
 @pytest.mark.parametrize("seconds", MOMENTS)
 def test_a_voter_that_died_a_moment_ago_is_not_up(seconds: float, end: Callable[[Cluster, int, int], None]) -> None:
@@ -185,6 +186,7 @@ def test_entries_are_not_sent_again_and_again_to_a_full_voter() -> None:
     assert not any(sent)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("seconds", [0.0, 0.05, 0.5, 6.0])
 def test_a_voter_whose_log_ends_before_what_it_acknowledged_lost_its_log(seconds: float) -> None:
     """It was healthy with a lag that never shrank. Both sides record it once, and the leader does not count it."""

@@ -446,6 +446,7 @@ def test_a_new_learner_gets_a_snapshot() -> None:
     assert cluster.replica(4).node.log_snapshot_index > 0
 
 
+@pytest.mark.long
 def test_the_status_has_a_learners_lag_in_bytes_until_its_entries_are_compacted() -> None:
     cluster = Cluster(settings=COMPACT)
     client, leader = cluster.client(), cluster.leader()
@@ -463,6 +464,7 @@ def test_the_status_has_a_learners_lag_in_bytes_until_its_entries_are_compacted(
     assert lags() == [None] * 4
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("small_chunks")
 @pytest.mark.parametrize("seed", range(5))
 def test_a_transfer_goes_on_after_lost_doubled_and_reordered_chunks(seed: int) -> None:

@@ -1,9 +1,12 @@
 """What the simulated operator knows of its own changes: on it rests which disks may be damaged."""
 
+import pytest
+
 from raftnode.wire.client import MemberAction, MemberOperation
 from tests.simulation.world import World
 
 
+@pytest.mark.long
 def test_a_change_that_its_operator_hung_up_on_is_still_under_way() -> None:
     """It lies in its node's inbox, and may take a vote away after all.
 
@@ -22,6 +25,7 @@ def test_a_change_that_its_operator_hung_up_on_is_still_under_way() -> None:
     assert operator.idle
 
 
+@pytest.mark.long
 def test_a_change_that_a_node_holds_until_there_is_a_leader_is_under_way() -> None:
     """It is handled when one is known, by then perhaps this node itself."""
     world = World(1)

@@ -128,6 +128,7 @@ def test_a_directory_that_0_1_0_used_first_is_no_exception() -> None:
     start(fs)
 
 
+@pytest.mark.long
 def test_whatever_interrupts_the_first_start_after_0_1_0_the_next_one_succeeds() -> None:
     """At each change of the disk the power goes."""
     crash_at = 0

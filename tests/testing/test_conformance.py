@@ -32,6 +32,7 @@ def test_a_storage_in_memory_passes() -> None:
     check_log_storage(MemStorage, reopen=lambda storage: storage)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("keep", KEPT)
 def test_the_simulated_disk_passes(keep: int) -> None:
     """However much of what was not synced a crash leaves."""
@@ -331,6 +332,7 @@ class OnlyNamesSynced(Rewritten):
     files_synced = False
 
 
+@pytest.mark.long
 @pytest.mark.usefixtures("few_stories")
 def test_a_storage_that_fsyncs_its_files_and_their_names_passes() -> None:
     """Each call is durable when it returns."""

@@ -51,6 +51,7 @@ def is_refused(got) -> bool:
     return is_unknown or is_finding or (got.code, got.error, got.out) == (2, "E_WRONG_CLUSTER", "")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", READERS)
 def test_flags_and_variables_beat_the_file_but_their_cluster_must_match_it(
     cli: Cli, clusters: Clusters, monkeypatch: pytest.MonkeyPatch, line: str
@@ -62,6 +63,7 @@ def test_flags_and_variables_beat_the_file_but_their_cluster_must_match_it(
         assert (asked(clusters), is_refused(got)) == ([expected], expected != file), (flag, variable, file)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("line", READERS)
 @pytest.mark.parametrize(("name", "cluster_id"), list(itertools.product("ax", ("a", "x", ""))))
 def test_the_name_and_a_given_id_must_match(cli: Cli, clusters: Clusters, line, name, cluster_id) -> None:

@@ -111,6 +111,7 @@ def shows_both(got: Outcome) -> bool:
     return all(text in said for text in ("two clusters have the name", "(cluster id beef)", f"id {CLUSTER_ID})"))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("leader", [3, 0])
 @pytest.mark.parametrize("command", ["status", "doctor", "cluster health", "cluster health --check"])
 def test_both_sides_are_shown_without_two_leaders(cli: Cli, command: str, leader: int) -> None:

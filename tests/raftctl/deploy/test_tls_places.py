@@ -63,6 +63,7 @@ def test_on_this_machine_the_shell_does_all_of_it(cli: Cli, directory: Path) -> 
         shutil.rmtree(directory / "data")
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("data_dir", "expected"),
     [
@@ -146,6 +147,7 @@ def running(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterat
         yield nodes
 
 
+@pytest.mark.long
 def test_running_nodes_say_where_their_files_are(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:
     """Members that joined later, too, and one that is down: the others remember what it said."""
     running.details[1] = msgspec.structs.replace(running.details[1], peer_data_dirs={3: running.details[3].data_dir})
@@ -177,6 +179,7 @@ def test_a_container_here_has_its_own_directories(cli: Cli, running: FakeCluster
     assert f"""ssh 127.0.0.1 "sudo sh -ec 'cd {tmp_path};""" in cli("tls renew n2 -f", f"{tmp_path}/cluster.toml").err
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_here", [True, False])
 def test_a_node_on_this_kernel_is_here_only_if_its_address_is(
     cli: Cli, running: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_here: bool

@@ -196,6 +196,7 @@ def test_a_member_was_last_heard_from_when_the_leader_said_so() -> None:
     assert any(rfc3339(NOW - 4.0) in line and "4.0s ago" in line for line in evidence)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("code", CASES)
 def test_each_kind_of_finding_follows_from_its_facts(code: str) -> None:
     """Alone, in numbers, with a command that fits."""
@@ -1027,6 +1028,7 @@ def test_doctor_breaks_its_lines_between_words(well: FakeCluster, columns: int) 
     assert whole <= set(shown), terminal.text
 
 
+@pytest.mark.long
 def test_a_command_in_the_advice_of_a_node_can_be_pasted(
     cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -84,6 +84,7 @@ def test_a_broken_connection_hides_its_last_round_trip() -> None:
     assert rows(report(replace(facts, nodes=nodes), "n3").title)["round trips"] == "n1 0.50ms, n2 not reached"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("case", CASES)
 def test_every_finding_fits_on_one_screen_with_its_next_step_and_the_newest_event(case: str) -> None:
     facts = busy(CASES[case][0]())

@@ -286,6 +286,7 @@ def test_a_removed_leader_hides_no_outage() -> None:
     assert_near(told(events, removed), before)
 
 
+@pytest.mark.long
 def test_a_node_that_led_twice_and_does_not_answer_has_led_twice() -> None:
     """The others say so. Else one outage would reach from its first loss to the next leader after it."""
     workload = Workload()

@@ -20,6 +20,7 @@ def _demo(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     assert cli(f"cluster init demo --base-port {neighboring_ports(3)}").code == 0
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("verb", VERBS)
 @pytest.mark.parametrize("words", ["demo", "demo/cluster.toml", "demo -f ./demo/cluster.toml"])
 def test_the_argument_means_the_same_as_the_option(cli: Cli, verb: str, words: str) -> None:

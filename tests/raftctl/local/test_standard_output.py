@@ -62,6 +62,7 @@ def path(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
     return tmp_path / str(request.param)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("kind", ["pipe", "socket"])
 @pytest.mark.parametrize("force", ["", "--force"])
 def test_a_backup_in_a_pipe_is_whole(

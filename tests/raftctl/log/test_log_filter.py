@@ -23,6 +23,7 @@ def place(request: pytest.FixtureRequest, cluster: FakeCluster, tmp_path: Path) 
     return "" if request.param == "online" else f"--data-dir {make_data_dir(tmp_path / 'n1')}"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("conditions", "indexes"),
     [

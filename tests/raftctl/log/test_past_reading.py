@@ -149,6 +149,7 @@ def indexes(cli: Cli, line: str) -> list[int]:
     return [each["index"] for each in done.lines if "index" in each]
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["range", "tail", "export"])
 @pytest.mark.parametrize(("since", "until"), [(995, 2000), (450, 455), (500, 502), (20, 23)])
 def test_a_period_costs_its_intervals(logged: LoggedCluster, cli: Cli, command: str, since: int, until: int) -> None:

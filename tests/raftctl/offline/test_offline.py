@@ -238,6 +238,7 @@ def test_each_other_damage_is_told(tmp_path: Path, cli: Cli) -> None:
     assert "the segment's header does not match its checksum" in told("head")
 
 
+@pytest.mark.long
 def test_every_flipped_bit_of_a_directory_is_told(tmp_path: Path, cli: Cli) -> None:
     """log verify: one bit in every byte of the log and the snapshot; none is taken for a torn tail."""
     from raftnode.storage import inspect as examine

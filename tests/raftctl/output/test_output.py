@@ -74,6 +74,7 @@ TEXTS = st.text(CHARACTERS) | st.sampled_from(["no", "On", "NULL", "~", "1e3", "
 """Any text, and some that mean something else in YAML if they are not quoted."""
 
 
+@pytest.mark.long
 @given(
     st.recursive(
         st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | TEXTS,

@@ -184,6 +184,7 @@ def test_list_gives_keys_of_a_prefix_in_order(cluster: FakeCluster, cli: Cli) ->
     assert cli("kv list a/").out.splitlines() == ["KEY  VALUE  REVISION", "a/1  v      2", "a/2  v      1"]
 
 
+@pytest.mark.long
 def test_a_long_value_is_shown_by_its_beginning_and_its_length(cluster: FakeCluster, cli: Cli, tmp_path: Path) -> None:
     """A table is for reading; JSON has the whole value, and names need none."""
     (tmp_path / "value").write_bytes(b"x" * 8 * 1024 * 1024)

@@ -54,6 +54,7 @@ def fill(cluster: FakeCluster, count: int) -> None:
         cluster.machine.apply(index, kv.encode(kv.Put(b"key/%05d" % index, b"v")))
 
 
+@pytest.mark.long
 def test_keys_are_printed_before_the_next_ones_are_read(cluster: FakeCluster, cli: Cli) -> None:
     """Each format: the first thousand keys are there when the second thousand is asked for."""
     fill(cluster, 2500)
