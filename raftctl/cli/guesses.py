@@ -4,8 +4,6 @@ The words are rewritten by `OTHER_NAMES` until no entry matches. Then each unkno
 declarations supply a missing verb, and the option for an extra argument. The result is suggested only if every word has
 found a place and the whole line parses. It is never run. If the words lead to one of the `TASKS`, its function makes
 the suggestion, which may have several commands.
-
-The first word alone can mislead, as in `list snapshots`. So a line is also read as one of the `_NOUNS` with a verb.
 """
 
 import os
@@ -46,11 +44,11 @@ OTHER_NAMES: Final = {
     "doctor": ("alarm list", "cluster doctor"),
     "metrics": ("cluster metrics",),
     "cluster": ("endpoint|endpoints", "restart cluster $"),
-    "cluster init": ("cluster create|new", "init"),
-    "cluster up": ("cluster start|run", "start"),
-    "cluster down": ("cluster stop", "stop"),
-    "cluster up --node *": ("start member|node *",),
-    "cluster down --node *": ("stop member|node *",),
+    "cluster init": ("cluster create|new", "init", "create|init cluster"),
+    "cluster up": ("cluster start|run", "start", "start cluster"),
+    "cluster down": ("cluster stop", "stop", "stop cluster"),
+    "cluster up --node *": ("start member|node|nodes *",),
+    "cluster down --node *": ("stop member|node|nodes *",),
     "cluster list": ("cluster ls",),
     "cluster plan": ("cluster diff",),
     "cluster plan -f *": ("diff -f=*|--filename=*",),
@@ -61,20 +59,26 @@ OTHER_NAMES: Final = {
     "member list": (
         "members|nodes|peers $",
         "member ls",
-        "cluster|get|list|show members|peers",
-        "cluster|catalog|list|show nodes",
+        "cluster|get|list|ls|show members|peers",
+        "cluster|catalog|list|ls|show nodes",
         "operator raft list-peers",
     ),
     "member add": ("cluster add", "add member|node"),
     "member remove": ("member rm|delete|del", "cluster remove", "delete|remove member|node|nodes", "force-leave"),
-    "member remove *": ("operator raft remove-peer -address=*|-id=*",),
+    "member remove *": ("operator raft remove-peer -address=*|-id=*", "rm|del member|node *"),
+    "member replace": ("replace member|node",),
+    "member promote *": ("promote member|node|learner *",),
+    "member demote *": ("demote member|node *",),
+    "member drain *": ("drain member|node *",),
     "member restart": ("member reboot",),
     "member restart *": ("restart * $", "restart member|node *"),
     "member drain": ("cordon", "member cordon"),
     "member undrain": ("uncordon", "member uncordon"),
     "member transfer": (
         "move-leader|transfer-leader",
-        "leader transfer|move|change|switch|set|elect|handover",
+        "leader|leadership transfer|move|change|switch|set|handover",
+        "transfer|move|change|switch leader|leadership",
+        "cluster|member leader transfer",
         "cluster transfer",
         "switchover|failover $",
         "member|cluster|leader switchover|failover $",
@@ -94,6 +98,7 @@ OTHER_NAMES: Final = {
         "cluster|leader|operator step-down|stepdown|resign",
         "member stepdown",
         "leader step down",
+        "cluster|member leader step-down|stepdown",
     ),
     "log range": (
         "log list|ls|show|get|entries|entries_range|entries-range|log_entries_range",
@@ -101,14 +106,15 @@ OTHER_NAMES: Final = {
         "log_entries_range|log-entries-range",
     ),
     "log range * *": ("log get|show * $",),
-    "log info": ("log status",),
+    "log info": ("log status", "info log"),
     "log tail --follow": ("log follow|watch",),
-    "snapshot": ("snap",),
-    "snapshot create": ("snapshot take|make|new",),
-    "snapshot save": ("snapshot backup", "backup"),
-    "snapshot list": ("snapshot ls", "snapshots $"),
+    "snapshot": ("snap", "backup list|ls|delete|remove|rm $", "remove snapshot|snapshots|backup|backups $"),
+    "snapshot create": ("snapshot take|make|new", "create|take snapshot"),
+    "snapshot save": ("snapshot backup", "backup", "backup create|save"),
+    "snapshot restore": ("backup restore",),
+    "snapshot list": ("snapshot ls", "snapshots $", "list|ls|show snapshots"),
     "snapshot inspect": ("snapshot status|info|show",),
-    "events list": ("events ls|show", "get events"),
+    "events list": ("events ls|show", "get|list|ls|show events"),
     "events list --type leader.changed": ("history", "leader history"),
     "events tail": ("logs $",),
     "events tail --node *": ("logs *",),
@@ -120,7 +126,7 @@ OTHER_NAMES: Final = {
     "kv list": (
         "kv ls|keys|scan|range",
         "keys $",
-        "get|list keys",
+        "get|list|ls keys",
         "kv get|list --prefix|--recurse|--recursive|-recurse",
     ),
     "kv list *": ("kv get|list --prefix=*",),
@@ -137,12 +143,14 @@ OTHER_NAMES: Final = {
     "kv export": ("kv dump", "export"),
     "kv import": ("kv load",),
     "kv usage": ("kv du|size",),
-    "lease list": ("lease ls", "get leases", "leases $"),
+    "lease list": ("lease ls", "get|list|ls leases", "leases $"),
     "lease show": ("lease timetolive|get|describe", "lease show --keys"),
     "lease revoke": ("lease delete|del|rm|remove",),
+    "lease revoke *": ("delete|remove|revoke lease *",),
+    "elect": ("leader elect|election",),
     "lock --wait *": ("lock -timeout=*",),
     "context": ("ctx",),
-    "context list": ("context ls", "contexts $", "config get-contexts|view"),
+    "context list": ("context ls", "contexts $", "list|ls contexts", "config get-contexts|view"),
     "context set": ("context add|create|new", "config set-context"),
     "context delete": ("context rm|remove|del", "config delete-context"),
     "context use": ("context switch|select", "config use-context"),
@@ -199,20 +207,6 @@ counts:
 The name of an option has no pattern. A long one also matches with one dash, as consul writes it.
 """
 
-_NOUNS: Final = {group: group for group in registry.GROUPS} | {
-    "node": "member",
-    "peer": "member",
-    "key": "kv",
-    "event": "events",
-    "backup": "snapshot",
-    "leader": "leader",
-    "leadership": "leader",
-}
-"""The things that a verb can act on, each with the first word of its commands or patterns. Plurals count too."""
-
-_KEY_COMMANDS: Final = ("kv get", "kv put", "kv delete", "kv watch")
-"""The commands whose key may be a noun in the singular, as in `get config`."""
-
 _NOT_TYPOS: Final = ("--user", "--key")
 """Options of other tools that are one letter away from an unrelated one of ours."""
 
@@ -249,58 +243,8 @@ class Guess(NamedTuple):
 def guess(words: Sequence[str]) -> Guess:
     """Return what a wrong command line means."""
     cut = words.index("--") if "--" in words else len(words)
-    typed, literal = _command_first(words[:cut]), words[cut + 1 :]
-    plain = _guess_line(translate_command(typed), literal)
-    line = _translate_noun_and_verb(typed)
-    if line is None:
-        return plain
-    if plain.advice and plain.path in _KEY_COMMANDS and not typed[1].endswith("s"):
-        return plain
-    return _guess_line(line, literal)
-
-
-def _translate_noun_and_verb(words: list[str]) -> list[str] | None:
-    """Translate words that begin with a noun and its verb, in either order. Return None for other words."""
-    if len(words) < 2 or registry.find(words) is not None:
-        return None
-    first, second, *rest = words
-    if first in _NOUNS and second.startswith("-") and (verb_first := _command_first(words[1:])):
-        return _translate_verb(first, verb_first[0], verb_first[1:])
-    if first in ("cluster", "member") and rest and (line := _translate_verb(second, rest[0], rest[1:])):
-        return line
-    if _has_pattern(first, second):
-        return None
-    return _translate_verb(first, second, rest) or _translate_verb(second, first, rest)
-
-
-def _has_pattern(first: str, second: str) -> bool:
-    """Return whether a pattern of `OTHER_NAMES` begins with these two words."""
-    for patterns in OTHER_NAMES.values():
-        for parts in map(str.split, patterns):
-            if len(parts) > 1 and first in parts[0].split("|") and second in parts[1].split("|"):
-                return True
-    return False
-
-
-def _translate_verb(noun: str, verb: str, rest: list[str]) -> list[str] | None:
-    """Return our words for a verb of one of the `_NOUNS`, or None if the noun has no such verb."""
-    group = _NOUNS.get(noun) or _NOUNS.get(noun.removesuffix("s"))
-    if group is None or verb.startswith("-"):
-        return None
-    if group == "leader":
-        verb = misspelled(verb, ("transfer", "step-down")) or verb
-        return translate_command([group, verb, *rest]) if _has_pattern(group, verb) else None
-    if verb in ("get", "show") and noun.endswith("s") and (not rest or rest[0].startswith("-")):
-        verb = "list"
-    line = translate_command([group, verb, *rest])
-    # The command must act on the noun: `remove cluster prod` does not remove a member.
-    if registry.find(line, {*registry.COMMANDS, *TASKS}) is None or line[0] not in (group, "status"):
-        return None
-    return line
-
-
-def _guess_line(line: list[str], literal: Sequence[str]) -> Guess:
-    """Return what a line means whose command is translated. `literal` followed `--`."""
+    line = translate_command(_command_first(words[:cut]))
+    literal = words[cut + 1 :]
     if (task := registry.find(line, TASKS)) is not None:
         name, given = task
         return Guess(line[0], TASKS[name](given, literal))
