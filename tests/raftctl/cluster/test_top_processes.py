@@ -195,10 +195,10 @@ def test_the_selection_follows_its_member_and_stays_on_a_small_screen(cluster: F
     with Terminal("top") as terminal:
         terminal.wait_for("NAME")
         terminal.type(f"{DOWN}s")
-        assert re.search(r"^n3 .*\n> n1 ", terminal.wait_for("sort: state"), re.MULTILINE)
+        terminal.wait_for(lambda text: "sort: state" in text and re.search(r"^n3 .*\n> n1 ", text, re.MULTILINE))
         terminal.resize(120, 5)
         terminal.type(DOWN)
-        assert "2 more" in terminal.wait_for("> n2")
+        terminal.wait_for(lambda text: "> n2" in text and "2 more" in text)
 
 
 def test_a_watched_member_may_go_down_and_leave(cluster: FakeCluster) -> None:
