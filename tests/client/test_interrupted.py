@@ -39,10 +39,11 @@ class Interrupted:
         return self._left <= 0
 
     def __enter__(self) -> None:
+        self._former_trace = sys.gettrace()  # that of coverage or a debugger
         sys.settrace(self._trace)
 
     def __exit__(self, *_: object) -> None:
-        sys.settrace(None)
+        sys.settrace(self._former_trace)
 
     def _trace(self, frame: FrameType, event: str, _: object) -> Any:
         if "/raftnode/client/" not in frame.f_code.co_filename:
