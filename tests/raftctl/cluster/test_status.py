@@ -37,6 +37,20 @@ def test_the_table_reads_as_documented() -> None:
     ]
 
 
+def test_status_points_to_doctor_for_a_member_that_has_never_run(cluster: FakeCluster, cli: Cli) -> None:
+    added = MemberStatus(4, "n4", "127.0.0.1:7004", "learner", 0, 9, "probe", -1, False)
+
+    def answer(node: int, request: object) -> Reply | None:
+        if not isinstance(request, GetStatus):
+            return None
+        status = cluster.status(node)
+        status = msgspec.structs.replace(status, members=[*status.members, added], tls=TlsStatus("off"))
+        return StatusResult(0, status)
+
+    cluster.interfere = answer
+    assert cli("status").advice[-1] == "doctor"
+
+
 def test_health_follows_from_who_is_up() -> None:
     """healthy, degraded, no-leader and no-quorum, each with its reasons."""
     third = make_status(3, MEMBERS, term=12, leader_id=1, commit_index=10485, applied_index=10485)

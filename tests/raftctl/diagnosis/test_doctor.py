@@ -29,6 +29,7 @@ from raftctl.diagnosis.diagnose import CHECKS, HEALTH, diagnose
 from raftctl.diagnosis.event_checks import find_failed_snapshots
 from raftctl.diagnosis.findings import Facts
 from raftctl.diagnosis.gather import _find_processes
+from raftctl.diagnosis.members import if_it_is_unwanted
 from raftctl.diagnosis.node_directory import NodeProcess
 from raftctl.diagnosis.remedies import Deployed
 from raftctl.events.fields import seconds_of
@@ -669,6 +670,19 @@ def test_an_unfinished_addition_can_be_undone(kind: str, instance: str, has_lead
     (found,) = [f for f in diagnose(replace(healthy(), view=view), HEALTH) if f.subject == "n4"]
     assert sum(line.endswith("raftctl member remove n4") for line in found.evidence) == offers
     assert "remove" not in found.next
+
+
+@pytest.mark.parametrize("kind", ["learner", "voter", "observer"])
+@pytest.mark.parametrize(
+    ("changes", "can_commit"),
+    [({"voters_up": 2}, True), ({"voters_up": 1}, False), ({"leader": None}, False), ({"joint": True}, False)],
+)
+def test_of_the_members_that_have_run_only_a_learner_may_be_unwanted(kind, changes, can_commit):
+    view = make_view(learner=True)._replace(**changes)
+    facts = replace(healthy(), view=view, setup=Deployed("c.toml"))
+    member = view.members[-1]._replace(kind=kind)
+    offers = [advice.endswith(f"deploy c.toml --remove {member.name}") for advice in if_it_is_unwanted(facts, member)]
+    assert offers == ([True] if can_commit and kind == "learner" else [])
 
 
 def test_a_new_member_that_is_cut_off_may_run() -> None:

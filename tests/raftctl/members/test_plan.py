@@ -257,6 +257,15 @@ def test_apply_takes_the_steps_and_goes_on_where_it_stopped(demo: Demo, cli: Cli
     assert got["fits"]
 
 
+@pytest.mark.parametrize("is_up", [True, False])
+def test_apply_says_when_a_removed_node_on_another_machine_exits(demo: Demo, cli: Cli, is_up: bool) -> None:
+    demo.join("n4", "voter")
+    if not is_up:
+        demo.nodes.stop(4)
+    got = cli(f"cluster apply {demo.write(n1='voter', n2='voter', n3='voter')} --yes")
+    assert (demo.changes, "n4 exits if it was started with --cluster-file" in got.err) == (["remove 4"], is_up)
+
+
 def test_apply_does_not_give_up_tolerance_on_the_way(demo: Demo, cli: Cli) -> None:
     """n3 is down and stays: without n4 the cluster could not lose another voter, neither as now nor as in the end."""
     demo.join("n4", "voter")
