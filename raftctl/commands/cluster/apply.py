@@ -199,13 +199,15 @@ def apply(
     cluster_file = path or cluster_file
     file = open_cluster_file(ctx, cluster_file)
     done: list[Step] = []
-    unlisted = {node.id: node for node in unlisted_nodes(file)}
     with ctx.cluster() as cluster:
         view = settled_view(ctx, cluster, file)
         steps = plan_steps(file.nodes, view)
         if dry_run:
             _emit_evaluation(ctx, cluster, file, view, steps)
             return
+        # Look before the removal, after which a node may exit.
+        removes = any(step.action is Action.REMOVE for step in steps)
+        unlisted = {node.id: node for node in unlisted_nodes(file)} if removes else {}
         try:
             while steps:
                 _check(ctx, file, view, steps)
