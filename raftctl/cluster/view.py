@@ -199,6 +199,11 @@ class View(NamedTuple):
     """One node of each cluster that has this name, if there are several. Without `rivals`, this one may be healthy."""
 
     @property
+    def can_commit(self) -> bool:
+        """Whether there is a leader, and a quorum of the voters is up."""
+        return self.leader is not None and self.voters_up >= self.quorum
+
+    @property
     def is_embedded(self) -> bool:
         """Whether the nodes run inside a program, and not as the daemon."""
         return any(m.status is not None and m.status.machine is not None for m in self.members)

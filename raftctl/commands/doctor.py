@@ -163,7 +163,7 @@ def _error(ctx: CommandContext, view: View | None, findings: Sequence[Finding], 
     """Return the error for the most severe finding."""
     what = f"the check did not pass: {count_findings(findings)}"
     advice = "follow the advice of the first finding, then check again: " + ctx.command_line()
-    if view is None or (view.leader is not None and view.voters_up >= view.quorum):
+    if view is None or view.can_commit:
         if view is not None and view.health == HEALTHY:
             where = "all members are up, but something else needs attention"
         return ConditionFalse(what, where, advice)

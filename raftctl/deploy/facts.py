@@ -295,7 +295,7 @@ class Facts:
 
     @property
     def has_leader(self) -> bool:
-        return self.view is not None and self.view.leader is not None and self.view.voters_up >= self.view.quorum
+        return self.view is not None and self.view.can_commit
 
 
 def place_of(node: ClusterNode) -> Placement:

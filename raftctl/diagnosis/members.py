@@ -310,9 +310,7 @@ def _not_joined(facts: Facts, member: Member) -> Iterator[str]:
 
 def if_it_is_unwanted(facts: Facts, member: Member) -> Iterator[str]:
     """Yield the advice that undoes an unfinished `member add`, if the removal costs no vote and can be committed."""
-    view = facts.view
-    can_commit = view.leader is not None and view.voters_up >= view.quorum and not view.joint
-    if can_commit and (member.kind == "learner" or not member.has_run):
+    if facts.view.can_commit and not facts.view.joint and (member.kind == "learner" or not member.has_run):
         yield facts.remedies.remove_unwanted(member.name)
 
 

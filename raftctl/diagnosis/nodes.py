@@ -173,7 +173,7 @@ def _describe_syncs(syncs: Durations) -> str:
 def _urgency(facts: Facts, names: Iterable[str]) -> Severity:
     """Return the severity of a cause: as urgent as its effects, so that it is shown before them."""
     view = facts.view
-    works = view.leader is not None and view.voters_up >= view.quorum
+    works = view.can_commit
     is_down = any((member := facts.member(name)) is not None and not member.up for name in names)
     return Severity.WARNING if works and not is_down else Severity.CRITICAL
 

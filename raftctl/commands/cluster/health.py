@@ -55,5 +55,5 @@ def health(
     ctx.output.emit(Report("cluster.health", data, view.health, names=[view.health]))
     if view.health == HEALTHY:
         return
-    kind = ConditionFalse if view.leader is not None and view.voters_up >= view.quorum else NoLeaderError
+    kind = ConditionFalse if view.can_commit else NoLeaderError
     raise kind(f"cluster {view.name} is {view.health}", join("; ", view.reasons), advise("look closer", "status"))
