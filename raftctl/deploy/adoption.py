@@ -264,7 +264,10 @@ class Adoption:
         update_gitignore(self._path)
         pki.directory.mkdir(0o700, exist_ok=True)
         for path in changes:
-            if path in self._texts:
+            if path == pki.authorities_file and (text := self._texts[path]):
+                # Its mode depends on its content, so the former mode is not kept.
+                pki.write(path, text.encode())
+            elif path in self._texts:
                 _write(path, self._texts[path])
         with pki.changing():
             if self.is_key_lost:

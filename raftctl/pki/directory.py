@@ -13,6 +13,7 @@ commands do not need, so load it with `open_pki()`.
 """
 
 import os
+import re
 import time
 import tomllib
 from collections.abc import Callable, Collection, Iterable, Iterator
@@ -40,6 +41,9 @@ ISSUED: Final = "issued"
 
 _ACCESS_HEAD: Final = (
     "# Tokens and revocations. After each change, copy this file to every node, beside its node.crt.\n"
+)
+_ONLY_CERTIFICATES: Final = re.compile(
+    rb"(?:\s*-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----)+\s*"
 )
 
 
@@ -447,8 +451,13 @@ class Pki:
 
     @staticmethod
     def write(path: Path, data: bytes, *, replace: bool = True) -> None:
-        """Write a whole file that only its owner can read."""
-        with whole_file(str(path), replace=replace, shared=True) as write:
+        """Write a whole file that only its owner can read, except for ca.crt.
+
+        Everyone may read ca.crt, because programs such as Prometheus run as other users. It stays private if it
+        contains anything besides certificates, because that could be a key.
+        """
+        is_public = path.name == CA_FILE and _ONLY_CERTIFICATES.fullmatch(data)
+        with whole_file(str(path), replace=replace, exact_mode=0o644 if is_public else None, shared=True) as write:
             write(data)
 
 

@@ -12,6 +12,7 @@ from raftctl.deploy.lineage import HISTORY, check_current, includes, successor
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.standing import binding_records
 from raftctl.deploy.state import Deployment, Placement, Stamp, State, decode_deployment, load_state
+from raftctl.pki.certificates import make_authority
 from raftnode.cli_common.errors import ConflictError
 from raftnode.config.access_file import AccessList, render_revoked
 from tests.deployment.world import EMPTY, World
@@ -91,6 +92,16 @@ def test_an_adoption_takes_the_newest_descendant_and_every_revocation(
     assert path.read_text() == "abb"
     assert all(includes(load_state(path).stamp, stamp(one)) for one in changes)
     assert AccessList.load(tmp_path / "pki/access.toml").revoked_names == set(changes)
+
+
+def test_an_adopted_ca_file_is_public_unless_it_has_a_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    pair = make_authority("prod")
+    (tmp_path / "pki").mkdir()
+    (tmp_path / "pki/ca.key").write_bytes(pair.key)
+    for extra, mode in ((b"", 0o644), (pair.key, 0o600), (b"\r\n", 0o644)):
+        report = replace(machine("a"), authorities=(pair.certificate + extra).decode())
+        adopt(tmp_path / "prod.toml", monkeypatch, report, report, report)
+        assert (tmp_path / "pki/ca.crt").stat().st_mode & 0o777 == mode
 
 
 def test_a_file_from_only_some_members_does_not_replace_the_recorded_one(

@@ -76,16 +76,28 @@ def test_a_node_and_a_client_accept_each_other(cli: Cli, pki: Path) -> None:
     assert len(node.uris) == 1
 
 
-def test_no_file_is_open_to_others(cli: Cli, pki: Path) -> None:
-    """Directories are 0700 and keys 0600, also where the umask would open everything."""
-    before = os.umask(0)
+@pytest.mark.parametrize("umask", [0, 0o077])
+def test_only_the_certificate_of_the_ca_is_open_to_others(cli: Cli, tmp_path: Path, umask: int) -> None:
+    """Prometheus runs as another user, and `cp` keeps a mode of 0600."""
+    pki, before = tmp_path / "pki", os.umask(umask)
+    rotation = ("init --rotate trust", "init --rotate sign", "renew n1", "init --rotate forget")
     try:
-        cli("tls node n1 --pki", str(pki))
-        cli("tls token ci --role reader --pki", str(pki))
+        for command in ("init --name demo", "node n1", "token ci --role reader", *rotation):
+            assert cli(f"tls {command} --pki", str(pki)).code == 0
+            for path in [pki, *pki.rglob("*")]:
+                private = 0o700 if path.is_dir() else 0o600
+                assert stat.S_IMODE(path.stat().st_mode) == (0o644 if path.name == "ca.crt" else private), path
     finally:
         os.umask(before)
-    for path in [pki, *pki.rglob("*")]:
-        assert stat.S_IMODE(path.stat().st_mode) == (0o700 if path.is_dir() else 0o600), path
+
+
+@pytest.mark.parametrize("lines", [slice(None), slice(1, -1)], ids=["whole", "without markers"])
+def test_a_ca_file_with_a_key_is_private(cli: Cli, pki: Path, lines: slice) -> None:
+    with (pki / "ca.crt").open("a") as file:
+        file.writelines((pki / "ca.key").read_text().splitlines(keepends=True)[lines])
+    for command in ("init --rotate trust", "node n1"):
+        assert cli(f"tls {command} --pki", str(pki)).code == 0
+    assert [stat.S_IMODE(path.stat().st_mode) for path in pki.rglob("ca.crt")] == [0o600, 0o600]
 
 
 def test_nothing_is_written_over(cli: Cli, pki: Path) -> None:
