@@ -237,10 +237,16 @@ def _run(ctx: CommandContext, site: Site, session: DeploySession) -> Plan:
             return "nothing was changed"
         return f"the last finished step was: {session.done[-1]}" if session.done else "the first step was begun"
 
+    def add_targets_advice(error: CommandError) -> None:
+        # JSON output has the closing notes only in a result, and the next run would not repeat this one.
+        if ctx.output.structured:
+            error.details = (*error.details, *session.targets_advice)
+
     try:
         with tell_if_interrupted(lambda: ("interrupted", progress(), _repeat(ctx, session))):
             return session.run()
-    except Interrupted:
+    except Interrupted as error:
+        add_targets_advice(error)
         raise
     except CommandError as error:
         # The commands in the advice may need the tunnel.
@@ -252,10 +258,13 @@ def _run(ctx: CommandContext, site: Site, session: DeploySession) -> Plan:
         partial.details = (*error.details, progress(), *filter(None, [session.way_back]))
         if ctx.output.structured:
             partial.details = (*partial.details, *session.notes)
+        add_targets_advice(partial)
         raise partial from None
     except OSError as error:
         kind = UnknownOutcomeError if session.is_changed else UsageError
-        raise kind(str(error), progress(), _repeat(ctx, session), code="E_FILE") from error
+        failure = kind(str(error), progress(), _repeat(ctx, session), code="E_FILE")
+        add_targets_advice(failure)
+        raise failure from error
     finally:
         for text in session.closing_notes():
             session.notes.append(text)

@@ -124,7 +124,7 @@ def update_contexts(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) 
 def _update_targets(facts: Facts, *, dry_run: bool) -> bool:
     """Write the file for `file_sd_configs`. A machine that is off stays a target, so that its alert fires."""
     path = facts.file.path.with_name(TARGETS)
-    before = path.read_bytes() if path.exists() else b""
+    before = read_targets(path)
     nodes, gateways = [], []
     for place in facts.members:
         host, report = place.address.rpartition(":")[0], facts.reports.get(place.host)
@@ -145,6 +145,19 @@ def _update_targets(facts: Facts, *, dry_run: bool) -> bool:
         with whole_file(str(path), replace=True, exact_mode=0o644) as write:
             write(after)
     return after != before
+
+
+def read_targets(path: Path) -> bytes:
+    """Return the content of a file of targets, or b"" if it is missing."""
+    return path.read_bytes() if path.exists() else b""
+
+
+def targets_advice(path: Path, before: bytes) -> list[str]:
+    """Return the advice to copy the targets, if they differ from `before` and either version lists a node."""
+    after = read_targets(path)
+    if after != before and (_node_targets(before) or _node_targets(after)):
+        return [f"{path} has changed; if you use Prometheus, copy the file there again"]
+    return []
 
 
 def _node_targets(content: bytes) -> list[str]:

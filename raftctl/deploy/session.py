@@ -28,6 +28,7 @@ from raftctl.deploy.packages import Wanted
 from raftctl.deploy.plan import make_plan, plan_inheritance
 from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.quota import quota_notes
+from raftctl.deploy.records import TARGETS, read_targets, targets_advice
 from raftctl.deploy.revisions import Evidence, choose_id
 from raftctl.deploy.runner import NEXT_BACKUPS, Runner, StepFailed
 from raftctl.deploy.site import Site
@@ -61,6 +62,8 @@ class DeploySession:
         self.is_changed = False
         self.way_back = ""
         """The advice to undo the last upgrade, after a failure that it may have caused."""
+        self.targets_advice: list[str] = []
+        """The advice to copy targets.json, once this run has changed that file."""
         self.failure: StepFailed | None = None
         self._ctx, self._site, self._wishes, self._backup, self._yes = ctx, site, wishes, backup, yes
         self._locks = locks
@@ -238,7 +241,7 @@ class DeploySession:
         if former := self._former_context:
             reason = f"warning: the current context is now {site.file.name}, not {former}; to switch back"
             notes.append(advise(reason, "context use", former))
-        return notes
+        return notes + self.targets_advice
 
     def _compare_survivors(self, facts: Facts) -> tuple[Facts, list[str]]:
         """Return the facts with the voters that the survivors know, and what a recovery may lose."""
@@ -335,7 +338,10 @@ class DeploySession:
             self._ctx.note(f"[{len(self.done) + 1}/{total}] {step}")
             publish(step)
             try:
-                runner.take(step)
+                if step.action is Do.RECORD:
+                    self._record(runner, step)
+                else:
+                    runner.take(step)
             except CommandError:
                 self.way_back = self._way_back(facts, plan, step) or self.way_back
                 raise
@@ -343,6 +349,18 @@ class DeploySession:
             if step.action is Do.COMMIT:
                 self._wishes = self._wishes.without_replacement()
             publish(step)
+
+    def _record(self, runner: Runner, step: DeployStep) -> None:
+        """Update the records. Note new targets even if the step then fails, because the next run finds no change."""
+        path = self._site.path.with_name(TARGETS)
+        before = read_targets(path)
+        has_formed_cluster = any(done.action is Do.COMMIT for done in self.done)
+        is_first_deployment = has_formed_cluster and not before and not self._site.state.source
+        try:
+            runner.take(step)
+        finally:
+            if not is_first_deployment and not self.targets_advice:
+                self.targets_advice = targets_advice(path, before)
 
     def _note_switch(self, former_context: str) -> None:
         self._former_context = former_context

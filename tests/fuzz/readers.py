@@ -183,7 +183,7 @@ NO_READERS = {
     "raftctl.deploy.machine.report:text": "makes text of any bytes",
     "raftctl.deploy.packages:_version": "reads what packaging/build.sh has written",
     "raftctl.deploy.records:_node_targets": "reads what deploy has written",
-    "raftctl.deploy.records:_update_targets": "reads what deploy has written",
+    "raftctl.deploy.records:read_targets": "reads what deploy has written",
     "raftctl.deploy.records:write_ids": "reads text again that load_cluster_file has read",
     "raftctl.deploy.site:Site.read_file": "reads text again that load_cluster_file has read",
     "raftctl.deploy.ssh:SshCall.messages": "makes text of what ssh reports",
