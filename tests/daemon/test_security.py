@@ -103,6 +103,32 @@ def test_only_clients_that_are_let_in_otherwise_are_remembered(security: Securit
     assert (security.ending("certificate"), [*security.ending("token")]) == ({}, ["ci"])
 
 
+@pytest.mark.parametrize(
+    ("revoked", "left"), [('name = "app"', []), ('serial = "7EAC"', []), ('name = "other"', ["app"])]
+)
+def test_a_revoked_client_and_a_removed_token_are_forgotten(security, tmp_path, revoked, left):
+    digest = hashlib.sha256(b"secret").hexdigest()
+    token = f'[[token]]\nname = "ci"\nsha256 = "{digest}"\nroles = ["writer"]\nuntil = {rfc3339(NOW + DAY)}\n'
+    security.access = access(tmp_path, token)
+    security.identify(certificate("raft://demo/client/app", begins_s=-89 * DAY), "")
+    connected = security.identify(None, "secret")
+    security.access = access(tmp_path, f"[[revoked]]\n{revoked}\n{token}")
+    assert ([*security.ending("certificate")], [*security.ending("token")]) == (left, ["ci"])
+    security.access = access(tmp_path, "")
+    security.note_ending(connected, None)
+    assert security.ending("token") == {}
+
+
+def test_a_full_list_of_ending_clients_takes_no_more_but_keeps_the_connected_ones(security, clock):
+    shown = [certificate(f"raft://demo/client/c{n}", begins_s=-80 * DAY, ends_s=10 * DAY) for n in range(101)]
+    callers = [security.identify(each, "") for each in shown]
+    assert len(security.ending("certificate")) == 100
+    clock.now += 7 * DAY
+    security.note_ending(callers[0], shown[0])
+    clock.now += 2 * DAY
+    assert [*security.ending("certificate")] == ["c0"]
+
+
 def test_a_certificate_says_who_its_owner_is(security: Security) -> None:
     """And until when, and by which serial number it can be revoked."""
     caller = security.identify(certificate("raft://demo/client/alice?role=reader"), "")

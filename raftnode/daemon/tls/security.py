@@ -7,7 +7,7 @@ import math
 import time
 from collections.abc import Callable
 from functools import lru_cache
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftnode.config.access_file import AccessList
 from raftnode.config.values import rfc3339
@@ -46,6 +46,12 @@ def ends_soon(caller: Caller, certificate: Certificate | None, now: float) -> bo
     return caller.until is not None and now > caller.until - SOON_S
 
 
+class _Ending(NamedTuple):
+    caller: Caller
+    ends_at: float
+    seen_at: float
+
+
 class Security:
     """How one running node protects its connections. Its attributes change while the node runs: do not copy them."""
 
@@ -59,20 +65,30 @@ class Security:
         """How many seconds another node's certificate is still accepted after its end."""
         self.credentials: Credentials | None = None
         """This node's own credentials; None in mode "off"."""
-        self.access = AccessList()
+        self._access = AccessList()
         self.trust = 0
         """Grows when an authority is no longer trusted. Callers that were identified before must connect again."""
         self.expired_peers: dict[str, float] = {}
         """The nodes that were admitted with expired certificates, and the ends of these."""
         self.spared_nodes: set[str] = set()
         """The nodes that connected although their names are revoked. Revoking a name affects only clients."""
-        self._ending: dict[tuple[str, str], tuple[float, float]] = {}
-        """Clients whose certificates or tokens end soon: (kind, name) to (end, last connection)."""
+        self._ending: dict[tuple[str, str], _Ending] = {}
+        """Clients whose certificates or tokens end soon, by kind and name."""
         self.last_plain = ""
         """The time and address of the last client without TLS; empty: there was none."""
         self.plain_hosts: set[str] = set()
         """The hosts of clients that connected without TLS, although they could have used it."""
         self._cluster, self._clock = cluster, clock
+
+    @property
+    def access(self) -> AccessList:
+        """The tokens and revocations in use."""
+        return self._access
+
+    @access.setter
+    def access(self, access: AccessList) -> None:
+        self._access = access
+        self._ending = {key: found for key, found in self._ending.items() if self._is_wanted(found.caller)}
 
     @property
     def until(self) -> str:
@@ -114,7 +130,10 @@ class Security:
             caller = found
         else:
             raise TlsError(REJECT_TLS_REQUIRED, "this node requires a certificate or a token, and got neither")
-        self._note_end(caller, certificate)
+        if self._is_wanted(caller):
+            # The client may have a new certificate or token.
+            self._ending.pop((caller.by, caller.identity.name), None)
+            self.note_ending(caller, certificate)
         self.check(caller)
         if certificate is not None:
             certificate.check_dates(self._clock(), self._grace(caller), self._whose_clock)
@@ -161,21 +180,23 @@ class Security:
         This always includes a client that connects once a week, but not a retired client.
         """
         since = self._clock() - EXPIRY_REPORT_S
-        self._ending = {key: found for key, found in self._ending.items() if found[1] > since}
-        found = sorted((ends, name) for (kind, name), (ends, _) in self._ending.items() if kind == by)
+        self._ending = {key: found for key, found in self._ending.items() if found.seen_at > since}
+        found = sorted((each.ends_at, name) for (kind, name), each in self._ending.items() if kind == by)
         return {name: _date(ends) for ends, name in found}
 
-    def _note_end(self, caller: Caller, certificate: Certificate | None) -> None:
-        """Remember a client that needs a new certificate or token, or forget it if it has one."""
-        identity, now = caller.identity, self._clock()
-        if identity.kind == NODE or identity.cluster != self._cluster or self.access.is_revoked(caller):
+    def note_ending(self, caller: Caller, certificate: Certificate | None) -> None:
+        """Remember a connected client if it needs a new certificate or token."""
+        key, now = (caller.by, caller.identity.name), self._clock()
+        if caller.until is None or not ends_soon(caller, certificate, now) or not self._is_wanted(caller):
             return
-        key = caller.by, identity.name
-        self._ending.pop(key, None)
-        if caller.until is None or len(self._ending) >= ENDING_MAX:
-            return
-        if ends_soon(caller, certificate, now):
-            self._ending[key] = caller.until, now
+        if key in self._ending or len(self._ending) < ENDING_MAX:
+            self._ending[key] = _Ending(caller, caller.until, now)
+
+    def _is_wanted(self, caller: Caller) -> bool:
+        """Return whether the caller is a client of this cluster whose access was not withdrawn."""
+        if caller.identity.kind == NODE or caller.identity.cluster != self._cluster or self.access.is_revoked(caller):
+            return False
+        return caller.by != "token" or self.access.has_token(caller)
 
     def note_plain_client(self, address: str) -> None:
         """Remember that a client has connected without TLS."""
