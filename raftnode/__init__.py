@@ -63,6 +63,7 @@ Modules
     main.py         the raftnode program, which __main__.py starts
     commands.py     its commands
     metrics.py      a node's status as Prometheus metrics
+    findings.py     the findings of `raftctl doctor` that the metrics report
     quoting.py      quotes the commands that messages recommend
     lazy.py         loads a package's public names on first use
     moved.py        keeps the former names of modules importable

@@ -12,8 +12,10 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.exposition import choose_encoder
 from prometheus_client.registry import Collector
 
+from raftnode.findings import node_findings
 from raftnode.wire.client import MemberState, NodeStatus
-from raftnode.wire.details import COUNTERS, Durations, NodeDetails
+from raftnode.wire.details import COUNTERS, CRASHES, Durations, NodeDetails
+from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 ROLES: Final = ("leader", "follower", "pre_candidate", "candidate", "learner", "observer")
 LABELS: Final = ("cluster", "node")
@@ -41,6 +43,11 @@ class Gauge(NamedTuple):
 
 GAUGES: Final = (
     Gauge("raftnode_start_time_seconds", "When the node started.", lambda s, d: _date(s.started_at)),
+    Gauge(
+        "raftnode_started_after_crash",
+        "1 if the node's previous run crashed, was killed or failed.",
+        lambda s, d: int(d.previous_end in CRASHES) if d.previous_end else None,
+    ),
     Gauge("raftnode_clock_seconds", "The node's time of day.", lambda s, d: d.clock_ms / 1000),
     Gauge(
         "raftnode_has_leader",
@@ -92,6 +99,16 @@ GAUGES: Final = (
         "When the node's TLS certificate expires.",
         lambda s, d: _date(s.tls.until) if s.tls else None,
     ),
+    Gauge(
+        "raftnode_authority_end_time_seconds",
+        "When the certificate of the node's CA expires.",
+        lambda s, d: _date(s.tls.authority_until) if s.tls else None,
+    ),
+    Gauge(
+        "raftnode_client_end_time_seconds",
+        "The earliest expiry of a recent client's certificate or token that is due for renewal.",
+        lambda s, d: _client_end(s),
+    ),
 )
 """The figures that need no further label."""
 
@@ -122,6 +139,7 @@ class NodeMetrics(Collector):
             ("access",),
             _tls_info,
         )
+        yield self._gauge("raftnode_finding", "1 if the node has this finding, otherwise 0.", ("code",), _findings)
         yield self._gauge("raftnode_role", "1 for the role that the node has, 0 for the others.", ("role",), _roles)
         yield self._gauge("raftnode_clients", "Connected clients, with and without TLS.", ("tls",), _clients)
         yield self._gauge(
@@ -239,6 +257,10 @@ def _tls_info(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[s
     return [] if tls is None or tls.mode == "off" else [((tls.access or "none",), 1)]
 
 
+def _findings(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float]]:
+    return [((code,), int(applies)) for code, applies in node_findings(status, details).items()]
+
+
 def _roles(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float]]:
     return [((role,), int(role == status.role)) for role in ROLES]
 
@@ -286,6 +308,15 @@ def _backup_time(details: NodeDetails) -> float | None:
     """Return None for a backup in the future, because its time would silence an alert until then."""
     saved = _date(details.backup_at)
     return None if saved is None or saved > details.clock_ms / 1000 + 1 else saved
+
+
+def _client_end(status: NodeStatus) -> float | None:
+    """Leave out the gateways, because each reports its own certificate, and sees a renewal before the nodes do."""
+    if status.tls is None:
+        return None
+    gateways = {member.name + GATEWAY_SUFFIX for member in status.members}
+    ends = [end for name, end in status.tls.ending_certificates.items() if name not in gateways]
+    return _date(min([*ends, *status.tls.ending_tokens.values()], default=""))
 
 
 def _date(text: str) -> float | None:

@@ -78,7 +78,8 @@ RULES = (
     Rule("raftnode", _own("core", "lazy", "moved", "storage", "wire"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
     Rule("raftnode.moved", frozenset(), forbidden=OUTSIDE_WORLD - {"sys"}),
     # What both programs say of a node to Prometheus, whose library loads much: nothing else may import it.
-    Rule("raftnode.metrics", _own("wire"), forbidden=OUTSIDE_WORLD - {"datetime"} | CLOCK_AND_DICE),
+    Rule("raftnode.findings", _own("wire", "config"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
+    Rule("raftnode.metrics", _own("wire", "findings"), forbidden=OUTSIDE_WORLD - {"datetime"} | CLOCK_AND_DICE),
     Rule("raftnode.core", _own("core"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
     # A clock and a generator are given to the core: these name their types and defaults.
     Rule("raftnode.core.clock", frozenset(), forbidden=OUTSIDE_WORLD - {"sys"} | {"random"}),
@@ -164,7 +165,8 @@ RULES = (
     ),
     Rule(
         "raftctl",
-        _own("wire", "cli_common", "config", "provisioning", "client", "storage", "machine", "metrics") | {"raftctl"},
+        _own("wire", "cli_common", "config", "provisioning", "client", "storage", "machine", "metrics", "findings")
+        | {"raftctl"},
         forbidden=EVENT_LOOP | {"cryptography"},
     ),
     # It says why a node would not start, in the node's own words.

@@ -11,11 +11,9 @@ from raftctl.cluster.view import View
 from raftctl.output.text import escape_text, format_bytes
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.text import name_list
+from raftnode.wire.limits import nearly_fills
 
 EXCEEDED: Final = "quota.exceeded"
-
-WARNING_SHARE: Final = 0.8
-"""From this share of a quota on, the data is nearly too large."""
 
 
 def quota_problems(view: View) -> Iterator[Problem]:
@@ -26,11 +24,9 @@ def quota_problems(view: View) -> Iterator[Problem]:
     small = {
         member.name: own.own_quota_bytes
         for member in view.members
-        if member.status
-        and (own := member.status.quota)
-        and 0 < own.own_quota_bytes * WARNING_SHARE <= quota.data_bytes
+        if member.status and (own := member.status.quota) and nearly_fills(quota.data_bytes, own.own_quota_bytes)
     }
-    if quota.data_bytes < quota.quota_bytes * WARNING_SHARE:
+    if not nearly_fills(quota.data_bytes, quota.quota_bytes):
         for name, limit in small.items():
             fact = f"{size}, and {name} has room for {format_bytes(limit)}, but only voters limit the data"
             yield Problem("quota.small-member", name, escape_text(fact), _advice([name]))

@@ -9,6 +9,7 @@ from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.text import name_list
 from raftnode.config.values import rfc3339
+from raftnode.findings import BACKUP_FAILED, BACKUP_OVERDUE, backup_finding
 
 BACKUP_AGE_MAX_S: Final = 7 * 86400.0
 """The age from which a backup is old."""
@@ -18,24 +19,23 @@ def find_failed_backups(facts: Facts) -> Iterator[Finding]:
     """Machines whose last scheduled backup has failed, was not copied, or is overdue."""
     evidence = (advise_shell("for details, run on its machine", "journalctl -u raftnode-backup -n 20"),)
     for name, node in facts.nodes.items():
-        if (status := node.details.scheduled_backup) is None:
+        status, code = node.details.scheduled_backup, backup_finding(node.details)
+        if status is None or not code:
             continue
         step = Step("systemctl start raftnode-backup", facts.machine_of(name), ("correct the cause first",))
-        if status.failure:
-            code, text = "failed", f"the last scheduled backup of {name} failed: {status.failure}"
+        if code == BACKUP_FAILED:
+            text = f"the last scheduled backup of {name} failed: {status.failure}"
             shared: tuple[str, str | None] = "the last scheduled backups of {} failed", status.failure
-        elif status.overdue_at * 1000 < node.details.clock_ms:
-            code, text = "overdue", f"the scheduled backup of {name} is overdue since {rfc3339(status.overdue_at)}"
+        elif code == BACKUP_OVERDUE:
+            text = f"the scheduled backup of {name} is overdue since {rfc3339(status.overdue_at)}"
             shared = "the scheduled backups of {} " + ("are overdue" if status.overdue_at else "may be overdue"), None
             if not status.overdue_at:
                 text = f"the scheduled backup of {name} may be overdue, because its machine's clock was set back"
             step = Step("systemctl enable --now raftnode-backup.timer && systemctl restart raftnode-backup", step.on)
-        elif status.copy_failure:
-            code, text = "copy-failed", f"the last backup of {name} was not copied: {status.copy_failure}"
-            shared = "the last backups of {} were not copied", status.copy_failure
         else:
-            continue
-        yield Finding(Severity.WARNING, f"backup.{code}", name, text, evidence=evidence).with_step(step).shared(*shared)
+            text = f"the last backup of {name} was not copied: {status.copy_failure}"
+            shared = "the last backups of {} were not copied", status.copy_failure
+        yield Finding(Severity.WARNING, code, name, text, evidence=evidence).with_step(step).shared(*shared)
 
 
 def find_unchecked_backups(facts: Facts) -> Iterator[Finding]:

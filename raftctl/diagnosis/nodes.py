@@ -10,7 +10,8 @@ from raftctl.diagnosis.remedies import MANUAL_PAGE, Step
 from raftctl.output.text import format_bytes, human_duration, shown_time
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.config.disk_space import is_low
-from raftnode.config.values import parse_duration, rfc3339, version_key
+from raftnode.config.values import rfc3339, version_key
+from raftnode.findings import is_too_high, setting_seconds
 from raftnode.wire import legacy
 from raftnode.wire.client import QuotaStatus
 from raftnode.wire.counted import counted
@@ -113,7 +114,7 @@ def _quota_sources(facts: Facts) -> Iterator[str]:
 def find_large_quotas(facts: Facts) -> Iterator[Finding]:
     """Quotas that were set too high to protect a node."""
     for name, _, quota in _quotas(facts):
-        if 0 < quota.memory_limit_bytes < 2 * quota.own_quota_bytes:
+        if is_too_high(quota):
             memory, own = format_bytes(quota.memory_limit_bytes), format_bytes(quota.own_quota_bytes)
             sizes = f"limits.quota_bytes = {own}, but may use only {memory} of memory"
             evidence = ("a node holds the data twice while it receives a snapshot",)
@@ -184,7 +185,7 @@ def find_slow_links(facts: Facts) -> Iterator[Finding]:
     for name, node in facts.nodes.items():
         # Settings that were changed in the file only need a restart.
         settings = {**node.details.settings, **node.details.waiting_settings}
-        timeout = _seconds(settings.get("raft.election_timeout_min", ""))
+        timeout = setting_seconds(settings.get("raft.election_timeout_min", ""))
         for peer, us in node.details.round_trip_us.items():
             if timeout and us / 1e6 * ROUND_TRIPS > timeout and peer in names:
                 trip = (
@@ -193,14 +194,6 @@ def find_slow_links(facts: Facts) -> Iterator[Finding]:
                 )
                 finding = Finding(Severity.WARNING, "link.slow", name, f"the round trip from {name} {trip}")
                 yield finding.with_step(facts.change_settings(name)).shared("round trips from {} are too slow", trip)
-
-
-def _seconds(setting: str) -> float:
-    """Return the seconds in a duration as node.toml has it; 0 if there is none."""
-    try:
-        return parse_duration(setting.strip('"'))
-    except ValueError:
-        return 0.0
 
 
 def find_wrong_clocks(facts: Facts) -> Iterator[Finding]:

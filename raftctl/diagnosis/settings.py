@@ -12,8 +12,8 @@ from raftctl.members.plan import plan_steps
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.text import quote
-from raftnode.config.settings import SETTINGS, TIMES_MAX, long_times
-from raftnode.config.values import parse_duration
+from raftnode.config.settings import SETTINGS, TIMES_MAX
+from raftnode.findings import long_settings, setting_seconds
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.details import NodeDetails
 
@@ -76,9 +76,9 @@ def _usual_settings(facts: Facts) -> dict[str, str]:
     for key in keys:
         values = [settings[key] for settings in each.values() if key in settings]
         if key in TIMES_MAX:
-            values = [value for value in values if _seconds(value) <= TIMES_MAX[key]] or values
+            values = [value for value in values if setting_seconds(value) <= TIMES_MAX[key]] or values
         if is_slow and key in ELECTION_TIMES:
-            values = [max(values, key=_seconds)]
+            values = [max(values, key=setting_seconds)]
         counts = Counter(values)
         most = max(counts.values())
         candidates = [value for value in counts if counts[value] == most]
@@ -89,32 +89,20 @@ def _usual_settings(facts: Facts) -> dict[str, str]:
 
 def _odd_settings(settings: Mapping[str, str], usual: Mapping[str, str]) -> list[str]:
     """Return the keys of unusual settings. Times that are too long are a separate finding."""
-    return [
-        key
-        for key, value in usual.items()
-        if settings.get(key, value) != value and not (key in TIMES_MAX and _seconds(settings[key]) > TIMES_MAX[key])
-    ]
+    too_long = long_settings(settings)
+    return [key for key, value in usual.items() if settings.get(key, value) != value and key not in too_long]
 
 
 def find_long_times(facts: Facts) -> Iterator[Finding]:
     """Nodes with times that were probably meant as milliseconds."""
     for name, node in facts.nodes.items():
         settings = _settings_to_come(node.details)
-        times = {key: _seconds(text) for key, text in settings.items() if key in TIMES_MAX}
-        if found := dict(long_times(times)):
+        if found := long_settings(settings):
             listed = ", ".join(f"{key} = {settings[key]}" for key in found)
             text = f"{name} has unusually long time settings: {listed}"
             reasons = tuple(dict.fromkeys(found.values()))
             finding = Finding(Severity.WARNING, "settings.long-time", name, text, evidence=reasons)
             yield finding.with_step(facts.change_settings(name)).shared("{} have unusually long time settings", listed)
-
-
-def _seconds(text: str) -> float:
-    """Return the seconds of a duration setting; 0 if it is not a duration."""
-    try:
-        return parse_duration(text.strip('"'))
-    except ValueError:
-        return 0.0
 
 
 def find_unused_files(facts: Facts) -> Iterator[Finding]:

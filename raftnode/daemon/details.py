@@ -96,6 +96,7 @@ class SelfDescription:
             past_bytes=self._replica.snapshots.retention.size_bytes,
             cluster_file_problem=printable(self._host.cluster_file_problem()),
             refusals=self._runtime.refusals.report(),
+            previous_end=self._replica.events.previous_end,
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:

@@ -36,6 +36,7 @@ from raftnode.daemon.tls.handshakes import Handshakes
 from raftnode.daemon.tls.security import REQUIRED, Security
 from raftnode.wire.client import Answer, AnyRequest, ErrorCode, Failed, GetStatus, TlsStatus
 from raftnode.wire.details import Durations
+from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.hello import Hello, Rejected, Welcome
 from raftnode.wire.identity import Caller
 from raftnode.wire.limits import NODE_LIMITS, Limit
@@ -233,6 +234,17 @@ class Runtime:
                 if connection.peer == 0:
                     self._replica.client_retired(connection)
                     self._schedule_turn()
+        self._note_ending_clients()
+
+    def _note_ending_clients(self) -> None:
+        """Note the clients that have become due for renewal, because a program may keep its connection for months.
+
+        A gateway also keeps its connection after a renewal, so it reports its certificate itself.
+        """
+        gateways = {self._replica.name_of(member) + GATEWAY_SUFFIX for member in (self._node_id, *self._links)}
+        for connection in self._inbound:
+            if connection.tls and connection.caller and connection.caller.identity.name not in gateways:
+                self.security.note_ending(connection.caller, connection.tls.certificate)
 
     def tls_status(self) -> TlsStatus:
         """Return how this node protects its connections, and how many clients are connected with and without TLS."""
@@ -421,6 +433,9 @@ class Runtime:
         self._inbound.begins_handshake(connection)
 
     def accepted_hello(self, connection: InboundConnection, hello: Hello) -> Welcome | Rejected:
+        # Count it before any refusal, because a restore may have revoked the certificates of the old nodes.
+        if hello.node_id and hello.cluster_id != self._hello.cluster_id:
+            self._replica.count("hellos_foreign")
         refusal = connection.identify(hello.token)
         answer = refusal or self._replica.check_hello(hello, connection.caller, connection.host)
         if isinstance(answer, Rejected):

@@ -127,6 +127,11 @@ class Store:
         await self.renewals.drain()
         self._drop_mirror()
 
+    @property
+    def is_removed(self) -> bool:
+        """Whether the gateway's node is no longer a member."""
+        return all(member.id != self.member for member in self.status.members)
+
     def problem(self) -> str:
         """Return why the gateway cannot serve all requests; empty if it can."""
         return self.why_cut_off() or ("" if self.copied.is_set() else COPYING)

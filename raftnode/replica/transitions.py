@@ -9,7 +9,7 @@ from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.leadership.failure_detector import FailureDetector
-from raftnode.replica.leadership.leadership_transfer import AutoTransfer, Transfers
+from raftnode.replica.leadership.leadership_transfer import BY_CONNECTIONS, BY_DISK, AutoTransfer, Transfers
 from raftnode.replica.membership.address_book import DRAINED_PRIORITY, member_context
 from raftnode.replica.membership.applied_config import AddressUpdater
 from raftnode.replica.membership.write_gate import WriteGate
@@ -113,6 +113,8 @@ class Transitions(Component):
         if was is NodeRole.LEADER:
             if by_transfer:
                 data["by"] = self._transfers.latest_by
+                if self._transfers.latest_by in (BY_DISK, BY_CONNECTIONS):
+                    self._counters["transfers_unplanned"] += 1
             elif stalled := self._durability.stalled(self._elected_at) or self._stall_detector.stalled(
                 self._elected_at
             ):

@@ -14,6 +14,9 @@ from raftnode.wire.limits import LimitRefusals
 BUCKETS: Final = 28
 """The last bucket begins at 67 s, and has no upper limit."""
 
+CRASHES: Final = ("crash", "failure")
+"""The values of `NodeDetails.previous_end` that count toward a crash loop."""
+
 
 class Durations(msgspec.Struct, array_like=True):
     """How long something took each time, counted in buckets whose limits are powers of two microseconds."""
@@ -137,6 +140,8 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """Why the cluster file of its boot line would stop its next start."""
     refusals: dict[str, LimitRefusals] = {}
     """The refusals at each of its limits; empty: its version does not count them."""
+    previous_end: str = ""
+    """How its previous run ended, as in the field `after` of the event node.started."""
 
 
 def encode_details(details: NodeDetails) -> bytes:
@@ -158,12 +163,14 @@ COUNTERS: Final = {
     "elections_transfer": "Elections that this node began because the leader asked it to take over.",
     "elections_won": "Elections that this node won.",
     "frames_bad": "Connections that were closed because of an invalid message.",
+    "hellos_foreign": "Connections from nodes of another cluster.",
     "hellos_missing": "Connections that were closed because the other side did not identify itself.",
     "hellos_rejected": "Peers and clients that this node refused.",
     "memory_short": "Connections that were closed because memory was short.",
     "peer_messages_refused": "Messages from members that were refused as not allowed.",
     "quota_refusals": "Writes that this node refused because the data had reached the quota.",
     "reads": "Reads that this node answered.",
+    "transfers_unplanned": "Handovers by this node because its disk was full, or members could not connect to it.",
     "welcomes_missing": "Connections to members that were closed because the member did not answer.",
 }
 """Each counter and what it counts."""

@@ -8,6 +8,9 @@ import msgspec
 RECENT_S: Final = 600
 """How long a refusal counts as recent. The alert RaftClientsRefused uses the same time."""
 
+WARNING_SHARE: Final = 0.8
+"""From this share of a quota on, the data is nearly too large."""
+
 
 class Limit(enum.StrEnum):
     """What a server has too much of."""
@@ -40,3 +43,8 @@ class LimitRefusals(msgspec.Struct, frozen=True, array_like=True):
     recent: int = 0
     top: Holder | None = None
     """The client that held the most when a refusal was last logged; None: unknown."""
+
+
+def nearly_fills(data_bytes: int, quota_bytes: int) -> bool:
+    """Return whether the data is near or above a quota. 0 means no quota."""
+    return 0 < quota_bytes * WARNING_SHARE <= data_bytes

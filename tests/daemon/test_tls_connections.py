@@ -2,6 +2,7 @@
 
 import asyncio
 import socket
+import time
 from collections.abc import Callable
 from itertools import count
 from pathlib import Path
@@ -517,6 +518,23 @@ def test_tls_can_be_taken_back(run: Run, files: Files) -> None:
             await until(lambda: links_with_tls(one) == links_with_tls(two) == [False])
             assert "this node does not use TLS" in lines(one)[0]
             await wire.close()
+
+    run(main())
+
+
+def test_a_client_that_becomes_due_while_connected_is_reported_unless_it_is_a_gateway(run: Run, files: Files) -> None:
+    async def main() -> None:
+        security = files.security(1)
+        async with running(security=security) as node:
+            names = "api-gateway", "n1-gateway"
+            wires = [await TlsWire.dial(node, files.of(f"raft://demo/client/{name}")) for name in names]
+            assert [type(await wire.answer()) for wire in wires] == [Welcome, Welcome]
+            for days, expected in (70, []), (80, ["api-gateway"]), (89, ["api-gateway"]):
+                security._clock = lambda days=days: time.time() + days * 86400
+                node.runtime.security_changed()
+                assert [*node.runtime.tls_status().ending_certificates] == expected
+            for wire in wires:
+                await wire.close()
 
     run(main())
 

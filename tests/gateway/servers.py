@@ -40,7 +40,7 @@ class Rig:
         self.puts = self.lease_count = 0
         self.mirror = Mirror([], 0)
         self.watches = Watches(self.mirror, self.header)
-        self.is_refused = False
+        self.is_refused = self.is_removed = False
         self._stack = stack
 
     def problem(self) -> str:
