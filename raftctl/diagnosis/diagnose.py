@@ -73,6 +73,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     votes.find_removed_nodes,
     members.find_waiting_nodes,
     event_checks.find_refused_nodes,
+    event_checks.find_crash_loops,
     event_checks.find_flapping,
     gateways.find_stopped_gateways,
     limits.find_full_nodes,

@@ -1,4 +1,4 @@
-"""Checks the recorded events: elections, refused nodes and snapshots."""
+"""Checks the recorded events: crashes, elections, refused nodes and snapshots."""
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
@@ -7,6 +7,7 @@ from typing import Final
 
 from raftctl.cluster.problems import SNAPSHOT_FAILED, snapshot_problem
 from raftctl.diagnosis.findings import Facts, Finding, Severity
+from raftctl.diagnosis.remedies import MANUAL_PAGE
 from raftctl.events.grouping import find_incidents
 from raftctl.events.incident import Incident
 from raftnode.cli_common.advice import raftctl
@@ -15,6 +16,7 @@ from raftnode.config.values import rfc3339
 from raftnode.wire import legacy
 from raftnode.wire.client import EventRecord
 from raftnode.wire.counted import counted
+from raftnode.wire.details import CRASHES
 from raftnode.wire.hello import REJECT_NODE, REJECT_REMOVED
 
 INTENDED: Final = ("cluster.started", "leader.elected", "leader.transferred", "node.restarted", "node.stopped")
@@ -26,6 +28,12 @@ FLAPPING: Final = 3
 
 QUIET_S: Final = 15.0
 """After this time without an election, a series of elections may have ended."""
+
+CRASH_LOOP: Final = 4
+"""This many crashes within FLAPPING_S are a loop. The alert RaftMemberFlaps has the same figures."""
+
+STABLE_S: Final = 900.0
+"""After this time without a crash, a loop has ended."""
 
 REFUSED_S: Final = 75.0
 """A node that was refused within this time is still trying, because a repeated refusal is recorded once a minute."""
@@ -40,6 +48,29 @@ def find_unread_events(facts: Facts) -> Iterator[Finding]:
         text = f"the newest events of {name_list(names)} were not read, so findings may be missing"
         evidence = tuple(f"{name}: {facts.unread[name]}" for name in names)
         yield Finding(Severity.NOTE, UNREAD, "", text, raftctl("doctor --timeout 1m"), evidence=evidence)
+
+
+def find_crash_loops(facts: Facts) -> Iterator[Finding]:
+    """Members that keep crashing. They look healthy between the crashes."""
+    begin = rfc3339(facts.now - FLAPPING_S)
+    starts = [e for e in facts.events if e.type == "node.started" and e.data.get("after") in CRASHES and e.ts >= begin]
+    for name in (member.name for member in facts.view.members):
+        times = [event.ts for event in starts if event.node == name]
+        if len(times) < CRASH_LOOP:
+            continue
+        evidence = [
+            f"its last start after a crash was at {max(times)}",
+            f"to find what ends its process, see A NODE KEEPS CRASHING in {MANUAL_PAGE}",
+        ]
+        severity = Severity.NOTE
+        if max(times) >= rfc3339(facts.now - STABLE_S):
+            severity = Severity.WARNING
+            evidence.append(f"this warning becomes a note after {STABLE_S / 60:g} minutes without a crash")
+        count, look = f"{len(times)} times in the last hour", raftctl("events explain --since 1h")
+        finding = Finding(
+            severity, "node.crashing", name, f"{name} has crashed {count}", look, evidence=tuple(evidence)
+        )
+        yield finding.shared("{} have crashed repeatedly", count)
 
 
 def find_flapping(facts: Facts) -> Iterator[Finding]:

@@ -3,8 +3,10 @@
 import json
 import re
 from collections import defaultdict
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from dataclasses import replace
+from functools import cache
+from pathlib import Path
 
 from raftctl.cluster.health import build_view
 from raftctl.cluster.member_state import Attempts
@@ -13,7 +15,7 @@ from raftnode.daemon.http.probes import Probes
 from raftnode.testing import Clock
 from raftnode.wire import client as wire
 from raftnode.wire.details import NodeDetails
-from tests.monitoring.promtool import PANEL_QUERIES, RULES, Series
+from tests.monitoring.promtool import PANEL_QUERIES, RULES, Check, Series, expect, labels, replay
 from tests.support.paths import ROOT
 from tests.support.replicas import SETTINGS, Cluster, address_of, put
 
@@ -21,7 +23,11 @@ SCRAPE_S = 15
 """Longer than the shipped interval, because scrapes take much of the tests' time."""
 
 QUERIED = {"up", *re.findall(r"raftnode_\w+", " ".join(PANEL_QUERIES + [rule["expr"] for rule in RULES]))}
-OF_0_9_0 = {"up", *json.loads((ROOT / "tests/compatibility/0.9.0/interface.json").read_text())["metrics"]}
+
+
+@cache
+def metrics_of(release: str) -> set[str]:
+    return {"up", *json.loads((ROOT / f"tests/compatibility/{release}/interface.json").read_text())["metrics"]}
 
 
 class ScrapedCluster(Cluster):
@@ -71,17 +77,19 @@ class ScrapedCluster(Cluster):
         self._samples[node, "up{}"][self._scrapes] = "0" if replica is None else "1"
         if replica is None:
             return
-        details = NodeDetails(clock_ms=round(self.nodes[node].wall_clock() * 1000))
+        details = NodeDetails(
+            clock_ms=round(self.nodes[node].wall_clock() * 1000), previous_end=replica.events.previous_end
+        )
         for line in b"".join(Probes(replica, lambda _: details)("/metrics", "").body).decode().splitlines():
             if line.partition("{")[0] in QUERIED:
                 name, value = line.rsplit(" ", 1)
                 self._samples[node, name][self._scrapes] = value
 
-    def series(self, old: Container[int] = ()) -> list[Series]:
-        """Return the recording. The nodes in `old` have only the metrics of 0.9.0."""
+    def series(self, old: Container[int] = (), release: str = "0.9.0") -> list[Series]:
+        """Return the recording. The nodes in `old` have only the metrics of `release`."""
         found = []
         for (node, name), samples in self._samples.items():
-            if node not in old or name.partition("{")[0] in OF_0_9_0:
+            if node not in old or name.partition("{")[0] in metrics_of(release):
                 values = [samples.get(n, "stale" if n - 1 in samples else "_") for n in range(self._scrapes + 1)]
                 target = f'{{job="raft",instance="{address_of(node)}",'
                 found.append({"series": name.replace("{", target), "values": " ".join(values)})
@@ -96,3 +104,25 @@ class ScrapedCluster(Cluster):
             else:
                 statuses.append(self.operator.ask(node.id, wire.GetStatus(self.operator.next_id(), probe=True)).status)
         return build_view(statuses, Attempts(refused=refused))
+
+
+def fired(
+    cluster: ScrapedCluster, alerts: Iterable[str], namespace: str = "", ended: Iterable[str] = ()
+) -> list[Check]:
+    """Expect that exactly `alerts` fire now, and that no others have fired except `ended`.
+
+    An alert is written as its name, followed by its label `member` if it has one.
+    """
+    now = f'ALERTS{{alertstate="firing",namespace="{namespace}"}}'
+    checks = []
+    for query, expected in (now, alerts), (f"last_over_time({now}[1h])", [*alerts, *ended]):
+        samples = {}
+        for alert in expected:
+            name, _, member = alert.partition(" ")
+            samples[labels(alertname=name, member=member)] = 1
+        checks.append(expect(f"group by (alertname, member) ({query})", cluster.second, samples))
+    return checks
+
+
+def check(folder: Path, inputs: list[Series], checks: list[Check]) -> None:
+    replay(folder, RULES, inputs, checks, scrape=f"{SCRAPE_S}s", evaluate=f"{SCRAPE_S}s")

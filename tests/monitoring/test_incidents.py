@@ -1,19 +1,15 @@
-"""Incidents on simulated nodes: if `raftctl status` sees trouble, an alert fires and the dashboard shows it.
+"""Incidents on simulated nodes: if `raftctl status` sees trouble, an alert fires and the dashboard shows it."""
 
-An alert is written as its name, followed by its label `member` if it has one.
-"""
-
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
 
-from raftnode.replica.reporting import outages
 from raftnode.wire import client as wire
-from tests.monitoring.promtool import PANELS, RULES, Check, Series, expect, in_namespace, labels, needs_promtool, replay
-from tests.monitoring.scraped import SCRAPE_S, ScrapedCluster
+from tests.monitoring.promtool import PANELS, Check, Series, expect, in_namespace, labels, needs_promtool
+from tests.monitoring.scraped import SCRAPE_S, ScrapedCluster, check, fired
 from tests.replica.failures import set_back, wal_of
 from tests.support.full_disk import fill
 from tests.support.replicas import CLUSTER_NAME, address_of, change, remove
@@ -27,28 +23,6 @@ NO_SPARE = "RaftToleratesNoFailure"
 N3_DOWN = "RaftMemberDown n3"
 
 
-@pytest.fixture(autouse=True)
-def rare_checks_for_gaps(monkeypatch: pytest.MonkeyPatch) -> None:
-    """These timers only serve the events, and would cause most turns of the simulation."""
-    monkeypatch.setattr(outages, "COMMIT_CHECK_SECONDS", 2.0)
-    monkeypatch.setattr(outages, "MARK_SECONDS", 10.0)
-
-
-def fired(
-    cluster: ScrapedCluster, alerts: Iterable[str], namespace: str = "", ended: Iterable[str] = ()
-) -> list[Check]:
-    """Expect that exactly `alerts` fire now, and that no others have fired except `ended`."""
-    now = f'ALERTS{{alertstate="firing",namespace="{namespace}"}}'
-    checks = []
-    for query, expected in (now, alerts), (f"last_over_time({now}[1h])", [*alerts, *ended]):
-        samples = {}
-        for alert in expected:
-            name, _, member = alert.partition(" ")
-            samples[labels(alertname=name, member=member)] = 1
-        checks.append(expect(f"group by (alertname, member) ({query})", cluster.second, samples))
-    return checks
-
-
 def shown(cluster: ScrapedCluster, leader: str, up: int, of: int, namespace: str = "") -> list[Check]:
     """Expect that the dashboard's top panels show this now."""
     targets = PANELS["Leader"]["targets"] + PANELS["Voters up"]["targets"]
@@ -58,10 +32,6 @@ def shown(cluster: ScrapedCluster, leader: str, up: int, of: int, namespace: str
         query = target["expr"].replace("$cluster", CLUSTER_NAME).replace("$namespace", namespace)
         checks.append(expect(f"sum by (node) ({query})", cluster.second, samples))
     return checks
-
-
-def check(folder: Path, inputs: list[Series], checks: list[Check]) -> None:
-    replay(folder, RULES, inputs, checks, scrape=f"{SCRAPE_S}s", evaluate=f"{SCRAPE_S}s")
 
 
 def check_both_versions(folder: Path, cluster: ScrapedCluster, alerts: list[str]) -> None:
@@ -278,7 +248,7 @@ def test_further_restarts_do_not_delay_the_alerts(tmp_path: Path) -> None:
         cluster.kill(3)
         cluster.restart(3)
         cluster.record(60)
-    check_both_versions(tmp_path, cluster, [N3_DOWN, NO_SPARE])
+    check_both_versions(tmp_path, cluster, [N3_DOWN, NO_SPARE, "RaftMemberFlaps n3"])
 
 
 @pytest.mark.parametrize("kind", ["learner", "observer"])

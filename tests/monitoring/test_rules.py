@@ -15,6 +15,7 @@ from raftnode.wire.details import NodeDetails
 from raftnode.wire.gateway import TLS_METRIC
 from raftnode.wire.limits import RECENT_S, Limit
 from tests.monitoring.promtool import (
+    ALERTS,
     DASHBOARD,
     GROUPS,
     MONITORING,
@@ -152,6 +153,14 @@ TIMINGS = [
             {"series": 'raftnode_tls_info{cluster="other",access="none"}', "values": "1x9"},
         ],
     ),
+    ("RaftCertificateEnds", 65, [series("raftnode_authority_end_time_seconds", f"{30 * 86400 + 60}x9")]),
+    ("RaftClientEnds", 65, [series("raftnode_client_end_time_seconds", f"{14 * 86400 + 60}x9")]),
+    ("RaftMemberLags", 300, [series("raftnode_commit_index", "10002x9"), series("raftnode_applied_index", "1x9")]),
+    ("RaftSettingsRefused", 360, [series("raftnode_finding", "0 1x9", 'code="reload.failed"')]),
+    ("RaftNodeAtRisk", 360, [series("raftnode_finding", "0 1x9", 'code="quota.too-high"')]),
+    ("RaftChangeUnfinished", 360, [series("raftnode_finding", "0 1x9", 'code="member.joining"')]),
+    ("RaftBackupFails", 360, [series("raftnode_finding", "0 1x9", 'code="backup.failed"')]),
+    ("RaftStrayNode", 300, [series("raftnode_role", "1x9", f'role="leader",instance="{each}"') for each in "ab"]),
     # The node that served the backup stops after an hour.
     ("RaftBackupOld", 26 * 3600 + 60, [series("raftnode_backup_time_seconds", "0x60")]),
     ("RaftNoBackup", 26 * 3600, [series("raftnode_has_leader", "1x1700")]),
@@ -167,6 +176,13 @@ def check_alert(folder: Path, alert: str, inputs: list[Series], firing: dict[int
     replay(folder, [rule], inputs, checks, scrape="1m", evaluate=group["interval"])
 
 
+@pytest.mark.parametrize("alert", ALERTS)
+def test_an_alert_ends_with_a_command_or_a_section_of_the_manual(alert: str) -> None:
+    """The tests of the documents check that the section exists."""
+    advice = r"(run raftctl (doctor|events explain --since 1h)|see [A-Z ]+ in raft-operations\(7\))\.$"
+    assert re.search(advice, ALERTS[alert]["annotations"]["summary"])
+
+
 def test_every_alert_has_a_timing() -> None:
     with_real_metrics = {
         "RaftClientsRefused",
@@ -174,8 +190,10 @@ def test_every_alert_has_a_timing() -> None:
         "RaftMemberDown",
         "RaftLinkDown",
         "RaftToleratesNoFailure",
+        "RaftMemberFlaps",
+        "RaftNotScraped",
     }
-    assert {rule["alert"] for rule in RULES if "alert" in rule} == {timing[0] for timing in TIMINGS} | with_real_metrics
+    assert set(ALERTS) == {timing[0] for timing in TIMINGS} | with_real_metrics
 
 
 @pytest.mark.long
@@ -260,6 +278,7 @@ def test_one_refusal_alerts_for_ten_minutes_with_its_server_and_limit(tmp_path: 
                 for sample in family.samples:
                     values[sample.name + labels(job=job, instance="a", **sample.labels)].append(str(sample.value))
     inputs = [{"series": name, "values": " ".join(samples)} for name, samples in values.items()]
+    inputs.append(series("up", "1x14"))
     query = 'count by (alertname, instance, limit) (ALERTS{alertstate="firing"})'
     alert = {labels(alertname="RaftClientsRefused", instance="a", limit="connections"): 1}
     # The refusal came between the scrapes at 60 s and 120 s.

@@ -245,6 +245,14 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
         "the last recorded backup is older than 7d0h",
         "raftctl snapshot save backup.snap",
     ),
+    "node.crashing": (
+        lambda: replace(
+            healthy(),
+            events=[*healthy().events, *(event("node.started", ago, "n2", after="crash") for ago in (40, 30, 20, 10))],
+        ),
+        "n2 has crashed 4 times in the last hour",
+        "raftctl events explain --since 1h",
+    ),
     "leader.flapping": (
         flapping,
         "4 unplanned elections in the last hour",

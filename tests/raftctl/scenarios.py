@@ -57,8 +57,7 @@ def took_turns(cluster: Cluster, leader: int) -> None:
         cluster.run_for(10.0)
 
 
-def restarted(cluster: Cluster, node: int) -> None:
-    """Stop a node in order, and start it again."""
+def stop_in_order(cluster: Cluster, node: int) -> None:
     replica = cluster.replica(node)
     replica.begin_shutdown()
     cluster.nodes[node].schedule_turn(0.0)
@@ -66,6 +65,11 @@ def restarted(cluster: Cluster, node: int) -> None:
     # The daemon records this when its connections are closed.
     replica.events.emit("node.stopped", replica.node.current_term)
     cluster.kill(node)
+
+
+def restarted(cluster: Cluster, node: int) -> None:
+    """Stop a node in order, and start it again."""
+    stop_in_order(cluster, node)
     cluster.run_for(0.5)
     cluster.restart(node)
     cluster.settle()
