@@ -13,6 +13,9 @@ BACKUP_FAILED: Final = "backup.failed"
 BACKUP_OVERDUE: Final = "backup.overdue"
 COPY_FAILED: Final = "backup.copy-failed"
 
+RISKY_SETTINGS: Final = frozenset({"http.listen", "node.listen", "tls.mode"})
+"""Even a valid value of these can stop the next start: an address may be taken, or a certificate missing."""
+
 
 def node_findings(status: NodeStatus, details: NodeDetails) -> dict[str, bool]:
     """Return whether each code applies. These are the codes that need an alert, and that no other metric shows."""
@@ -30,6 +33,7 @@ def node_findings(status: NodeStatus, details: NodeDetails) -> dict[str, bool]:
         "reload.failed": bool(status.reload_failures),
         "settings.long-time": bool(long_settings(details.settings | details.waiting_settings)),
         "settings.refused": bool(details.settings_problem or details.cluster_file_problem),
+        "settings.waiting": not RISKY_SETTINGS.isdisjoint(details.waiting_settings),
         "tls.inherited": status.tls is not None and status.tls.inherited,
     }
 

@@ -6,6 +6,7 @@ import time
 import pytest
 from msgspec.structs import replace
 
+from raftctl.diagnosis.backups import find_failed_backups
 from raftnode.config.values import rfc3339
 from raftnode.findings import node_findings
 from raftnode.metrics import NodeFigures, metrics_text
@@ -14,6 +15,7 @@ from raftnode.wire.details import BackupStatus, NodeDetails
 from tests.monitoring.promtool import ALERTS, needs_promtool
 from tests.monitoring.scraped import ScrapedCluster
 from tests.monitoring.stages import check_stages
+from tests.raftctl.facts import with_n2
 from tests.support.paths import ROOT
 
 EXEMPT = ("Findings about a data directory", "Findings about skipped checks")
@@ -54,7 +56,7 @@ DETAILS = NodeDetails(clock_ms=9000, scheduled_backup=BackupStatus(9), settings=
 CASES = [
     ("backup.copy-failed", {}, {"scheduled_backup": BackupStatus(9, copy_failure="secret:bucket")}),
     ("backup.failed", {}, {"scheduled_backup": BackupStatus(0, "the disk is full")}),
-    ("backup.overdue", {}, {"scheduled_backup": BackupStatus(8)}),
+    ("backup.overdue", {}, {"clock_ms": 9001}),
     ("cluster.forming", {"awaited_voters": ("n5",)}, {}),
     ("identity.twice", {"copies": {2: ["a", "b"]}}, {}),
     ("machine.inexact", {}, {"machine_warnings": ["a field is not kept"]}),
@@ -67,6 +69,8 @@ CASES = [
     ("settings.long-time", {}, {"waiting_settings": {"raft.election_timeout_max": '"61s"'}}),
     ("settings.refused", {}, {"settings_problem": "invalid"}),
     ("settings.refused", {}, {"cluster_file_problem": "invalid"}),
+    ("settings.waiting", {}, {"waiting_settings": {"tls.mode": '"required"'}}),
+    ("settings.waiting", {}, {"waiting_settings": {"node.listen": '"10.9.9.9:1"'}}),
     ("tls.inherited", {"tls": TlsStatus("off", inherited=True)}, {}),
     ("authority.ends", {"tls": replace(TLS, authority_until=in_days(29))}, {}),
     ("client.certificate-ended", {"tls": replace(TLS, ending_certificates={"secret-gateway": in_days(-1)})}, {}),
@@ -86,6 +90,21 @@ def test_each_code_in_the_metrics_has_a_case_that_sets_only_that_code(status):
     for code, in_status, in_details in CASES:
         found = node_findings(replace(status, **in_status), replace(DETAILS, **in_details))
         assert found == {each: each == code for each in exported}
+
+
+@pytest.mark.parametrize(
+    ("backup", "expected"),
+    [
+        (BackupStatus(9), {}),
+        (BackupStatus(8, "full"), {"backup.failed": "failed: full"}),
+        (BackupStatus(8, "", "offline"), {"backup.overdue": "is overdue"}),
+        (BackupStatus(9, "", "offline"), {"backup.copy-failed": "not copied: offline"}),
+    ],
+)
+def test_doctor_describes_a_backup_with_the_code_of_the_metrics(backup, expected):
+    found = list(find_failed_backups(with_n2(clock_ms=9000, scheduled_backup=backup)))
+    assert [finding.code for finding in found] == list(expected)
+    assert all(expected[finding.code] in str(finding) for finding in found)
 
 
 def scrape(status, details):

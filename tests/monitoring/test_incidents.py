@@ -275,3 +275,16 @@ def test_a_removed_node_that_still_runs_fires_nothing(tmp_path: Path) -> None:
     assert isinstance(cluster.operator.ask(1, change(cluster.operator, remove(3))), wire.MembersChanged)
     cluster.record(INCIDENT_S)
     check_both_versions(tmp_path, cluster, [])
+
+
+@pytest.mark.parametrize(("voters", "alerts"), [(3, [NO_SPARE]), (5, [NO_SPARE, "RaftMemberDown n4"])])
+def test_a_node_that_missed_its_removal_is_not_counted_as_a_spare(
+    tmp_path: Path, voters: int, alerts: list[str]
+) -> None:
+    cluster = ScrapedCluster(voters)
+    cut_off(cluster)
+    assert isinstance(cluster.operator.ask(1, change(cluster.operator, remove(3))), wire.MembersChanged)
+    if voters == 5:
+        cut_off(cluster, 4)
+    cluster.record(INCIDENT_S)
+    check_both_versions(tmp_path, cluster, alerts)

@@ -218,6 +218,13 @@ def test_copies_of_access_are_compared_only_within_a_cluster(tmp_path: Path, lab
     check_alert(tmp_path, "RaftAccessDiffers", inputs, {480: []})
 
 
+@needs_promtool
+def test_the_former_series_of_a_relabeled_leader_is_not_a_second_leader(tmp_path: Path) -> None:
+    """After a restart, Prometheus returns that series for five more minutes."""
+    inputs = [series("raftnode_role", values, f'role="leader",instance="{values}"') for values in ("1", "1x9")]
+    check_alert(tmp_path, "RaftStrayNode", inputs, {300: []})
+
+
 def backup_node(namespace: str, instance: str, up: str, backup: str) -> list[Series]:
     """Return the series of a target with these values of `up` and of the backup's time."""
     target = f'instance="{instance}"' + (f',namespace="{namespace}"' if namespace else "")

@@ -48,6 +48,7 @@ VANISHED = {
     "beside a namesake": (lambda: prod(HOSTS, EARLY) + staging(OTHER_HOSTS), PROD),
     "beside pods with its names": (lambda: prod(PODS, EARLY) + staging(PODS), PROD),
     "only the namesake returns": (lambda: prod(PODS, EARLY) + staging(PODS, EARLY, (11, END)), PROD),
+    "a namesake comes later": (lambda: prod(PODS, EARLY) + staging(PODS, (15, END)), PROD),
     "beside a statefulset": (lambda: prod(PODS, EARLY) + prod("b-0", statefulset="b", cluster="b"), PROD),
 }
 

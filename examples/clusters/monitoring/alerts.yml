@@ -34,6 +34,9 @@ groups:
             changes(raft:member_start_time_seconds[5m]) > 0
             unless changes(raft:member_start_time_seconds[5m] offset 15s) > 0
           )
+      # Prefers the nodes that have a leader, because a removed node may still report the former number.
+      - record: raft:voters
+        expr: max by (namespace, cluster) (raftnode_voters and raftnode_has_leader == 1) or max by (namespace, cluster) (raftnode_voters)
       - alert: RaftNodeDown
         expr: up{job="raft"} == 0
         for: 1m
@@ -72,14 +75,17 @@ groups:
           )
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.member }} of {{ $labels.cluster }} keeps crashing, restarting or freezing: run raftctl events explain --since 1h."
+          summary: "{{ $labels.member }} of {{ $labels.cluster }} keeps crashing, freezing or losing its connection: see A NODE KEEPS CRASHING in raft-operations(7)."
       - alert: RaftStrayNode
-        # A node of another cluster dials this one, two processes run as one member, or two nodes lead.
+        # A node of another cluster dials this one, two processes run as one member, or two nodes lead. After a
+        # restart, Prometheus still returns the former series of a relabeled leader, so a sample must be recent.
         expr: >
           group by (namespace, cluster) (
             increase(raftnode_hellos_foreign_total[2m]) > 0
             or max_over_time(raftnode_finding{code="identity.twice"}[1m]) == 1
-            or count by (namespace, cluster) (group by (namespace, cluster, instance) (raftnode_role{role="leader"} == 1)) > 1
+            or count by (namespace, cluster) (group by (namespace, cluster, instance) (
+              raftnode_role{role="leader"} == 1 and last_over_time(raftnode_role{role="leader"}[1m])
+            )) > 1
           )
         for: 5m
         labels: {severity: critical}
@@ -104,12 +110,13 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} cannot connect to {{ $labels.member }}, so an election may fail: run raftctl doctor."
       - alert: RaftToleratesNoFailure
-        # The first half counts the voters that run, and needs no leader. The second counts the voters that are not up.
+        # The first part counts the voters that run, and needs no leader. The second counts the voters that are not up.
         expr: >
           count by (namespace, cluster) (raftnode_role{role=~"leader|follower|candidate|pre_candidate"} == 1)
           <= floor(max by (namespace, cluster) (raftnode_voters) / 2) + 1
           or count by (namespace, cluster) (raft:member_down{kind="voter"})
-          >= ceil(max by (namespace, cluster) (raftnode_voters) / 2) - 1
+          >= ceil(raft:voters / 2) - 1
+          or raft:voters < 3
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -194,16 +201,17 @@ groups:
           summary: "The certificate of {{ $labels.node }} of {{ $labels.cluster }}, or of its CA, ends in {{ $value | humanizeDuration }}: run raftctl doctor."
       - alert: RaftClientEnds
         # A node forgets a client if it reconnects to that node renewed, is revoked, or is absent for eight days.
+        # A restarted node has forgotten all clients.
         expr: min by (namespace, cluster) (raftnode_client_end_time_seconds) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: "The certificate or token of a client of {{ $labels.cluster }} {{ if gt $value 0.0 }}expires in {{ $value | humanizeDuration }}{{ else }}has expired{{ end }}: run raftctl doctor."
       - alert: RaftSettingsRefused
-        expr: max without (code) (raftnode_finding{code=~"reload.failed|settings.refused"}) == 1
+        expr: max without (code) (raftnode_finding{code=~"reload.failed|settings.refused|settings.waiting"}) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.node }} of {{ $labels.cluster }} cannot use its new settings or TLS files, and may not start again: run raftctl doctor."
+          summary: "{{ $labels.node }} of {{ $labels.cluster }} has not loaded its new settings or TLS files, and may not start again: run raftctl doctor."
       - alert: RaftNodeAtRisk
         expr: raftnode_finding{code=~"machine.inexact|quota.small-member|quota.too-high|settings.long-time|tls.inherited"} == 1
         for: 5m
@@ -262,17 +270,19 @@ groups:
         expr: count by (instance) (last_over_time(up{job="raft"}[1m]) and last_over_time(up{job="raft"}[1m] offset 2m))
       - alert: RaftNotScraped
         # A cluster is still scraped if one of its targets is left, or was relabeled: its instance has lost no target.
+        # Once the alert fires, a new pod with the same name in another namespace does not end it.
         expr: >
           group by (namespace, statefulset, cluster) (raft:known_target) unless on (namespace, statefulset, cluster) (
             raft:known_target and on (namespace, statefulset, instance) up{job="raft"}
             or raft:known_target and on (instance)
               count by (instance) (up{job="raft"}) >= max_over_time(raft:instance_targets[26h5m])
+              unless on (namespace, statefulset) ALERTS{alertname="RaftNotScraped", alertstate="firing", statefulset!=""}
           )
           or absent(up{job="raft"}) unless on () raft:known_target
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: "Prometheus scrapes no node of {{ or $labels.cluster $labels.statefulset $labels.namespace `any cluster` }}, so an outage would go unnoticed: see IF NO NODE IS SCRAPED in raft-operations(7)."
+          summary: "Prometheus scrapes no node of {{ or $labels.cluster $labels.statefulset `any cluster` }}{{ with $labels.namespace }} in {{ . }}{{ end }}, so an outage would go unnoticed: see IF NO NODE IS SCRAPED in raft-operations(7)."
   # For a nightly backup. Only the node that served a backup reports it, and that node may be down.
   - name: raft-backups
     interval: 1m
