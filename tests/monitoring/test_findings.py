@@ -116,4 +116,4 @@ def scrape(status, details):
 def test_a_finding_fires_the_alert_of_its_row_until_it_is_mended(tmp_path, status, code, in_status, in_details):
     troubled = scrape(replace(status, **in_status), replace(DETAILS, **in_details))
     assert "secret" not in troubled
-    check_stages(tmp_path, (troubled, alerts_of(code)[:1]), (scrape(status, DETAILS), []))
+    check_stages(tmp_path, (troubled, [alerts_of(code)[0]]), (scrape(status, DETAILS), []))

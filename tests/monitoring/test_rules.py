@@ -159,7 +159,7 @@ TIMINGS = [
     ("RaftSettingsRefused", 360, [series("raftnode_finding", "0 1x9", 'code="reload.failed"')]),
     ("RaftNodeAtRisk", 360, [series("raftnode_finding", "0 1x9", 'code="quota.too-high"')]),
     ("RaftChangeUnfinished", 360, [series("raftnode_finding", "0 1x9", 'code="member.joining"')]),
-    ("RaftBackupFails", 360, [series("raftnode_finding", "0 1x9", 'code="backup.failed"')]),
+    ("RaftBackupFails", 360, [series("raftnode_finding", "0 1 stale 1x9", 'code="backup.failed"')]),
     ("RaftStrayNode", 300, [series("raftnode_role", "1x9", f'role="leader",instance="{each}"') for each in "ab"]),
     # The node that served the backup stops after an hour.
     ("RaftBackupOld", 26 * 3600 + 60, [series("raftnode_backup_time_seconds", "0x60")]),

@@ -43,6 +43,7 @@ EARLY, LATE = (0, 10), (10, END)
 VANISHED = {
     "never scraped": (list, "{}"),
     "the only cluster": (lambda: targets(HOSTS, EARLY), '{cluster="demo"}'),
+    "at a restart": (lambda: prod(HOSTS, (0, 9), ending="_"), PROD),
     "no namespaces": (lambda: targets(HOSTS, EARLY) + targets(OTHER_HOSTS, cluster="b"), '{cluster="demo"}'),
     "never answered": (lambda: targets(HOSTS, EARLY, cluster="", namespace="a") + staging(PODS), '{namespace="a"}'),
     "beside a namesake": (lambda: prod(HOSTS, EARLY) + staging(OTHER_HOSTS), PROD),

@@ -42,7 +42,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "The node at {{ $labels.instance }} does not answer: run raftctl doctor."
+          summary: "The node at {{ $labels.instance }} does not answer. If you have removed it, update the targets of Prometheus; otherwise run raftctl doctor."
       - alert: RaftAllNodesDown
         # `up` has no label cluster. The Helm chart sets statefulset, which separates the clusters of one namespace.
         expr: max by (namespace, statefulset, job) (up{job="raft"}) == 0
@@ -271,11 +271,12 @@ groups:
       - alert: RaftNotScraped
         # A cluster is still scraped if one of its targets is left, or was relabeled: its instance has lost no target.
         # Once the alert fires, a new pod with the same name in another namespace does not end it.
+        # `up` must be recent, because a restarted Prometheus returns it for five minutes, even if it scrapes nothing.
         expr: >
           group by (namespace, statefulset, cluster) (raft:known_target) unless on (namespace, statefulset, cluster) (
-            raft:known_target and on (namespace, statefulset, instance) up{job="raft"}
+            raft:known_target and on (namespace, statefulset, instance) (up{job="raft"} and last_over_time(up{job="raft"}[1m]))
             or raft:known_target and on (instance)
-              count by (instance) (up{job="raft"}) >= max_over_time(raft:instance_targets[26h5m])
+              count by (instance) (up{job="raft"} and last_over_time(up{job="raft"}[1m])) >= max_over_time(raft:instance_targets[26h5m])
               unless on (namespace, statefulset) ALERTS{alertname="RaftNotScraped", alertstate="firing", statefulset!=""}
           )
           or absent(up{job="raft"}) unless on () raft:known_target
@@ -303,7 +304,8 @@ groups:
         annotations:
           summary: "The last backup of {{ $labels.cluster }} is {{ $value | humanizeDuration }} old: see FAILED AND OVERDUE BACKUPS in raft-operations(7)."
       - alert: RaftBackupFails
-        expr: raftnode_finding{code=~"backup.failed|backup.overdue|backup.copy-failed"} == 1
+        # A restart of the node does not end it.
+        expr: last_over_time(raftnode_finding{code=~"backup.failed|backup.overdue|backup.copy-failed"}[5m]) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
