@@ -68,7 +68,9 @@ def _without_cluster(calls: dict[str, Call]) -> AbstractContextManager[object]:
     return patch.dict(calls, {path: c._replace(handler=streams.get(c.request, _answer)) for path, c in calls.items()})
 
 
-_STORE = SimpleNamespace(problem=str, lease_count=0, mirror=Mirror([], 0), watches=SimpleNamespace(count=0))
+_STORE = SimpleNamespace(
+    problem=str, lease_count=0, is_removed=False, mirror=Mirror([], 0), watches=SimpleNamespace(count=0)
+)
 _SERVICE = SimpleNamespace(
     store=_STORE, serving=lambda *_: nullcontext(), outage=Outage(), is_refused=False, options=DEFAULTS
 )
