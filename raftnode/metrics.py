@@ -3,7 +3,7 @@
 Every sample has the labels `cluster` and `node`. A figure that a node does not know is left out.
 """
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import accumulate, islice
 from typing import Final, NamedTuple
@@ -258,7 +258,7 @@ def _tls_info(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[s
 
 
 def _findings(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float]]:
-    return [((code,), int(applies)) for code, applies in node_findings(status, details).items()]
+    return _each(node_findings(status, details))
 
 
 def _roles(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float]]:
@@ -294,8 +294,8 @@ def _round_trips(status: NodeStatus, details: NodeDetails) -> Iterator[tuple[Seq
         yield (names.get(member, str(member)),), us / 1e6
 
 
-def _each(figures: dict[str, int]) -> list[tuple[Sequence[str], float]]:
-    return [((name,), value) for name, value in figures.items()]
+def _each(figures: Mapping[str, int]) -> list[tuple[Sequence[str], float]]:
+    return [((name,), int(value)) for name, value in figures.items()]
 
 
 def _buckets(durations: Durations) -> list[tuple[str, float]]:

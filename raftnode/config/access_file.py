@@ -116,9 +116,10 @@ class AccessList:
         """Return whether a caller with a token could still connect with the same token."""
         found = caller.identity
         return any(
-            (token.sha256, token.identity.name, token.identity.roles, token.identity.prefixes, token.ends_at)
-            == (caller.sha256, found.name, found.roles, found.prefixes, caller.until)
+            (token.identity.name, token.identity.roles, token.identity.prefixes, token.ends_at)
+            == (found.name, found.roles, found.prefixes, caller.until)
             for token in self.tokens
+            if token.sha256 == caller.sha256
         )
 
     def is_revoked(self, caller: Caller) -> bool:
