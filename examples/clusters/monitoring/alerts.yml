@@ -186,7 +186,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "An fsync of {{ $labels.node }} of {{ $labels.cluster }} takes up to {{ $value | humanizeDuration }}: see WRITES ARE SLOW in raft-operations(7)."
+          summary: "{{ $labels.node }} of {{ $labels.cluster }} needs up to {{ $value | humanizeDuration }} for an fsync: see WRITES ARE SLOW in raft-operations(7)."
       - alert: RaftClockDiffers
         expr: abs(raftnode_clock_seconds - timestamp(raftnode_clock_seconds)) > 5
         for: 5m
