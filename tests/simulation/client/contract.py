@@ -1,0 +1,113 @@
+"""What a client promises. *Available* means that a leader has a quorum, and that the client's route leads to it.
+
+once     A write is applied at most once, and an acknowledged write exactly once.
+timeout  A call ends within 50 ms after its timeout.
+return   A caller succeeds within 5 s of availability. Many short calls get as far as one long call.
+lock     A lock with the default TTL survives an outage of 13 s.
+mirror   While its `failure` is None, a mirror is at most 8 s old ("stale"). It is current within 8 s of availability.
+load     An idle client, and a client in a long outage, ask and dial rarely.
+close    After `close()`, no connection or thread remains, and no exception is unhandled. `World` checks this.
+
+On a slow route, "return", "lock" and "mirror" are only recorded. The other rules, and "stale", hold on every route.
+"""
+
+from collections import Counter, defaultdict
+
+from raftnode.client import OutcomeUnknown
+
+LIMITS = {"once": 0, "timeout": 0.05, "return": 5.0, "lock": 0, "stale": 8.0, "mirror": 8.0, "load": 1.0}
+"""The highest figure that each rule allows. That of "load" is a share of the budgets below."""
+
+TIMED_RULES = ("return", "lock", "mirror")
+LOCK_OUTAGE_S = 13.0
+
+DELIVERY_S = 1.0
+"""A mirror is current if it lacks only changes that are newer than this."""
+
+IDLE_BUDGET = {"requests": 0.4, "dials": 0.0}
+OUTAGE_BUDGET = {"requests": 3.5, "dials": 1.5}
+PROXY_BUDGET = {"requests": 3.5, "dials": 4.0}
+"""For each second, of a client with a mirror and a lock, in a cluster of three nodes."""
+
+
+class Contract:
+    """Measures the worst figure of each rule in a world. The story reports what its program does."""
+
+    def __init__(self, world, timeout):
+        self.figures = dict.fromkeys(LIMITS, 0.0)
+        self.mirrors = {}
+        """The mirror of each key. The values are rising numbers."""
+        self._world, self._clock, self._timeout = world, world.clock, timeout
+        self._acknowledged = defaultdict(list)
+        """The values of each key that its mirror may still lack, with their times."""
+        self._increments = Counter()
+        self._served_at = {}
+        """When each caller last succeeded."""
+        self._available_since = self._looked_at = self._clock.now
+        self._outage_s = 0.0
+
+    def _record(self, rule, figure):
+        if figure > LIMITS[rule] >= self.figures[rule]:
+            self._world.log("BEYOND THE LIMIT:", rule)
+        self.figures[rule] = max(self.figures[rule], figure)
+
+    @property
+    def available_s(self):
+        """For how long the cluster has been available, since the last fault."""
+        return self._looked_at - self._available_since
+
+    def on_fault(self):
+        self._available_since = self._looked_at = self._clock.now
+
+    def look(self):
+        """Measure what changes with time. Return whether every caller and mirror has recovered."""
+        now = self._clock.now
+        if not self._world.faults.is_available(self._timeout):
+            self._outage_s += now - self._looked_at
+            self._available_since = now
+        self._looked_at = now
+        served_at = min(self._served_at.values(), default=now)
+        self._record("return", min(now - served_at, self.available_s))
+        are_current = self.look_at_mirrors()
+        if not are_current:
+            self._record("mirror", self.available_s)
+        return are_current and served_at > self._available_since
+
+    def look_at_mirrors(self):
+        """Measure their age, and return whether all are current."""
+        ages = [self._age(key) for key, mirror in self.mirrors.items() if mirror.failure is None]
+        self._record("stale", max(ages, default=0.0))
+        return sum(age <= DELIVERY_S for age in ages) == len(self.mirrors)
+
+    def _age(self, key):
+        lacking = self._acknowledged[key]
+        while lacking and lacking[0][0] <= int(self.mirrors[key].get(key, 0)):
+            del lacking[0]
+        return self._clock.now - lacking[0][1] if lacking else 0.0
+
+    def on_change(self, key, value):
+        self._acknowledged[key].append((value, self._clock.now))
+
+    def on_call(self, caller, began_at, error, *, is_increment):
+        self._record("timeout", self._clock.now - began_at - self._timeout)
+        self._served_at.setdefault(caller, began_at)
+        if error is None:
+            self._served_at[caller] = self._clock.now
+            self._increments["acknowledged"] += is_increment
+        elif isinstance(error, OutcomeUnknown):
+            self._increments["unknown"] += is_increment
+
+    def on_lost_lock(self, error):
+        self._world.log("the lock is lost:", error)
+        self._record("lock", self._outage_s <= LOCK_OUTAGE_S)
+
+    def check_count(self, count):
+        extra = count - self._increments["acknowledged"]
+        self._record("once", not 0 <= extra <= self._increments["unknown"])
+
+    def check_load(self, since, budget):
+        """Compare the traffic since then with a budget."""
+        net, seconds = self._world.net, self._clock.now - since
+        for name, rate in budget.items():
+            count = sum(at > since for at, *_ in getattr(net, name))
+            self.figures[f"{name}{'idle' if budget is IDLE_BUDGET else ''}"] = count / seconds
