@@ -1,7 +1,8 @@
 """The real clients, unchanged, against real replicas in virtual time. Begin with contract.py.
 
 contract.py  what a client promises, and the checks of it
-story.py     a program that lives through a fault; the table of stories, and the random ones
+story.py     the table of stories, and the random ones
+run.py       plays a story: a program lives through a fault
 world.py     a cluster, a route and a program's calls, for a story or a test to direct
 faults.py    what can happen to the nodes and the network
 routes.py    direct addresses, forwarded ports, balancers, and a distant site

@@ -8,7 +8,8 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 
 from tests.simulation.client.contract import LIMITS
-from tests.simulation.client.story import Run, Story, random_story
+from tests.simulation.client.run import Run
+from tests.simulation.client.story import Story, random_story
 
 
 def field(word):

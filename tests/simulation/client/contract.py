@@ -18,7 +18,6 @@ from raftnode.client import OutcomeUnknown
 LIMITS = {"once": 0, "timeout": 0.05, "return": 5.0, "lock": 0, "stale": 8.0, "mirror": 8.0, "load": 1.0}
 """The highest figure that each rule allows. That of "load" is a share of the budgets below."""
 
-TIMED_RULES = ("return", "lock", "mirror")
 LOCK_OUTAGE_S = 13.0
 
 DELIVERY_S = 1.0
@@ -33,11 +32,11 @@ PROXY_BUDGET = {"requests": 3.5, "dials": 4.0}
 class Contract:
     """Measures the worst figure of each rule in a world. The story reports what its program does."""
 
-    def __init__(self, world, timeout):
+    def __init__(self, world, story):
         self.figures = dict.fromkeys(LIMITS, 0.0)
         self.mirrors = {}
         """The mirror of each key. The values are rising numbers."""
-        self._world, self._clock, self._timeout = world, world.clock, timeout
+        self._world, self._clock, self._story = world, world.clock, story
         self._acknowledged = defaultdict(list)
         """The values of each key that its mirror may still lack, with their times."""
         self._increments = Counter()
@@ -45,6 +44,15 @@ class Contract:
         """When each caller last succeeded."""
         self._available_since = self._looked_at = self._clock.now
         self._outage_s = 0.0
+
+    def check(self):
+        story, rules = self._story, set(LIMITS)
+        if story.route == "distant" or story.round_trip_s > 0.02:
+            rules -= {"return", "lock", "mirror"}
+        if story.old and self._world.route.is_proxied:
+            rules -= {"stale", "mirror"}
+        broken = [f"{rule}: {self.figures[rule]:.3g}" for rule in sorted(rules) if self.figures[rule] > LIMITS[rule]]
+        assert not broken, ", ".join(broken)
 
     def _record(self, rule, figure):
         if figure > LIMITS[rule] >= self.figures[rule]:
@@ -62,7 +70,7 @@ class Contract:
     def look(self):
         """Measure what changes with time. Return whether every caller and mirror has recovered."""
         now = self._clock.now
-        if not self._world.faults.is_available(self._timeout):
+        if not self._world.faults.is_available(self._story.timeout):
             self._outage_s += now - self._looked_at
             self._available_since = now
         self._looked_at = now
@@ -88,8 +96,9 @@ class Contract:
     def on_change(self, key, value):
         self._acknowledged[key].append((value, self._clock.now))
 
-    def on_call(self, caller, began_at, error, *, is_increment):
-        self._record("timeout", self._clock.now - began_at - self._timeout)
+    def on_call(self, caller, began_at, error):
+        self._record("timeout", self._clock.now - began_at - self._story.timeout)
+        is_increment = self._story.operation == "incr"
         self._served_at.setdefault(caller, began_at)
         if error is None:
             self._served_at[caller] = self._clock.now
@@ -105,9 +114,8 @@ class Contract:
         extra = count - self._increments["acknowledged"]
         self._record("once", not 0 <= extra <= self._increments["unknown"])
 
-    def check_load(self, since, budget):
-        """Compare the traffic since then with a budget."""
+    def check_load(self, since, tag):
         net, seconds = self._world.net, self._clock.now - since
-        for name, rate in budget.items():
+        for name in ("requests", "dials"):
             count = sum(at > since for at, *_ in getattr(net, name))
-            self.figures[f"{name}{'idle' if budget is IDLE_BUDGET else ''}"] = count / seconds
+            self.figures[f"{name} {tag}"] = count / seconds

@@ -23,7 +23,8 @@ class Route:
     def __init__(self, cluster, name, own, round_trip_s):
         assert name in ROUTES, name
         self.name = name
-        self.own = "open" if name in ("direct", "distant") else own
+        self.is_proxied = name not in ("direct", "distant")
+        self.own = own if self.is_proxied else "open"
         self.round_trip_s = round_trip_s
         self.distant_node = len(cluster.nodes) if name == "distant" else None
         self.backends = []
