@@ -1,17 +1,20 @@
 """The blocking connections that no call uses: idle ones, suspect ones (see liveness.py), and unfinished handshakes.
 
 No thread reads them. They catch up with their input when a caller needs a connection to their address.
-Handshakes also advance during other calls.
+Other calls also advance the handshakes, and drop the connections that a node has closed.
 
 There is no lock, which a fork or a signal could leave locked. Each step is one call of a list or a dictionary, which no
 other thread can interrupt, and a thread owns a connection once it has removed it from its list.
 """
 
+import math
+import select
 import time
 from collections.abc import Iterator
 from typing import Final
 
 from raftnode.client.connections.connection import Connection
+from raftnode.client.connections.failure_detector import REUSE_SILENCE_S_MAX
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.liveness import may_be_balancer
 
@@ -29,10 +32,15 @@ class ConnectionPool:
         self._idle: dict[str, list[Connection]] = {}
         """The connections that have a Welcome, by address. The last one is used first."""
         self._handshakes: dict[str, list[Connection]] = {}
+        self._sampled_at = self._swept_at = -math.inf
+        """When `_drop_closed()` last checked one idle connection of each address, and when all of them."""
         self.is_closed = False
 
     def take(self, address: str) -> Connection | None:
         """Return a usable connection that has its Welcome, if there is one. The caller owns it."""
+        now = time.monotonic()
+        if now - self._sampled_at >= UNCHECKED_REUSE_S:
+            self._drop_closed(now)
         idle = self._idle.get(address)
         suspects: list[Connection] = []
         try:
@@ -43,7 +51,7 @@ class ConnectionPool:
                     # Another thread took the last one.
                     break
                 liveness = connection.liveness
-                is_fresh = liveness.due_at is None and time.monotonic() - connection.used_at < UNCHECKED_REUSE_S
+                is_fresh = liveness.due_at is None and now - connection.used_at < UNCHECKED_REUSE_S
                 if not (is_fresh or connection.catch_up()) or not connection.serves(address):
                     connection.close()
                 elif is_fresh or not liveness.is_suspect:
@@ -55,6 +63,29 @@ class ConnectionPool:
         finally:
             for suspect in suspects:
                 self._put_back(suspect)
+
+    def _drop_closed(self, now: float) -> None:
+        """Close the idle connections that their nodes have closed, at every address.
+
+        A node that stops closes all its connections, so one sample for each address usually shows it. The rarer check
+        of all connections finds the rest, for example behind a balancer.
+        """
+        self._sampled_at = now
+        lists = list(self._idle.values())
+        samples = [oldest for idle in lists for oldest in idle[:1]]
+        if now - self._swept_at < REUSE_SILENCE_S_MAX and not _readable(samples):
+            return
+        self._swept_at = now
+        for idle in lists:
+            for connection in _readable(idle.copy()):
+                if _claim(idle, connection):
+                    self._catch_up_or_close(connection)
+
+    def _catch_up_or_close(self, connection: Connection) -> None:
+        if connection.catch_up():
+            self._put_back(connection)
+        else:
+            connection.close()
 
     def take_or_dial(self, address: str, guard: ClusterGuard) -> Connection:
         """Return a usable connection, a handshake to continue, or a new connection. Raises ConnectionFailed."""
@@ -86,10 +117,7 @@ class ConnectionPool:
             return
         for handshakes in list(self._handshakes.values()):
             for connection in _claim_each(handshakes):
-                if connection.catch_up():
-                    self._put_back(connection)
-                else:
-                    connection.close()
+                self._catch_up_or_close(connection)
 
     def keep(self, connection: Connection) -> None:
         """Take a connection back after its request was answered."""
@@ -170,6 +198,18 @@ class ConnectionPool:
     def _remove_all(self) -> Iterator[Connection]:
         for kept in [*self._idle.values(), *self._handshakes.values()]:
             yield from _claim_each(kept)
+
+
+def _readable(connections: list[Connection]) -> list[Connection]:
+    """Return the connections that have unread bytes, or have ended. Other threads may take or close them."""
+    poll = select.poll()
+    by_descriptor: dict[int, Connection] = {}
+    for connection in connections:
+        sock = connection.socket
+        if sock is not None and (descriptor := sock.fileno()) >= 0:
+            by_descriptor[descriptor] = connection
+            poll.register(descriptor, select.POLLIN)
+    return [by_descriptor[descriptor] for descriptor, _ in poll.poll(0)]
 
 
 def _claim(kept: list[Connection], connection: Connection) -> bool:
