@@ -1,12 +1,15 @@
 """Notices that the process was forked. A child must not use the connections, session or locks of its parent."""
 
 import os
+from threading import get_ident
 
 _count = 0
+_forking_threads: set[tuple[int, int]] = set()
 
 
 def _count_fork() -> None:
     global _count
+    _forking_threads.add(this_thread())
     _count += 1
 
 
@@ -21,3 +24,13 @@ def forks() -> int:
 def this_process() -> tuple[int, int]:
     """Return what identifies this process. Some servers fork without telling Python, so both numbers are needed."""
     return _count, os.getpid()
+
+
+def this_thread() -> tuple[int, int]:
+    """Return what identifies this thread among the threads of this process and its ancestors."""
+    return _count, get_ident()
+
+
+def was_forked_by(thread: tuple[int, int]) -> bool:
+    """Return whether a thread of an ancestor made one of the forks that led to this process."""
+    return thread in _forking_threads

@@ -12,6 +12,7 @@ from raftnode.client.arguments import Duration, check_callback, check_seconds
 from raftnode.client.backoff import Backoff
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
+from raftnode.client.forks import this_process, this_thread, was_forked_by
 from raftnode.client.keys import paging
 from raftnode.client.stats import LOGGER
 from raftnode.client.store import Store
@@ -67,9 +68,34 @@ class WatchCache:
         self._event = event
         self._waiting: list[WakeEvent] = []
         self._failure: ClientError | None = None
+        self._denial: NotAllowed | None = None
+        """Only a successful read ends a denial. An outage does not."""
         self.on_change = on_change
         self._unreported: deque[kv.Change] = deque()
-        """The changes that were applied, by any caller, and not given to `on_change` yet."""
+        """The changes that were applied, by any caller, and for which `on_change` has not returned yet."""
+        self._reporting_thread: tuple[int, int] | None = None
+        """The thread that is inside `on_change` with the first of those changes."""
+        self._applying: kv.ChangesResult | None = None
+        """The changes that `items` may have only in part. A forked child completes them."""
+        self._is_inherited = False
+        """Whether the keys come from the parent process, and `load()` has not succeeded since."""
+
+    def inherit(self, parent: WatchCache) -> None:
+        """Begin with the keys and the unreported changes of the cache that a fork has left in this process.
+
+        The fork may have stopped the parent's threads at any line, so its lock may stay held forever.
+        """
+        self.items, self.revision = parent.items.copy(), parent.revision
+        self._is_inherited = parent.revision >= 0
+        self._denial = parent._denial
+        unreported = parent._unreported.copy()
+        if parent._reporting_thread is not None and was_forked_by(parent._reporting_thread):
+            # That call of `on_change` survived the fork. Repeating it would fork again.
+            unreported.popleft()
+        # Later changes belong to an unfinished `_take()` or `load()`, which this cache repeats.
+        self._unreported.extend(change for change in unreported if change.revision <= self.revision)
+        if parent._applying is not None:
+            self._take(parent._applying)
 
     @property
     def failure(self) -> ClientError | None:
@@ -77,28 +103,45 @@ class WatchCache:
         if self._changes.is_stopped:
             return self.denial or ClientClosed("this mirror was closed")
         if self._failure is None or (isinstance(self._failure, NotDone) and self._changes.is_waiting):
-            return self._changes.lag
+            return self._denial or self._changes.lag
         return self._failure
 
     @property
     def denial(self) -> ClientError | None:
         """Why the cache must not be read: the client was closed, or may no longer read these keys."""
-        return self._failure if isinstance(self._failure, ClientClosed | NotAllowed) else None
+        return self._failure if isinstance(self._failure, ClientClosed) else self._denial
+
+    def _note_failure(self, error: ClientError) -> None:
+        if isinstance(error, NotAllowed):
+            self._denial = error
+        self._failure = error
+
+    async def load_or_keep_inherited(self) -> None:
+        """Read all keys. In an outage, an inherited cache sets `failure` instead, and `follow()` tries again."""
+        try:
+            await self.load()
+        except ClientError as error:
+            self._note_failure(error)
+            if not (self._is_inherited and isinstance(error, NotDone)):
+                raise
 
     async def load(self) -> bool:
         """Read all keys, and return True. Until that is done, the cache stays as it was."""
         backoff = Backoff(*RELOAD_BACKOFF_S)
+        inherited_revision = self.revision if self._is_inherited else None
         while (found := await self._read_all()) is None:
             # Keys change faster than they can be read: reading again at once would make it worse.
             await self._store.dispatcher.network.sleep(backoff.next_delay())
         items, revision = found
         with self.lock:
             # A signal handler may have loaded it while this call was interrupted.
-            if revision > self.revision:
+            # An inherited revision is higher than the store's if the cluster was formed again under the same id.
+            if revision > self.revision or self.revision == inherited_revision:
                 if self.on_change is not None and self.revision >= 0:
                     self._unreported.extend(_differences(self.items, items, revision))
                 self.items, self.revision = items, revision
-            self._failure = None
+            self._is_inherited = False
+            self._denial = self._failure = None
         return True
 
     async def _read_all(self) -> tuple[dict[bytes, bytes], int] | None:
@@ -133,19 +176,19 @@ class WatchCache:
         After an error, the cache stays as it is, `failure` has the error, and another try follows.
         """
         backoff = Backoff(*RELOAD_BACKOFF_S)
-        while not self._changes.is_stopped and not isinstance(self._failure, ClientClosed):
+        process = this_process()
+        await self._report(process)
+        while self._runs_in(process) and not isinstance(self._failure, ClientClosed):
             try:
-                result = await self._changes.next(self.revision)
-                assert result is not None, "it waits for as long as it takes"
-                if not self._take(result):
+                if self._is_inherited or not await self._take_next():
                     await self.load()
-                self._failure = None
+                self._denial = self._failure = None
                 backoff.reset()
             except ClientError as error:
                 if self._changes.is_stopped:
                     # The error only says that the cache was stopped. It can still be read.
                     break
-                self._failure = error
+                self._note_failure(error)
                 await self._store.dispatcher.network.sleep(backoff.next_delay())
             except BaseException:
                 self._failure = self._failure or ClientError("an internal error stopped the mirror")
@@ -153,23 +196,36 @@ class WatchCache:
             finally:
                 while self._waiting:
                     self._waiting.pop().release()
-            await self._report()
+            await self._report(process)
 
-    async def _report(self) -> None:
+    def _runs_in(self, process: tuple[int, int]) -> bool:
+        """Return False after `stop()`, and in a child that `on_change` has forked, which gets its own cache."""
+        return not self.is_stopped and process == this_process()
+
+    async def _take_next(self) -> bool:
+        result = await self._changes.next(self.revision)
+        assert result is not None, "it waits for as long as it takes"
+        return self._take(result)
+
+    async def _report(self, process: tuple[int, int]) -> None:
         """Call `on_change` for the changes that were applied. Log its exceptions, so that the cache continues."""
-        while self.on_change is not None and self._unreported and not self.is_stopped:
-            change = self._unreported.popleft()
+        while self.on_change is not None and self._unreported and self._runs_in(process):
+            change = self._unreported[0]
+            self._reporting_thread = this_thread()
             try:
                 if isinstance(result := self.on_change(change), Awaitable):
                     await result
             except Exception:
                 logging.getLogger(LOGGER).exception("on_change of a mirror failed for the key %r", change.key)
+            self._reporting_thread = None
+            self._unreported.popleft()
 
     def _take(self, result: kv.ChangesResult) -> bool:
         """Apply changes that continue this cache. Return False if the node no longer knows some of them."""
         with self.lock:
             if result.lost_before > self.revision:
                 return False
+            self._applying = result
             for change in result.changes:
                 # Another caller may have applied the first of them.
                 if change.revision > self.revision:
@@ -177,6 +233,7 @@ class WatchCache:
                     if self.on_change is not None:
                         self._unreported.append(change)
             self.revision = max(self.revision, result.through)
+            self._applying = None
         return True
 
     async def reach(self, revision: int | None, deadline: Deadline) -> bool:

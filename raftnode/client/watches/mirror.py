@@ -92,8 +92,11 @@ class Mirror(CacheMapping):
     Keys include the prefix, and may be given as str; values are bytes. All keys are read at the first use, or at the
     beginning of a `with` block. Keys can change between two lookups; `snapshot()` returns all keys at one revision.
 
-    If no node answers, or only nodes that are behind, the copy stays as it is, and `failure` says why. A forked process
-    has its own copy from its first use on.
+    If no node answers, or only nodes that are behind, the copy stays as it is, and `failure` says why.
+
+    A forked process has its own copy from its first use on. That use reads all keys, and `on_change` then gets the
+    changes that the parent had not finished reporting, and one for each key that differs. In an outage, the first use
+    waits up to the timeout. The mirror then serves the parent's copy, unless that was denied, and sets `failure`.
     """
 
     def __init__(self, new_copy: Callable[[], WatchCache]) -> None:
@@ -102,26 +105,34 @@ class Mirror(CacheMapping):
         self._blocks: list[None] = []
         """One item for each `with` that uses this mirror now."""
         # A wrong argument raises an error now, not at the first use.
-        followed = self._begin()
+        followed = self._caches[this_process()] = self._wrap(new_copy())
         if followed.has_callback:
             # The program may never read this mirror.
             followed.cache()
 
-    def _begin(self) -> _FollowedCache:
-        """Make a new cache for this process, and return it."""
-        followed = self._caches[this_process()] = _FollowedCache(self._new_cache())
+    def _wrap(self, cache: WatchCache) -> _FollowedCache:
+        followed = _FollowedCache(cache)
         if not followed.has_callback:
             # The thread must end if the program drops the mirror without closing it.
             weakref.finalize(self, followed.stop).atexit = False
         return followed
 
     def _cache(self) -> WatchCache:
-        return (self._caches.get(this_process()) or self._begin()).cache()
+        return (self._caches.get(this_process()) or self._inherit()).cache()
+
+    def _inherit(self) -> _FollowedCache:
+        """Return the cache of this forked process. It continues that of the nearest ancestor that has one."""
+        process, cache = this_process(), self._new_cache()
+        ancestors = [followed for owner, followed in self._caches.copy().items() if owner != process]
+        ancestors[-1].copy_to(cache)
+        # Threads that come here at the same time get the same cache.
+        return self._caches.setdefault(process, self._wrap(cache))
 
     def __enter__(self) -> Self:
         cache = self._cache()
         if cache.is_stopped or isinstance(cache.denial, ClientClosed):
-            self._begin().cache()
+            followed = self._caches[this_process()] = self._wrap(self._new_cache())
+            followed.cache()
         self._blocks.append(None)
         return self
 
@@ -154,8 +165,11 @@ class _FollowedCache:
         self._has_begun = False
         self._is_followed = False
 
+    def copy_to(self, child: WatchCache) -> None:
+        child.inherit(self._cache)
+
     def cache(self) -> WatchCache:
-        """Return the cache, after all keys were read."""
+        """Return the cache, after all keys were read or an outage has left it with the inherited keys."""
         if not self._has_begun:
             # Each page that is read has its own deadline, and threads that wait get the same error.
             run(self._loading.do(self._begin, Deadline(math.inf)))
@@ -163,7 +177,7 @@ class _FollowedCache:
 
     async def _begin(self) -> bool:
         if not self._has_begun:
-            await self._cache.load()
+            await self._cache.load_or_keep_inherited()
             Thread(target=self._follow, name="raftnode-mirror", daemon=True).start()
             self._has_begun = True
         return True
