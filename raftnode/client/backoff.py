@@ -76,6 +76,9 @@ class Backoff:
 class Outage:
     """The backoff that all calls, watches and renewals of one client share while they find no leader.
 
+    Only proof of a leader ends an outage: its own answer, a report that its quorum has confirmed, or a newly won term.
+    A follower that names the same leader as before proves nothing, because that leader may be dead.
+
     Threads need no lock for it: each attribute is replaced as a whole, and a lost update costs only one pause.
     """
 
@@ -87,6 +90,8 @@ class Outage:
         self.survivors: list[str] = []
         """The addresses that answered in the last round."""
         self._began_at = self._noted_at = -math.inf
+        self._term = 0
+        """The term of the last leader that a round has proved."""
         self._lacks_quorum = False
         self._pause = Deadline(0)
         self.stay = Deadline(0)
@@ -98,7 +103,7 @@ class Outage:
 
     @property
     def is_on(self) -> bool:
-        """Whether the client has lately looked for a leader in vain, and has had no success since."""
+        """Whether the client has lately looked for a leader in vain, and has had no proof of one since."""
         return time.monotonic() - self._noted_at < FORGET_S
 
     @property
@@ -106,10 +111,25 @@ class Outage:
         """Whether it is more than an ordinary election."""
         return self._slow_s() > 0
 
-    def note(self, statuses: Mapping[str, NodeStatus], failures: Collection[ConnectionFailed]) -> None:
-        """Note a round that has reached no leader, with the statuses by the address that was asked."""
-        if not self.slows_retries:
-            return
+    def note(
+        self, statuses: Mapping[str, NodeStatus], failures: Collection[ConnectionFailed], *, needs_leader: bool = False
+    ) -> None:
+        """Note the result of a round, with the statuses by the address that was asked.
+
+        Unless the caller `needs_leader`, a round that finds only followers does not count. So an outage can expire.
+        """
+        term = leader_term(statuses)
+        has_answered = any(status.role == "leader" and status.term >= term for status in statuses.values())
+        if has_answered or term > self._term:
+            self._term, self._noted_at = term, -math.inf
+        elif self.slows_retries and (needs_leader or not term):
+            self._prolong(statuses, failures)
+
+    def note_proof(self) -> None:
+        """Note an answer or a report that only a working leader makes possible."""
+        self._noted_at = -math.inf
+
+    def _prolong(self, statuses: Mapping[str, NodeStatus], failures: Collection[ConnectionFailed]) -> None:
         now = time.monotonic()
         if not self.is_on:
             self._began_at, self._pause = now, Deadline(0)
@@ -122,10 +142,6 @@ class Outage:
                 refusals[address] = failure, now
         self._refusals, self.survivors = refusals, list(statuses)
         self._lacks_quorum = _half_are_down(statuses, set(refused)) if statuses else len(refused) == len(failures)
-
-    def end(self) -> None:
-        """Note a success."""
-        self._noted_at = -math.inf
 
     def pause(self) -> Deadline:
         """Return the end of the present pause, or begin the next. All callers pause in step, and share one round."""
@@ -191,6 +207,11 @@ class Outage:
             return 0.0
         left_s = min((clock() for clock in self.lease_clocks.copy()), default=math.inf)
         return min(seconds, left_s * RENEWAL_SHARE)
+
+
+def leader_term(statuses: Mapping[str, NodeStatus]) -> int:
+    """Return the highest term in which a node names a leader, or 0 if no node does."""
+    return max((status.term for status in statuses.values() if status.leader_address), default=0)
 
 
 def _half_are_down(statuses: Mapping[str, NodeStatus], refusing: set[str]) -> bool:

@@ -3,6 +3,7 @@
 from types import SimpleNamespace
 
 import pytest
+from msgspec.structs import replace
 
 from raftnode.client import Client, ConnectionFailed, NotDone
 from raftnode.client.backoff import Backoff, Outage
@@ -83,9 +84,32 @@ def test_the_next_outage_begins_with_short_pauses(rounds, end):
     rounds.fail(8, 2)
     assert rounds.outage.pause() is rounds.outage.pause()
     if end == "success":
-        rounds.outage.end()
+        rounds.outage.note_proof()
     assert rounds.fail(8.5 if end == "success" else 18, 2)
     assert rounds.outage.pause().passed
+
+
+def naming_a_leader(rounds, term, role="follower"):
+    return {"n1:1": replace(rounds.status, role=role, term=term, leader_address="n2:1")}
+
+
+@pytest.mark.parametrize("needs_leader", [False, True])
+@pytest.mark.parametrize(("term", "role", "ends"), [(5, "follower", False), (6, "follower", True), (5, "leader", True)])
+def test_only_proof_of_a_leader_ends_an_outage(rounds, needs_leader, term, role, ends):
+    rounds.outage.note(naming_a_leader(rounds, 5), ())
+    rounds.fail(1, 2)
+    rounds.outage.note(naming_a_leader(rounds, term, role), (), needs_leader=needs_leader)
+    assert rounds.outage.is_on != ends
+
+
+@pytest.mark.parametrize("needs_leader", [False, True])
+def test_an_outage_expires_if_a_follower_is_enough(rounds, needs_leader):
+    """A watch may never reach the leader, and a node of 0.9.0 sends no reports."""
+    rounds.outage.note(naming_a_leader(rounds, 5), ())
+    rounds.fail(0, 2)
+    for rounds.now in range(12):
+        rounds.outage.note(naming_a_leader(rounds, 5), (), needs_leader=needs_leader)
+    assert rounds.outage.is_on == needs_leader
 
 
 def test_a_refusing_address_is_dialed_again_after_three_seconds_or_for_a_short_call(rounds):

@@ -240,7 +240,7 @@ class ClientProtocol:
 
     def _take_progress(self, progress: Progress) -> None:
         self.news = progress
-        self.outage.end()
+        self.outage.note_proof()
         if not self._guard.confirm_members(progress.configuration_index):
             self.forget(self.send(GetStatus(0)))
 

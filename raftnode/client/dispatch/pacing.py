@@ -12,10 +12,10 @@ from __future__ import annotations
 import time
 from functools import partial
 
-from raftnode.client.backoff import RETRY_S_MAX, Backoff
+from raftnode.client.backoff import RETRY_S_MAX, Backoff, leader_term
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.discovery import KnownNodes, StatusAnswers, confirmed_leader
+from raftnode.client.dispatch.discovery import KnownNodes, StatusAnswers, statuses_of
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.dispatch.network import ClientNetwork
 from raftnode.client.errors import ConnectionFailed
@@ -29,8 +29,6 @@ class PacedSearch:
         self._nodes = nodes
         self._network = network
         self._outage = network.guard.outage
-        self._term = 0
-        """The term of the newest leader that a round has heard of. A newer one ends an outage."""
         self._looked_at = 0.0
         self._pause = Deadline(0)
         """When the search that is under way makes its next round, at the latest."""
@@ -78,11 +76,7 @@ class PacedSearch:
         """Make one round, as `KnownNodes.look_for_leader()` does, and note what it says about the outage."""
         self._looked_at = time.monotonic()
         found, shows_leader = await self._nodes.look_for_leader(deadline, quick=quick)
-        if _leader_term(found) > self._term or confirmed_leader(found):
-            self._term = _leader_term(found)
-            self._outage.end()
-        else:
-            note_outage(self._network, found)
+        self._outage.note(statuses_of(found), found.failures.values(), needs_leader=True)
         return found, shows_leader
 
     async def _spend(self, pause: Deadline, deadline: Deadline, last: StatusAnswers) -> StatusAnswers | None:
@@ -91,8 +85,8 @@ class PacedSearch:
             return None
         try:
             found = await self._wait_at_survivor(deadline, last)
-            if _leader_term(found) > _leader_term(last):
-                self._outage.end()
+            if leader_term(statuses_of(found)) > leader_term(statuses_of(last)):
+                self._outage.note(statuses_of(found), ())
                 return found
             self._pause = pause
             await sleep_through(self._network, pause, deadline)
@@ -120,17 +114,6 @@ class PacedSearch:
         if not isinstance(answer, Failed):
             found.answers[address] = answer
         return found
-
-
-def _leader_term(found: StatusAnswers) -> int:
-    """Return the highest term in which a node names a leader; 0: no node does."""
-    return max((answer.status.term for answer in found.answers.values() if answer.status.leader_address), default=0)
-
-
-def note_outage(network: ClientNetwork, found: StatusAnswers) -> None:
-    """Note a round that has reached no leader."""
-    statuses = {address: answer.status for address, answer in found.answers.items()}
-    network.guard.outage.note(statuses, found.failures.values())
 
 
 async def sleep_through(network: ClientNetwork, pause: Deadline, deadline: Deadline) -> None:

@@ -142,10 +142,7 @@ class LagMonitor:
             self._stop_polls()
         others = {other: answer.status for other, answer in found.answers.items()}
         self._judge(address, current, others, now)
-        if self.is_cut_off:
-            self._outage.note({address: current, **others}, found.failures.values())
-        else:
-            self._outage.end()
+        self._outage.note({address: current, **others}, found.failures.values())
 
     def _judge(self, address: str, own: NodeStatus, others: dict[str, NodeStatus], asked_at: float) -> None:
         """Act on the statuses of one check."""
