@@ -41,7 +41,6 @@ from raftnode.wire.hello import (
 )
 from raftnode.wire.leases import NEEDS_LOG, lease_named
 from raftnode.wire.limits import LimitRefusals
-from raftnode.wire.progress import PROGRESS_S, Progress
 from raftnode.wire.tls import HANDSHAKE_BYTE, Credentials, TlsError, TlsStream
 from tests.support.shared_machine import SharedMachine
 
@@ -55,8 +54,6 @@ class Later(NamedTuple):
     """A reply that is there once `look` has one. Until then the connection is free for other requests."""
 
     look: Callable[[], wire.Answer | None]
-    report: Callable[[], Progress | None] = lambda: None
-    """Gives the progress report that is due, if any."""
 
 
 Reply = wire.Answer | Later | str
@@ -194,9 +191,6 @@ class FakeNode:
 
     def _wait(self, sock: socket.socket, stream: TlsStream | None, number: int, reply: Later) -> None:
         while sock in self._sockets:
-            if (progress := reply.report()) is not None:
-                with contextlib.suppress(OSError):
-                    self._send(sock, stream, progress)
             if (answer := reply.look()) is not None:
                 with contextlib.suppress(OSError):
                     self._send(sock, stream, msgspec.structs.replace(answer, id=number))
@@ -301,9 +295,6 @@ class FakeCluster:
         self.sessions = 0
         self.caller = wire.CallerResult(0)
         self.stopped: set[int] = set()
-        self.reporting: set[int] = set()
-        """The nodes that report progress and hold watches while there is a leader, and else let a status wait."""
-        self.configuration_index = 0
         self._reserved: list[socket.socket] = []
         self.nodes = {
             i: FakeNode(
@@ -402,7 +393,6 @@ class FakeCluster:
             applied_index=len(self.log),
             last_log_index=len(self.log),
             first_log_index=self.first_log_index,
-            configuration_index=self.configuration_index,
             leader_contact_ms=50 if self.leader and not leads else None,
         )
 
@@ -427,10 +417,6 @@ class FakeCluster:
 
     def _answer(self, node_id: int, request: wire.AnyRequest) -> Reply:
         match request:
-            case wire.GetStatus() if node_id in self.reporting:
-                return long_poll(
-                    request, lambda: wire.StatusResult(0, self.status(node_id)), lambda now: not now.status.leader_id
-                )
             case wire.GetStatus():
                 return wire.StatusResult(0, self.status(node_id))
             case wire.GetCaller():
@@ -450,7 +436,7 @@ class FakeCluster:
             case wire.TriggerSnapshot():
                 return self._snapshot(node_id)
             case wire.Watch():
-                return self._watch(node_id, request)
+                return self._watch(request)
             case wire.Read(consistency=wire.Consistency.LOCAL):
                 return wire.ReadResult(0, len(self.log), self.machine.query(request.query))
         if node_id != self.leader:
@@ -543,28 +529,17 @@ class FakeCluster:
             return msgspec.structs.replace(answer, index=len(self.log))
         return answer
 
-    def _watch(self, node_id: int, request: wire.Watch) -> Reply:
+    def _watch(self, request: wire.Watch) -> Reply:
         """Answer when there is a change, or when the time is up."""
         deadline = Deadline(request.wait_ms / 1000)
         watch = self.machine.watch(request.query, lambda: None)
-        hold, next_report = Deadline(request.hold_ms / 1000), Deadline(0)
-
-        def is_held() -> bool:
-            return node_id in self.reporting and bool(self.leader) and not hold.passed
 
         def look() -> wire.Answer | None:
             with self.machine.lock:
-                found = watch.give_up() if deadline.passed and not is_held() else watch.look()
+                found = watch.give_up() if deadline.passed else watch.look()
             return None if found is None else wire.ReadResult(0, len(self.log), found)
 
-        def report() -> Progress | None:
-            nonlocal next_report
-            if not is_held() or not next_report.passed:
-                return None
-            next_report = Deadline(PROGRESS_S)
-            return Progress(0, self.configuration_index)
-
-        return Later(look, report)
+        return Later(look)
 
     def _read_log(self, request: wire.GetLog) -> Reply:
         if request.first < self.first_log_index:
