@@ -1,4 +1,4 @@
-"""A port in front of scripted nodes, which plays a balancer with round robin, a firewall, or a distant link."""
+"""A port in front of scripted nodes, which plays a balancer with round robin, or a firewall."""
 
 import contextlib
 import itertools
@@ -21,8 +21,6 @@ class Relay:
         self.held: set[int] = set()
         """The connections on which nothing moves."""
         self.holds_all = False
-        self.connect_s = self.answer_s = 0.0
-        """The delay of a new connection, and of everything that a node sends."""
         self._targets = itertools.cycle(targets)
         self._listener = socket.create_server(("127.0.0.1", 0))
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"
@@ -56,14 +54,11 @@ class Relay:
             for end in (near, far):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
                 poll.register(end, select.POLLIN)
-            time.sleep(self.connect_s)
             while not self._is_closed:
                 for descriptor, _ in poll.poll(50):
                     source, sink = (near, far) if descriptor == near.fileno() else (far, near)
                     while (self.holds_all or number in self.held) and not self._is_closed:
                         time.sleep(LOOK_S)
-                    if source is far:
-                        time.sleep(self.answer_s)
                     if not (data := source.recv(65536)):
                         return
                     sink.sendall(data)

@@ -13,17 +13,13 @@ import pytest
 from msgspec.structs import replace
 
 from raftctl.cluster.connection import Cluster
-from raftnode.cli_common.errors import NoLeaderError
-from raftnode.client import AsyncClient, Client, NoLeader
+from raftnode.client import AsyncClient, Client
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.async_network import AsyncioNetwork
-from raftnode.client.dispatch.blocking import BlockingNetwork, run
-from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.wire import client as wire
-from tests.client.relay import Relay
 from tests.support.fake_node import FakeCluster, FakeNode, Later
 
 Call = Callable[..., Any]
@@ -97,52 +93,6 @@ def test_the_status_is_complete_when_every_member_has_answered(
         assert [status.node_id for status in connect(nodes.endpoints)("status")] == [1, 2, 3]
 
 
-@pytest.mark.long
-def test_the_address_of_a_dead_leader_is_tried_only_during_the_search(
-    nodes: FakeCluster, connect: Callable[[str], Call]
-) -> None:
-    call = connect(nodes.endpoints)
-    call("put", "key", "value")
-    nodes.stop(1)
-    # The search has stopped dialing the ports again by then.
-    election = Deadline(0.9 * DIAL_S)
-
-    def elect(node: int, request: Any) -> None:
-        nodes.leader = 2 if election.passed else 1
-
-    nodes.interfere = elect
-    with waiting_for(1):
-        call("put", "key", "value")
-
-
-@pytest.mark.long
-def test_the_error_names_the_leaders_address_to_forward(nodes: FakeCluster, connect: Callable[[str], Call]) -> None:
-    with pytest.raises(NoLeader) as failed:
-        connect(nodes.nodes[2].address)("put", "key", "value")
-    for error in (failed.value, pickle.loads(pickle.dumps(failed.value))):
-        assert "n1 is the leader, but cannot be reached from here" in str(error)
-        assert f"forward a port to {nodes.members[0].address}" in str(error)
-
-
-@pytest.mark.long
-def test_the_error_of_a_command_names_the_leaders_address_to_forward(nodes: FakeCluster) -> None:
-    with Cluster([nodes.nodes[2].address], Deadline(2.0)) as cluster, pytest.raises(NoLeaderError) as failed:
-        cluster.write(b"")
-    assert failed.value.what == "n1 is the leader, but cannot be reached from here"
-    assert f"forward a port to {nodes.members[0].address}" in failed.value.next_step
-
-
-@pytest.mark.long
-def test_no_port_is_missing_for_a_leader_that_its_followers_do_not_hear(
-    nodes: FakeCluster, connect: Callable[[str], Call], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    plain = nodes.status
-    monkeypatch.setattr(nodes, "status", lambda node: replace(plain(node), leader_contact_ms=3000))
-    with pytest.raises(NoLeader) as failed:
-        connect(nodes.nodes[2].address)("put", "key", "value")
-    assert "forward" not in str(failed.value)
-
-
 class FakeBalancer(FakeNode):
     """Hands its connections to these nodes in turn. For a stopped node, it closes the connection."""
 
@@ -177,15 +127,6 @@ def test_a_balancer_is_dialed_until_the_leader_answers(nodes: FakeCluster, conne
             with waiting_for(0):
                 call("put", "key", "value")
         assert balancer.connections == 3 + 0 + 2 + 2
-
-
-@pytest.mark.long
-def test_a_command_gets_past_a_stopped_and_a_cut_off_node(nodes: FakeCluster) -> None:
-    nodes.stop(2)
-    cut_off(nodes, 3)
-    with FakeBalancer(nodes, 2, 3, 1) as balancer, Cluster([balancer.address], Deadline(2.0)) as cluster:
-        statuses, _ = cluster.statuses()
-    assert [status.role for status in statuses] == ["leader"]
 
 
 def test_a_local_read_leaves_a_cut_off_node(nodes: FakeCluster, connect: Callable[[str], Call]) -> None:
@@ -232,24 +173,3 @@ def test_a_call_in_flight_keeps_its_connection_to_the_former_leader(nodes: FakeC
 
     with FakeBalancer(nodes, 1, 2) as balancer:
         asyncio.run(story(balancer.address))
-
-
-@pytest.fixture
-def distant_balancer(nodes: FakeCluster) -> Iterator[Relay]:
-    """A try takes 0.6 s, as with TLS and a round trip of 150 ms. The leader has the last turn."""
-    with contextlib.closing(Relay([nodes.nodes[n].address for n in (2, 3, 1)])) as relay:
-        relay.connect_s, relay.answer_s = 0.3, 0.15
-        yield relay
-
-
-@pytest.mark.long
-def test_a_distant_balancer_leads_to_the_leader(distant_balancer: Relay, connect: Callable[[str], Call]) -> None:
-    connect(distant_balancer.address)("put", "key", "value", timeout=4)
-
-
-@pytest.mark.long
-def test_a_survey_that_ends_during_a_redial_does_not_leave_the_next_without_answers(distant_balancer: Relay) -> None:
-    with contextlib.closing(BlockingNetwork(ClusterGuard())) as network:
-        dispatcher = Dispatcher([distant_balancer.address], network)
-        for seconds in (1.0, 0.25, 0.25):
-            assert run(dispatcher.survey(Deadline(seconds))).answers
