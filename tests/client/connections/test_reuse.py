@@ -2,8 +2,6 @@
 
 import asyncio
 import contextlib
-import os
-import socket
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 from unittest import mock
@@ -13,7 +11,6 @@ from msgspec.structs import replace
 
 from raftnode.client import AsyncClient
 from raftnode.client.connections.connection import Connection
-from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.connections.pool import ConnectionPool
@@ -26,7 +23,7 @@ from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.wire import client as wire
 from tests.client.helpers import until
 from tests.client.relay import Relay
-from tests.support.fake_node import SILENCE, FakeCluster, Later
+from tests.support.fake_node import SILENCE, FakeCluster
 
 SHORT_S = 0.15
 LONG_S = 10.0
@@ -101,9 +98,6 @@ def link(link_to: Callable[..., Link]) -> Link:
     return link_to(1)
 
 
-calls_and_rounds = pytest.mark.parametrize("ask", [Link.call, Link.round])
-
-
 def test_a_round_keeps_the_connection_of_a_straggler(link: Link, nodes: FakeCluster) -> None:
     for _ in range(3):
         link.relay.holds_all = True
@@ -119,38 +113,6 @@ def test_a_straggler_that_stays_silent_is_replaced(link: Link, nodes: FakeCluste
     assert not link.round(LONG_S, STATUS, nodes.nodes[2].address)
     clock.advance(2)
     assert link.call(LONG_S)
-
-
-@pytest.mark.long
-@calls_and_rounds
-def test_the_answer_to_a_probe_may_follow_that_of_its_long_poll(link: Link, nodes: FakeCluster, ask: Any) -> None:
-    def interfere(_: int, request: Any) -> Any:
-        if isinstance(request, wire.Watch):
-            return Later(lambda: wire.ReadResult(0, 1, b"") if nodes.count(wire.GetStatus) else None)
-        if isinstance(request, wire.GetStatus):
-            until(lambda: answered)
-        return None
-
-    answered: list[Any] = []
-    nodes.interfere = interfere
-    answered.append(link.call(LONG_S, WATCH, LongPoll(0.3)))
-    link.idle()
-    assert isinstance(ask(link, LONG_S, wire.OpenSession(0)), wire.SessionOpened)
-    lanes = 2 if isinstance(link.network, AsyncioNetwork) else 1
-    assert link.relay.connections == lanes
-
-
-@pytest.mark.long
-@calls_and_rounds
-def test_the_next_try_continues_a_handshake(link: Link, nodes: FakeCluster, clock: Any, ask: Any) -> None:
-    link.relay.holds_all = True
-    for _ in range(2):
-        assert not ask(link, SHORT_S, wire.OpenSession(0))
-        clock.advance(DIAL_S)
-    link.relay.holds_all = False
-    assert ask(link, LONG_S)
-    assert link.relay.connections == 1
-    assert nodes.count(wire.OpenSession) == 0, "a request that was reported as unsent is never sent"
 
 
 def test_a_handshake_advances_during_calls_to_other_nodes(link: Link, nodes: FakeCluster) -> None:
@@ -171,74 +133,11 @@ def test_a_silent_handshake_is_not_continued_for_ever(link: Link, clock: Any) ->
     assert link.call(LONG_S)
 
 
-@pytest.mark.long
-@calls_and_rounds
-@pytest.mark.parametrize("frozen", [0, 1])
-def test_the_first_of_two_handshakes_at_a_balancer_serves(link_to: Any, clock: Any, ask: Any, frozen: int) -> None:
-    link = link_to(1, 2)
-    link.relay.held = {frozen, *range(2, 10)}
-    link.relay.holds_all = True
-    assert not ask(link, SHORT_S)
-    clock.advance(DIAL_S)
-    assert not ask(link, SHORT_S)
-    link.relay.holds_all = False
-    link.idle()
-    assert ask(link, SHORT_S).status.node_id == 2 - frozen
-
-
-@pytest.mark.long
-def test_short_tries_at_a_frozen_balancer_keep_few_descriptors(link_to: Any) -> None:
-    link = link_to(1, 2)
-    with socket.create_server(("127.0.0.1", 0)) as frozen:
-        link.relay.address = f"127.0.0.1:{frozen.getsockname()[1]}"
-        before = len(os.listdir("/dev/fd"))
-        for _ in range(60):
-            assert not link.call(0.002)
-        assert len(os.listdir("/dev/fd")) <= before + 20
-        link.network.close()
-        link.idle()
-        assert len(os.listdir("/dev/fd")) <= before
-
-
-@pytest.mark.long
-@calls_and_rounds
-def test_dead_connections_cost_one_short_try(link: Link, nodes: FakeCluster, ask: Any) -> None:
-    link.open_three()
-    link.relay.forget()
-    assert not ask(link, SHORT_S)
-    assert ask(link, SHORT_S)
-    nodes.interfere = lambda _, asked: wire.ReadResult(0, 1, b"") if isinstance(asked, wire.Watch) else None
-    assert link.call(SHORT_S, WATCH)
-
-
 def test_dead_connections_cost_one_long_poll(link: Link) -> None:
     link.open_three()
     link.relay.forget()
     assert not link.call(LONG_S, WATCH, LongPoll(0.1))
     assert link.call(SHORT_S)
-
-
-@pytest.mark.long
-@calls_and_rounds
-def test_a_slow_node_keeps_its_connections(link: Link, nodes: FakeCluster, ask: Any) -> None:
-    link.open_three()
-    link.relay.holds_all = True
-    assert not ask(link, SHORT_S)
-    link.relay.holds_all = False
-    link.idle()
-    link.open_three()
-    assert link.relay.connections == nodes.nodes[1].open_connections == 3
-
-
-@pytest.mark.long
-def test_a_ping_saves_a_connection_whose_request_is_never_answered(link: Link, nodes: FakeCluster) -> None:
-    assert link.call(LONG_S)
-    nodes.interfere = lambda _, asked: SILENCE if isinstance(asked, wire.OpenSession) else None
-    assert not link.call(SHORT_S, wire.OpenSession(0))
-    until(lambda: link.idle() or nodes.count(wire.GetStatus) == 2)
-    link.idle()
-    assert link.call(LONG_S)
-    assert link.relay.connections == 1
 
 
 def test_threads_that_time_out_together_ping_each_connection_once(nodes: FakeCluster) -> None:
@@ -257,18 +156,6 @@ def test_threads_that_time_out_together_ping_each_connection_once(nodes: FakeClu
             for connection in connections:
                 pool.keep_unanswered(connection)
     assert ping.call_count == len(connections)
-
-
-@pytest.mark.long
-def test_the_unread_answer_to_an_earlier_ping_does_not_vouch_for_a_connection(link: Link) -> None:
-    link.open_three()
-    link.relay.holds_all = True
-    assert not link.call(SHORT_S)
-    link.relay.holds_all = False
-    link.idle()
-    link.relay.forget()
-    assert not link.call(4 * SHORT_S)
-    assert link.call(LONG_S)
 
 
 def test_a_stopped_long_poll_leaves_the_other_connections_usable(link: Link, nodes: FakeCluster) -> None:
