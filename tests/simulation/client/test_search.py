@@ -2,12 +2,18 @@
 
 import pytest
 
+from raftnode.client import ClientError
 from tests.simulation.client.contract import LIMITS
 from tests.simulation.client.run import Run
 from tests.simulation.client.story import Story
-from tests.simulation.client.world import KINDS
+from tests.simulation.client.world import KINDS, World
 
-pytestmark = [pytest.mark.long, pytest.mark.parametrize("kind", KINDS)]
+pytestmark = pytest.mark.long
+
+
+@pytest.fixture(params=KINDS)
+def kind(request):
+    return request.param
 
 
 def check_return(kind, route, fault, **fields):
@@ -35,3 +41,60 @@ def test_short_calls_get_past_a_frozen_first_endpoint(kind, operation):
 @pytest.mark.parametrize("own", ["drop", "refuse"])
 def test_short_calls_get_past_the_own_address_of_a_forwarded_leader(kind, own):
     check_return(kind, "forwarded", "stop-leader", timeout=0.05, round_trip_s=0.02, own=own)
+
+
+def dials_of_short_writes(world):
+    """Return how many dials it costs if 40 writes time out in a row."""
+    client = world.client()
+    world.call(client.put, "k", "v")
+    world.net.dials.clear()
+    for _ in range(40):
+        with pytest.raises(ClientError):
+            world.call(client.put, "k", "v", timeout=0.07)
+    return len(world.net.dials)
+
+
+def test_a_distant_node_keeps_its_connection_although_every_call_times_out(kind):
+    """`Liveness` tolerates the silence that the node has just shown to be normal."""
+    with World(kind, round_trip_s=0.15) as world:
+        assert dials_of_short_writes(world) == 0
+
+
+def test_the_wait_for_a_ping_saves_handshakes_at_nodes_with_slow_disks():
+    """The gain depends on when a call ends within an fsync, so this adds up several disks."""
+    dials = 0
+    for fsync_s in (0.13, 0.17, 0.22):
+        with World("asyncio") as world:
+            for node in world.cluster.nodes.values():
+                node.sync_seconds = fsync_s
+            dials += dials_of_short_writes(world)
+    assert dials <= 30
+
+
+def test_a_client_leaves_the_balancer_after_a_miss_if_the_leaders_own_address_works(kind):
+    """Otherwise each new connection costs a handshake at every follower too."""
+    with World(kind, route="round-robin", own="open") as world:
+        world.route.pinned = [1]
+        client = world.client()
+        world.call(client.put, "k", "v")
+        world.route.pinned = []
+        world.net.dials.clear()
+        for _ in range(10):
+            world.net.closed_by(1)
+            world.run_for(0.5)
+            world.call(client.get, "k")
+        assert len(world.net.dials) <= 11
+
+
+def test_a_watch_that_loses_its_node_prefers_a_follower(kind):
+    """At the leader, it would cost a handshake, because the other calls need their connection."""
+    with World(kind, order=(2, 1, 3)) as world:
+        client = world.client()
+        world.call(client.put, "k", "v")
+        world.enter(client.mirror, "k")
+        world.run_for(4.0)
+        world.net.dials.clear()
+        world.faults.strike("kill", 3)
+        world.run_for(6.0)
+        world.call(client.put, "k", "v")
+        assert {host for _, host in world.net.dials} == {"10.0.0.3"}
