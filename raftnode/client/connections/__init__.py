@@ -7,7 +7,7 @@ dialer.py             looks up a host, and connects; async_dialer.py does so in 
 sockets.py            socket options, and the reasons why sockets fail
 failure_detector.py   decides when a silent node has failed
 liveness.py           decides whether a silent connection may be used again
-long_poll.py          requests that wait at their node
+long_poll.py          requests that wait at their node; staleness.py tracks how old their watch may be
 guard.py              admits only the nodes of one cluster; membership.py has its members
 member_address.py     an address that admits only one member
 tls.py                the client's credentials, and the nodes that it accepts

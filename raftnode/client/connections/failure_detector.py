@@ -126,8 +126,11 @@ class FailureDetector:
             # Short polls that follow each other count as one, or none of them would last until a verdict.
             if time.monotonic() - self._probed_at > poll.silence_s:
                 self._probed_at, self._probes, self._stale = time.monotonic(), 0, None
+        protocol = self._protocol
+        assert protocol.welcome is not None, "a long poll waits for the Welcome"
+        poll.staleness.on_request(protocol.welcome.node_id, protocol.proofs, expects_proofs=protocol.expects_proofs)
         if self._stale is not None:
-            poll.trouble = self._trouble()
+            poll.note_trouble(self._trouble())
         self.polls.add(poll)
         is_earlier = poll.silence_s < self._poll_silence_s
         self._poll_silence_s = min(self._poll_silence_s, poll.silence_s)
@@ -158,6 +161,8 @@ class FailureDetector:
             self._probe_id = self._protocol.send(GetStatus(0))
 
     def _on_news(self, news: Progress | NodeStatus, now: float) -> None:
+        for poll in self.polls:
+            poll.staleness.take_proof(self._protocol.proofs)
         if isinstance(news, Progress):
             self._stale, self._reported_at = None, now
             self._skip_probe(now)
@@ -173,7 +178,7 @@ class FailureDetector:
             self._skip_probe(now)
         trouble = self._trouble()
         for poll in self.polls:
-            poll.trouble = trouble
+            poll.note_trouble(trouble)
 
     def _skip_probe(self, now: float) -> None:
         """Let the next report stand for the first probe, unless a poll needs its probes sooner than that."""

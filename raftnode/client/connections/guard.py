@@ -12,6 +12,7 @@ from raftnode import __version__
 from raftnode.client.backoff import Outage
 from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.connections.membership import Membership
+from raftnode.client.connections.staleness import Proofs
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed, UnknownProtocol
 from raftnode.client.stats import ClientStats, log_warning
 from raftnode.wire.client import NodeStatus
@@ -53,6 +54,7 @@ class ClusterGuard:
         self.stats = ClientStats()
         self.outage = Outage()
         self.membership = Membership()
+        self.proofs = Proofs()
         self._refresh_at = math.inf
         """When to ask for the members again, on the monotonic clock; inf: no node has named them yet."""
         self.is_decided = cluster_id != ""
@@ -155,6 +157,7 @@ class ClusterGuard:
         self.check(address, answer)
         if isinstance(address, MemberAddress) and answer.node_id != address.node_id:
             raise address.other_node(f"{answer.node_name or 'a node'} (id {answer.node_id})")
+        self.proofs.on_welcome(answer)
         self.stats.connected(address, answer.node_id)
         return answer
 

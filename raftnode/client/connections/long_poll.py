@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 from typing import Final
 
+from raftnode.client.connections.staleness import Staleness
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientClosed
 from raftnode.client.forks import forks
@@ -22,7 +23,8 @@ class LongPoll:
     Another thread or a signal handler may `stop()` it: then the call ends with ClientClosed.
     """
 
-    def __init__(self, silence_s: float) -> None:
+    def __init__(self, silence_s: float, staleness: Staleness | None = None) -> None:
+        self.staleness = staleness or Staleness()
         self.silence_s = max(silence_s, SILENCE_S_MIN)
         self.until: Deadline | None = None
         """When the caller stops waiting; None: never."""
@@ -51,10 +53,16 @@ class LongPoll:
         """Whether the caller's time has ended at a node that is current. From far away, its answer comes too late."""
         return self.until is not None and self.until.passed and time.monotonic() < self.current_at + CURRENT_S
 
+    def note_trouble(self, trouble: str) -> None:
+        """Replace `trouble`. The watch stays in doubt after the trouble's end, until it is known to be current."""
+        self.trouble = trouble
+        if trouble:
+            self.staleness.on_trouble(trouble)
+
     def note_leader(self, *, is_known: bool) -> None:
         """Note whether any node knows a leader. Other trouble stays, because a balancer may lead to the same node."""
         if not is_known:
-            self.trouble = NO_LEADER
+            self.note_trouble(NO_LEADER)
         elif self.trouble == NO_LEADER:
             self.trouble = ""
 

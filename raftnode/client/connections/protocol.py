@@ -46,7 +46,7 @@ from raftnode.wire.codes import Refusal
 from raftnode.wire.frame import FrameDecoder, FrameError, beginning_of, encode_frame
 from raftnode.wire.hello import RECEIVING, Welcome
 from raftnode.wire.leases import LEASE_LEVEL
-from raftnode.wire.progress import PROGRESS_TAG, Progress, decode_progress
+from raftnode.wire.progress import PROGRESS_TAG, Progress, decode_progress, sends_progress
 
 LARGE_BYTES: Final = 8 * 1024
 """An incomplete answer counts as a transfer from this size on. A status may arrive in pieces too, but is smaller."""
@@ -63,6 +63,7 @@ class ClientProtocol:
         self.news: Progress | NodeStatus | None = None
         """A report in the last data, or else a status, even if its request was forgotten."""
         self.outage = guard.outage
+        self.proofs = guard.proofs
         self._guard = guard
         self._decoder = FrameDecoder()
         self._tls = guard.stream(address)
@@ -96,6 +97,12 @@ class ClientProtocol:
     def owes_only_statuses(self) -> bool:
         """Whether all unanswered requests, even forgotten ones, ask for the status."""
         return all(kind is GetStatus for kind in [*self._in_flight.values(), *self._forgotten.values()])
+
+    @property
+    def expects_proofs(self) -> bool:
+        """Whether the node can be proved current. Behind a balancer, a comparison may miss it or the leader."""
+        reports = self.welcome is not None and sends_progress(self.welcome.version) and not self.proofs.has_old_node
+        return reports or self.address in self._guard.membership.addresses
 
     def send(self, request: Request[Any]) -> int:
         """Queue a request and return its id. A request with id 0 gets the next free id.
@@ -239,7 +246,9 @@ class ClientProtocol:
         return answers
 
     def _take_progress(self, progress: Progress) -> None:
+        assert self.welcome is not None, "the Welcome is the first frame"
         self.news = progress
+        self.proofs.on_report(self.welcome.node_id, progress)
         self.outage.note_proof()
         if not self._guard.confirm_members(progress.configuration_index):
             self.forget(self.send(GetStatus(0)))

@@ -102,7 +102,9 @@ class ChangeReader:
             return None
         self.failure = None
         self._silent_s = 0.0
-        return expect(answer.result, kv.ChangesResult)
+        result = expect(answer.result, kv.ChangesResult)
+        poll.staleness.on_answer(result, answer.applied_index)
+        return result
 
 
 R = TypeVar("R")

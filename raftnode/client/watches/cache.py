@@ -14,11 +14,14 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientClosed, ClientError, NotAllowed, NotDone
 from raftnode.client.forks import this_process, this_thread, was_forked_by
 from raftnode.client.keys import paging
+from raftnode.client.keys.reading import SILENCE_S
 from raftnode.client.stats import LOGGER
 from raftnode.client.store import Store
 from raftnode.client.sync import WakeEvent
+from raftnode.client.watches.lag import LAG_S
 from raftnode.client.watches.reader import WatchReader
 from raftnode.wire import kv
+from raftnode.wire.progress import CURRENT_S
 
 RELOAD_BACKOFF_S: Final = (0.05, 2.0)
 """How long to wait before all keys are read again: the first time, and at most."""
@@ -103,8 +106,16 @@ class WatchCache:
         if self._changes.is_stopped:
             return self.denial or ClientClosed("this mirror was closed")
         if self._failure is None or (isinstance(self._failure, NotDone) and self._changes.is_waiting):
-            return self._denial or self._changes.lag
+            return self._denial or self._changes.lag or self._overdue()
         return self._failure
+
+    def _overdue(self) -> NotDone | None:
+        """Return a failure if the cache has been unconfirmed for longer than a move to another node takes."""
+        seconds = self._changes.staleness.seconds
+        if seconds < CURRENT_S + LAG_S + SILENCE_S:
+            return None
+        cause = "on_change has not returned" if self._reporting_thread else "no node has confirmed that it is current"
+        return NotDone(f"this mirror may be {seconds:.0f} s old: {cause}")
 
     @property
     def denial(self) -> ClientError | None:
@@ -114,6 +125,7 @@ class WatchCache:
     def _note_failure(self, error: ClientError) -> None:
         if isinstance(error, NotAllowed):
             self._denial = error
+        self._changes.staleness.on_trouble(str(error))
         self._failure = error
 
     async def load_or_keep_inherited(self) -> None:
@@ -141,6 +153,7 @@ class WatchCache:
                     self._unreported.extend(_differences(self.items, items, revision))
                 self.items, self.revision = items, revision
             self._is_inherited = False
+            self._changes.staleness.confirm()
             self._denial = self._failure = None
         return True
 
@@ -205,7 +218,9 @@ class WatchCache:
     async def _take_next(self) -> bool:
         result = await self._changes.next(self.revision)
         assert result is not None, "it waits for as long as it takes"
-        return self._take(result)
+        continues = self._take(result)
+        self._changes.staleness.on_applied()
+        return continues
 
     async def _report(self, process: tuple[int, int]) -> None:
         """Call `on_change` for the changes that were applied. Log its exceptions, so that the cache continues."""

@@ -192,6 +192,7 @@ class ChangeQueue:
                     events.appendleft((Gap(after, result.lost_before), result.lost_before))
                 self._given = after
                 self._batch = _Batch(events, result.through if after is None else max(after, result.through))
+                self.changes.staleness.on_applied()
             if deadline is not None and deadline.passed:
                 break
         return True

@@ -10,6 +10,8 @@ its long poll ends.
 
 A node that reports that it is current has made this comparison for all its clients, and holds that watch for longer.
 Then a check is due only at the start and after TRUST_S. When the reports end, the node answers the watch.
+
+This module judges the node. connections/staleness.py decides when each watch is current again.
 """
 
 from __future__ import annotations
@@ -21,12 +23,14 @@ from contextlib import contextmanager
 from typing import Final
 
 from raftnode.client.backoff import jittered
+from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.long_poll import NO_LEADER, LongPoll
-from raftnode.client.connections.membership import gets_entries, trouble_of
+from raftnode.client.connections.membership import find_leader, gets_entries, trouble_of
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.discovery import StatusAnswers, has_leader_and_majority
-from raftnode.client.dispatch.dispatcher import Dispatcher
+from raftnode.client.dispatch.discovery import StatusAnswers, has_leader_and_majority, statuses_of
+from raftnode.client.dispatch.dispatcher import OTHER_NODE_WAIT_S, Dispatcher
 from raftnode.client.errors import NotDone
+from raftnode.client.forks import forks
 from raftnode.client.keys.reading import LONG_POLL_S
 from raftnode.wire.client import GetStatus, NodeStatus
 from raftnode.wire.progress import CURRENT_S
@@ -57,6 +61,7 @@ class LagMonitor:
         """Whether no node that answered the last check knows a leader."""
         self._dispatcher = dispatcher
         self._outage = dispatcher.network.guard.outage
+        self._proofs = dispatcher.network.guard.proofs
         self._warn = warn
         self._polls: set[LongPoll] = set()
         self._check_at: float | None = None
@@ -64,6 +69,8 @@ class LagMonitor:
         self._address = ""
         """The node at which the watches waited after the last check."""
         self._short_poll_ends_at = 0.0
+        self._short_poll_forks = forks()
+        """A poll of the parent process never ends here."""
         self._goal = 0
         """The index that the node must apply next."""
         self._current_at: float | None = None
@@ -84,7 +91,7 @@ class LagMonitor:
     def lag_of(self, poll: LongPoll) -> NotDone | None:
         """Return why a poll may miss changes although a node answers; None: its node is current."""
         self._take_report(poll)
-        reason = NO_LEADER if self.is_cut_off else poll.trouble
+        reason = NO_LEADER if self.is_cut_off else poll.trouble or poll.staleness.doubt
         return self.failure or (NotDone(reason) if reason else None)
 
     def _take_report(self, poll: LongPoll) -> None:
@@ -94,18 +101,23 @@ class LagMonitor:
             if self._reported_at > self._compared_at:
                 self.failure, self.is_cut_off = None, False
 
+    def _note_trouble(self, poll: LongPoll) -> None:
+        if self.failure is not None or self.is_cut_off:
+            poll.staleness.on_trouble(str(self.failure or NO_LEADER))
+
     @contextmanager
     def waiting(self, poll: LongPoll) -> Iterator[tuple[float, float]]:
         """Give the seconds that a long poll may wait, and be held. It is stopped if its node turns out to be stale."""
         now = time.monotonic()
-        is_short = now >= self._short_poll_ends_at
+        is_short = now >= self._short_poll_ends_at or self._short_poll_forks != forks()
         wait_s = hold_s = LONG_POLL_S
         if is_short:
             wait_s = max(LAG_CHECK_S, self._outage.pause_s())
             hold_s = wait_s if self._trust is None else LONG_POLL_S
-            self._short_poll_ends_at = now + hold_s
+            self._short_poll_ends_at, self._short_poll_forks = now + hold_s, forks()
         try:
             self._polls.add(poll)
+            self._note_trouble(poll)
             yield wait_s, hold_s
         finally:
             self._take_report(poll)
@@ -134,15 +146,24 @@ class LagMonitor:
         def enough(found: StatusAnswers) -> bool:
             return has_leader_and_majority([own, *(answer.status for answer in found.answers.values())])
 
-        found = await self._dispatcher.ask_others(address, GetStatus(0), deadline, enough)
+        # The wait delays a watch. But without reports, only the leader shows the lag, and it may be at another site.
+        needs_leader = own.address == address and own.leader_address != "" and now - poll.current_at >= FRESH_S
+        wait_s = DIAL_S if needs_leader else OTHER_NODE_WAIT_S
+        found = await self._dispatcher.ask_others(address, GetStatus(0), deadline, enough, wait_s)
         current = own
         if not found.answers:
             current = await self._dispatcher.redial_if_stale(address, own, deadline)
         if current.node_id != own.node_id:
             self._stop_polls()
-        others = {other: answer.status for other, answer in found.answers.items()}
+        others = statuses_of(found)
         self._judge(address, current, others, now)
         self._outage.note({address: current, **others}, found.failures.values())
+        self._proofs.compare([current, *others.values()], now)
+        for waiting in self._polls.copy():
+            self._note_trouble(waiting)
+            # A watch that is in doubt needs news on its own connection, where its answer may be stuck.
+            if waiting.is_waiting and not waiting.staleness.doubt:
+                waiting.staleness.take_proof(self._proofs)
 
     def _judge(self, address: str, own: NodeStatus, others: dict[str, NodeStatus], asked_at: float) -> None:
         """Act on the statuses of one check."""
@@ -159,7 +180,9 @@ class LagMonitor:
             self._goal, self._current_at = newest, max(self._reported_at, asked_at - LAG_CHECK_S)
         # Reports count even if no other node has answered, as behind a balancer: a quorum has confirmed each of them.
         self._trust = Deadline(LONG_POLL_S + jittered(TRUST_S)) if own.applied_index >= self._goal else None
-        if self._current_at is None or all(rank(own)):
+        # Without the leader's answer, the goal may be as old as the node itself.
+        is_behind = own.is_behind and find_leader(others.values()) is None
+        if self._current_at is None or (all(rank(own)) and not is_behind):
             self._goal, self._current_at, self.failure = newest, asked_at, None
             return
         if asked_at - self._current_at < LAG_S:

@@ -37,7 +37,7 @@ class CacheMapping(Mapping[Text, bytes]):
 
     @property
     def failure(self) -> ClientError | None:
-        """Why the copy cannot follow the store now, and may be stale; None if it is following."""
+        """Why the copy may be stale, or None if it is following the store."""
         return self._cache().failure
 
     def snapshot(self) -> tuple[int, dict[bytes, bytes]]:

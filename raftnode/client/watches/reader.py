@@ -6,6 +6,7 @@ import math
 from typing import Final
 
 from raftnode.client.connections.long_poll import LongPoll
+from raftnode.client.connections.staleness import Staleness
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.dispatch.fanout import Answers
@@ -30,7 +31,8 @@ class WatchReader(ChangeReader):
     ) -> None:
         super().__init__(dispatcher, prefix, timeout, silence)
         self._monitor = monitor
-        self._node_poll = LongPoll(silence)
+        self.staleness = Staleness()
+        self._node_poll = LongPoll(silence, self.staleness)
         """The poll at the present node. The monitor stops it to move the watch."""
         self._has_begun = False
         self._was_answered = True
@@ -73,7 +75,7 @@ class WatchReader(ChangeReader):
     async def _next_at_best_node(self, after: int, deadline: Deadline | None) -> kv.ChangesResult | None:
         while True:
             if self._node_poll.is_stopped:
-                self._node_poll = LongPoll(self._node_poll.silence_s)
+                self._node_poll = LongPoll(self._node_poll.silence_s, self.staleness)
             if self.is_stopped:
                 raise ClientClosed
             poll = self._node_poll

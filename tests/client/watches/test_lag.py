@@ -133,7 +133,8 @@ def test_a_stale_node_is_reported_if_there_is_no_better_one(
         client.get("k", consistency="local", timeout=5.0)
         with client.mirror(timeout=5.0) as copy:
             nodes.stop(3)
-            nodes.nodes[2].close()
+            nodes.stop(2)
+            nodes.leader = 2
             freeze(nodes, storage_state="full")
             until(lambda: "full disk" in str(copy.failure))
             watch = client.watch(after=0)
@@ -141,6 +142,8 @@ def test_a_stale_node_is_reported_if_there_is_no_better_one(
                 next(watch)
             assert "full disk" in str(watch.failure)
             nodes.interfere = lambda _node, _request: None
+            # Scripted nodes send no reports, so only the leader can prove that n1 has recovered.
+            nodes.restart(2)
             until(lambda: copy.failure is None)
             put(nodes, b"k", b"1")
             assert watch.next(timeout=5.0) == Change(1, b"k", b"1")

@@ -1,0 +1,126 @@
+"""Tracks how old a watch's view of the store may be. It does no I/O, and all times are on the monotonic clock.
+
+A *proof* says that a node had every write as of some time: it is a progress report, or a comparison with the leader.
+The watch is current as of that time once it has caught up with that node:
+
+    proof ---> answer ---> the caller applies it, and has reached the node's index
+    proof ---> no answer ---> next proof, so the node had no changes for this watch
+
+A proof alone is not enough, because a node sends its report before its answer, and that answer may be large.
+"""
+
+import math
+import time
+from collections.abc import Collection
+from itertools import product
+
+from raftnode.client.connections.membership import find_leader
+from raftnode.wire.client import NodeStatus
+from raftnode.wire.hello import Welcome
+from raftnode.wire.kv import ChangesResult
+from raftnode.wire.progress import PROGRESS_S, Progress, sends_progress
+
+
+class Proofs:
+    """A client's latest proof for each node. Threads need no lock, because a lost update leaves an older proof."""
+
+    def __init__(self) -> None:
+        self.has_old_node = False
+        """Whether the client has met a node of 0.9.0 or older since the last report. If it leads, no node reports."""
+        self._current_at: dict[int, float] = {}
+        self._commits: list[tuple[int, float]] = []
+        """The leader's commit index in the last three comparisons, with their times."""
+
+    def current_at(self, node_id: int) -> float:
+        """Return the latest time as of which a node had every write."""
+        return self._current_at.get(node_id, -math.inf)
+
+    def on_welcome(self, welcome: Welcome) -> None:
+        """Note a node's version."""
+        if not sends_progress(welcome.version):
+            self.has_old_node = True
+
+    def on_report(self, node_id: int, progress: Progress) -> None:
+        """Note a report that has just arrived."""
+        self.has_old_node = False
+        self._add(node_id, time.monotonic() - progress.age_ms / 1000)
+
+    def compare(self, statuses: Collection[NodeStatus], asked_at: float) -> None:
+        """Compare the nodes with the leader. In a busy cluster, a follower has reached only an earlier index."""
+        leader = find_leader(statuses)
+        if leader is not None and not leader.is_behind:
+            self._commits = [*self._commits[-2:], (leader.commit_index, asked_at)]
+        for status, (index, at) in product(statuses, self._commits):
+            if status.applied_index >= index:
+                self._add(status.node_id, at)
+
+    def _add(self, node_id: int, at: float) -> None:
+        self._current_at[node_id] = max(at, self.current_at(node_id))
+
+
+class Staleness:
+    """As of when one watch is current, across its requests and nodes."""
+
+    def __init__(self) -> None:
+        self._node_id = 0
+        """The node that got the latest request."""
+        self._expects_proofs = True
+        self._current_at = time.monotonic()
+        """The watch has every change that was acknowledged before this time."""
+        self._doubt, self._doubted_at = "", -math.inf
+        self._node_current_at = -math.inf
+        self._taken: list[tuple[float, float]] = []
+        """The proofs during the latest request: as of when the node was current, and when the watch took the proof."""
+        self._goals: list[tuple[int, float]] = []
+        """The indexes that the answers have not reached yet, each with the time as of which it is current."""
+        self._answer_current_at = -math.inf
+
+    @property
+    def seconds(self) -> float:
+        """The time since the watch was last known to be current, or 0 if its nodes cannot prove that."""
+        return time.monotonic() - self._current_at if self._expects_proofs else 0.0
+
+    @property
+    def doubt(self) -> str:
+        """The latest trouble, or "" if the watch has been current since that trouble began."""
+        return self._doubt if self._expects_proofs and self._current_at < self._doubted_at else ""
+
+    def on_trouble(self, reason: str) -> None:
+        """Note why the watch may miss changes."""
+        self._doubt = reason
+        if self._doubted_at <= self._current_at:
+            self._doubted_at = time.monotonic()
+
+    def on_request(self, node_id: int, proofs: Proofs, *, expects_proofs: bool) -> None:
+        """Note that a request for changes was sent to a node."""
+        if not self._expects_proofs:
+            # Otherwise an upgrade of the nodes would cause a failure.
+            self.confirm()
+        self._node_id, self._expects_proofs = node_id, expects_proofs
+        self._node_current_at, self._taken = proofs.current_at(node_id), []
+
+    def take_proof(self, proofs: Proofs) -> None:
+        """Take the latest proof for the node at which the request waits."""
+        now = time.monotonic()
+        for current_at, taken_at in self._taken:
+            # Two proofs in quick succession may both be ahead of the answer.
+            if now - taken_at >= PROGRESS_S / 2:
+                self._current_at = max(self._current_at, current_at)
+        self._node_current_at = proofs.current_at(self._node_id)
+        self._taken.append((self._node_current_at, now))
+
+    def on_answer(self, result: ChangesResult, applied_index: int) -> None:
+        """Note the node's answer. If it has changes, a limit may have cut it short."""
+        if result.lost_before:
+            return
+        goals = [*self._goals, (applied_index if result.changes else result.through, self._node_current_at)]
+        self._goals = [(index, at) for index, at in goals if index > result.through]
+        self._answer_current_at = max((at for index, at in goals if index <= result.through), default=-math.inf)
+
+    def on_applied(self) -> None:
+        """Note that the program can see the changes of that answer."""
+        self._current_at = max(self._current_at, self._answer_current_at)
+
+    def confirm(self) -> None:
+        """Count the watch as current now, for example after a read from the leader."""
+        self._current_at = time.monotonic()
