@@ -5,6 +5,7 @@ from pathlib import Path
 SLOW = (
     *("*_processes.py", "test_installed*.py", "test_dependencies.py"),
     *("test_planted_*.py", "test_linearizability.py", "test_readers.py", "test_load.py"),
+    "simulation/client/test_table_*.py",
 )
 """The files with tests of real programs or of the tests themselves: they take as long as all others together."""
 
@@ -13,7 +14,7 @@ DEEP_PARTS = {
     "machines": ("deployment/test_day_processes.py",),
     "helm": ("helm/*",),
     "operators": ("deployment/test_operators_processes.py",),
-    "simulation": ("simulation/test_simulation.py", "simulation/test_mixed.py"),
+    "simulation": ("simulation/test_simulation.py", "simulation/test_mixed.py", "simulation/client/*"),
     "scenarios": ("simulation/*",),
     "planted": ("test_planted_*.py",),
     "releases": ("test_installed*.py", "test_dependencies.py"),

@@ -32,6 +32,9 @@ def counted(default: int, deep: int) -> int:
 SIMULATION_SEEDS = counted(28, 1700)
 """Whole nodes under random faults (tests/simulation): thousands of events and a healing each."""
 
+CLIENT_SEEDS = counted(100, 5000)
+"""Random stories of the real clients, besides their table (tests/simulation/client)."""
+
 MIXED_SEEDS = counted(3, 1200)
 """Clusters whose nodes are restarted with either of two versions (tests/simulation/mixed.py)."""
 

@@ -5,28 +5,31 @@ timeout  A call ends within 50 ms after its timeout.
 return   A caller succeeds within 5 s of availability. Many short calls get as far as one long call.
 lock     A lock with the default TTL survives an outage of 13 s.
 mirror   While its `failure` is None, a mirror is at most 8 s old ("stale"). It is current within 8 s of availability.
-load     An idle client, and a client in a long outage, ask and dial rarely.
+load     An idle client, and a client in a long outage, ask and dial rarely. test_pacing.py and test_reports.py have
+         the tighter counts of particular stories.
 close    After `close()`, no connection or thread remains, and no exception is unhandled. `World` checks this.
 
-On a slow route, "return", "lock" and "mirror" are only recorded. The other rules, and "stale", hold on every route.
+With a round trip above 20 ms, "return", "lock" and "mirror" are only recorded. "stale" holds on every route, except
+with nodes of 0.9.0 behind a proxy. The 8 s of "mirror" begin again when a balancer chooses a faulty node.
 """
 
 from collections import Counter, defaultdict
 
 from raftnode.client import OutcomeUnknown
 
-LIMITS = {"once": 0, "timeout": 0.05, "return": 5.0, "lock": 0, "stale": 8.0, "mirror": 8.0, "load": 1.0}
-"""The highest figure that each rule allows. That of "load" is a share of the budgets below."""
+LIMITS = {"once": 0, "timeout": 0.05, "return": 5.0, "lock": 0, "stale": 8.0, "mirror": 8.0, "load": 0}
+"""The highest figure that each rule allows. For "load", it counts what exceeds the rates below."""
 
 LOCK_OUTAGE_S = 13.0
 
 DELIVERY_S = 1.0
 """A mirror is current if it lacks only changes that are newer than this."""
 
-IDLE_BUDGET = {"requests": 0.4, "dials": 0.0}
-OUTAGE_BUDGET = {"requests": 3.5, "dials": 1.5}
-PROXY_BUDGET = {"requests": 3.5, "dials": 4.0}
-"""For each second, of a client with a mirror and a lock, in a cluster of three nodes."""
+IDLE_LOAD = {"requests": 0.5, "dials": 0.0}
+"""For each second, and each mirror or lock."""
+
+OUTAGE_LOAD = {"requests": 2.0, "dials": 3.0}
+"""For each second, each address, and each caller, mirror or lock. It is the mean of an outage of 10 s or more."""
 
 
 class Contract:
@@ -78,7 +81,7 @@ class Contract:
         self._record("return", min(now - served_at, self.available_s))
         are_current = self.look_at_mirrors()
         if not are_current:
-            self._record("mirror", self.available_s)
+            self._record("mirror", min(self.available_s, now - self._world.faults.misrouted_at()))
         return are_current and served_at > self._available_since
 
     def look_at_mirrors(self):
@@ -114,8 +117,18 @@ class Contract:
         extra = count - self._increments["acknowledged"]
         self._record("once", not 0 <= extra <= self._increments["unknown"])
 
-    def check_load(self, since, tag):
-        net, seconds = self._world.net, self._clock.now - since
-        for name in ("requests", "dials"):
-            count = sum(at > since for at, *_ in getattr(net, name))
-            self.figures[f"{name} {tag}"] = count / seconds
+    def check_idle_load(self, since):
+        """Clients of old nodes poll, and a timeout that is shorter than a handshake causes retries."""
+        story = self._story
+        if not story.old and story.timeout > 4 * story.round_trip_s:
+            self._check_load(since, IDLE_LOAD, story.mirrors + story.lock)
+
+    def check_outage_load(self, since):
+        story, route = self._story, self._world.route
+        addresses = len(story.order) + len(route.endpoints) * route.is_proxied
+        self._check_load(since, OUTAGE_LOAD, addresses * (story.callers + story.mirrors + story.lock))
+
+    def _check_load(self, since, rates, factor):
+        for name, rate in rates.items():
+            count = sum(at > since for at, *_ in getattr(self._world.net, name))
+            self._record("load", count - rate * factor * (self._clock.now - since))

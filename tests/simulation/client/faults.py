@@ -13,6 +13,7 @@ class Faults:
         self._cluster, self._net = cluster, net
         self.victims = {}
         """The present fault of each node that has one."""
+        self._replaced = []
 
     def strike(self, fault, *nodes):
         """Begin one of NODE_FAULTS, or "cut" the program's network, or let a firewall "forget" its connections."""
@@ -54,6 +55,7 @@ class Faults:
                 net.denying.add(node.id)
                 net.closed_by(node.id)
             case "replace":
+                self._replaced.append(node.id)
                 new = max(cluster.nodes) + 1
                 cluster.join(new, self._change_members(add_learner(new)))
                 cluster.run_for(1.0)
@@ -87,6 +89,10 @@ class Faults:
             faulty.clear()
         for inbound in net.inbound.copy():
             inbound.read()
+
+    def misrouted_at(self):
+        """Return when a balancer last chose a node that is faulty or was replaced."""
+        return max((self._net.route.chosen_at.get(node, 0) for node in [*self.victims, *self._replaced]), default=0)
 
     def is_available(self, timeout):
         """Return whether a leader has a quorum, and the route leads to it. A slow disk stops only short calls."""

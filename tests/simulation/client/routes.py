@@ -31,6 +31,7 @@ class Route:
         """The nodes among which a balancer chooses."""
         self.pinned = []
         """Backends that a test has set, in place of the health checks."""
+        self.chosen_at = {}
         self._cluster = cluster
         self._ports = sorted(cluster.nodes, reverse=True)
         self._rng = random.Random(cluster.seed)
@@ -61,7 +62,9 @@ class Route:
         if not backends:
             return None
         self._turn += 1
-        return self._rng.choice(backends) if self.name == "random" else backends[(self._turn - 1) % len(backends)]
+        node = self._rng.choice(backends) if self.name == "random" else backends[(self._turn - 1) % len(backends)]
+        self.chosen_at[node] = self._cluster.clock.now
+        return node
 
     def _check_health(self):
         nodes = self._cluster.nodes

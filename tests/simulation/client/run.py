@@ -58,7 +58,7 @@ class Run:
         began_at = world.clock.now
         world.run_for(story.idle_s)
         if story.idle_s > 5:
-            contract.check_load(began_at + 3, "idle")
+            contract.check_idle_load(began_at + 3)
         for number in range(story.callers):
             self._call(client, number)
         if story.earlier:
@@ -72,7 +72,7 @@ class Run:
         began_at = world.clock.now
         self._run_until_calm(3 * CHANGE_S, story.lasts_s)
         if story.fault in OUTAGES and story.lasts_s >= 10:
-            contract.check_load(began_at, "out")
+            contract.check_outage_load(began_at)
         self._heal()
         self._end_program()
 

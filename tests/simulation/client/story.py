@@ -2,6 +2,7 @@
 
 import random
 from dataclasses import dataclass, fields, replace
+from itertools import product
 
 from raftnode.client.deadline import TIMEOUT_S
 from tests.simulation.client.faults import NODE_FAULTS
@@ -10,6 +11,7 @@ from tests.simulation.client.world import KINDS
 
 SINGLE_FAULTS = [f"{fault}-{victim}" for fault in NODE_FAULTS for victim in ("leader", "watched")]
 OUTAGES = ["kill-most", "kill-all", "freeze-all", "unplug-most", "isolate-all", "cut-client"]
+TABLE_ROUTES = ("direct", "forwarded", "haproxy", "round-robin", "distant")
 FAULTS = [*SINGLE_FAULTS, *OUTAGES, "forget-client"]
 
 
@@ -41,6 +43,9 @@ class Story:
     """Whether the nodes run 0.9.0."""
     jitter: int = 0
 
+    def __str__(self):
+        return f"{self.kind}-{self.route}-{self.fault}-{self.timeout}"
+
     @property
     def command(self):
         changed = [field.name for field in fields(self) if getattr(self, field.name) != field.default]
@@ -48,21 +53,19 @@ class Story:
         return " ".join([".venv/bin/python -m tests.simulation.client --trace", *words])
 
 
-def table(kind, route):
-    """Yield a story for each fault and timeout. Each outage also gets a client without callers, for its load."""
-    for fault in FAULTS:
+def table(kind):
+    """Yield a story for each route, fault and timeout."""
+    for route, fault in product(TABLE_ROUTES, FAULTS):
         story = Story(kind, route, fault, lasts_s=10.0 if fault in OUTAGES else Story.lasts_s)
         yield story
         yield replace(story, timeout=0.1, idle_s=1.0, lock=False, mid_call=False)
-        if fault in OUTAGES:
-            yield replace(story, idle_s=0.0, lasts_s=14.0, callers=0, mirrors=1)
 
 
 def random_story(seed):
     rng = random.Random(seed)
     ids = rng.choice(["123", "123", "123", "12345"])
     return Story(
-        kind=rng.choice(KINDS),
+        kind=KINDS[seed % 2],
         route=rng.choice(["direct", *ROUTES]),
         fault=rng.choice([*FAULTS, *OUTAGES]),
         timeout=rng.choice([0.1, 1.0, 5.0, 5.0, 5.0]),
