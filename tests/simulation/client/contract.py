@@ -29,7 +29,10 @@ IDLE_LOAD = {"requests": 0.5, "dials": 0.0}
 """For each second, and each mirror or lock."""
 
 OUTAGE_LOAD = {"requests": 2.0, "dials": 3.0}
-"""For each second, each address, and each caller, mirror or lock. It is the mean of an outage of 10 s or more."""
+"""For each second, each address, and each caller, mirror or lock. Each new call may cost as much as a second."""
+
+ELECTION_LOAD_S = 5.0
+"""The quick retries at the beginning of an outage may cost as much as this many more seconds."""
 
 
 class Contract:
@@ -47,6 +50,7 @@ class Contract:
         """When each caller last succeeded."""
         self._available_since = self._looked_at = self._clock.now
         self._outage_s = 0.0
+        self._calls_since_fault = 0
 
     def check(self):
         story, rules = self._story, set(LIMITS)
@@ -68,6 +72,7 @@ class Contract:
         return self._looked_at - self._available_since
 
     def on_fault(self):
+        self._calls_since_fault = 0
         self._available_since = self._looked_at = self._clock.now
 
     def look(self):
@@ -101,6 +106,7 @@ class Contract:
 
     def on_call(self, caller, began_at, error):
         self._record("timeout", self._clock.now - began_at - self._story.timeout)
+        self._calls_since_fault += 1
         is_increment = self._story.operation == "incr"
         self._served_at.setdefault(caller, began_at)
         if error is None:
@@ -121,14 +127,15 @@ class Contract:
         """Clients of old nodes poll, and a timeout that is shorter than a handshake causes retries."""
         story = self._story
         if not story.old and story.timeout > 4 * story.round_trip_s:
-            self._check_load(since, IDLE_LOAD, story.mirrors + story.lock)
+            self._check_load(since, IDLE_LOAD, (story.mirrors + story.lock) * (self._clock.now - since))
 
     def check_outage_load(self, since):
         story, route = self._story, self._world.route
         addresses = len(story.order) + len(route.endpoints) * route.is_proxied
-        self._check_load(since, OUTAGE_LOAD, addresses * (story.callers + story.mirrors + story.lock))
+        seconds = (story.callers + story.mirrors + story.lock) * (self._clock.now - since)
+        self._check_load(since, OUTAGE_LOAD, addresses * (seconds + ELECTION_LOAD_S + self._calls_since_fault))
 
     def _check_load(self, since, rates, factor):
         for name, rate in rates.items():
             count = sum(at > since for at, *_ in getattr(self._world.net, name))
-            self._record("load", count - rate * factor * (self._clock.now - since))
+            self._record("load", count - rate * factor)
