@@ -145,8 +145,7 @@ class AsyncConnection(asyncio.Protocol):
     @property
     def node_id(self) -> int:
         """The id in the node's Welcome."""
-        assert self._protocol.welcome is not None, "connect() waits for the Welcome"
-        return self._protocol.welcome.node_id
+        return self._protocol.node_id
 
     @property
     def forgotten(self) -> int:

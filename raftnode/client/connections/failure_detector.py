@@ -127,8 +127,8 @@ class FailureDetector:
             if time.monotonic() - self._probed_at > poll.silence_s:
                 self._probed_at, self._probes, self._stale = time.monotonic(), 0, None
         protocol = self._protocol
-        assert protocol.welcome is not None, "a long poll waits for the Welcome"
-        poll.staleness.on_request(protocol.welcome.node_id, protocol.proofs, expects_proofs=protocol.expects_proofs)
+        current_at = protocol.proofs.current_at(protocol.node_id)
+        poll.staleness.on_request(protocol.node_id, current_at, expects_proofs=protocol.expects_proofs)
         if self._stale is not None:
             poll.note_trouble(self._trouble())
         self.polls.add(poll)
@@ -161,13 +161,15 @@ class FailureDetector:
             self._probe_id = self._protocol.send(GetStatus(0))
 
     def _on_news(self, news: Progress | NodeStatus, now: float) -> None:
-        for poll in self.polls:
-            poll.staleness.take_proof(self._protocol.proofs)
+        proofs, node_id = self._protocol.proofs, self._protocol.node_id
         if isinstance(news, Progress):
             self._stale, self._reported_at = None, now
             self._skip_probe(now)
+            current_at = now - news.age_ms / 1000
+            proofs.on_report(node_id, current_at)
             for poll in self.polls:
-                poll.trouble, poll.current_at = "", now - news.age_ms / 1000
+                poll.trouble, poll.current_at = "", current_at
+                poll.staleness.on_proof(current_at, now)
             return
         if self._stale is None and not news.leader_address:
             # The node gets the whole silence for an election.
@@ -178,6 +180,7 @@ class FailureDetector:
             self._skip_probe(now)
         trouble = self._trouble()
         for poll in self.polls:
+            poll.staleness.on_proof(proofs.current_at(node_id), now)
             poll.note_trouble(trouble)
 
     def _skip_probe(self, now: float) -> None:

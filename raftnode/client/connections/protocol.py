@@ -58,6 +58,8 @@ class ClientProtocol:
     def __init__(self, guard: ClusterGuard, address: str) -> None:
         self.address = address
         self.welcome: Welcome | None = None
+        self.node_id = 0
+        """The id in the Welcome."""
         self.is_transferring = False
         """Whether the last data was part of a large answer, or the node's report that it is receiving a request."""
         self.news: Progress | NodeStatus | None = None
@@ -101,8 +103,9 @@ class ClientProtocol:
     @property
     def expects_proofs(self) -> bool:
         """Whether the node can be proved current. Behind a balancer, a comparison may miss it or the leader."""
-        reports = self.welcome is not None and sends_progress(self.welcome.version) and not self.proofs.has_old_node
-        return reports or self.address in self._guard.membership.addresses
+        if self.address in self._guard.membership.addresses:
+            return True
+        return self.welcome is not None and sends_progress(self.welcome.version) and not self.proofs.has_old_node
 
     def send(self, request: Request[Any]) -> int:
         """Queue a request and return its id. A request with id 0 gets the next free id.
@@ -211,6 +214,7 @@ class ClientProtocol:
             for body in bodies:
                 if self.welcome is None:
                     self.welcome = self._guard.admit(self.address, body)
+                    self.node_id = self.welcome.node_id
                     self._outgoing += self._held
                     self._held.clear()
                     self._knows_all = self.welcome.version != ""
@@ -246,9 +250,7 @@ class ClientProtocol:
         return answers
 
     def _take_progress(self, progress: Progress) -> None:
-        assert self.welcome is not None, "the Welcome is the first frame"
         self.news = progress
-        self.proofs.on_report(self.welcome.node_id, progress)
         self.outage.note_proof()
         if not self._guard.confirm_members(progress.configuration_index):
             self.forget(self.send(GetStatus(0)))

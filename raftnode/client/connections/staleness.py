@@ -18,7 +18,7 @@ from raftnode.client.connections.membership import find_leader
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.hello import Welcome
 from raftnode.wire.kv import ChangesResult
-from raftnode.wire.progress import PROGRESS_S, Progress, sends_progress
+from raftnode.wire.progress import PROGRESS_S, sends_progress
 
 
 class Proofs:
@@ -40,10 +40,10 @@ class Proofs:
         if not sends_progress(welcome.version):
             self.has_old_node = True
 
-    def on_report(self, node_id: int, progress: Progress) -> None:
+    def on_report(self, node_id: int, current_at: float) -> None:
         """Note a report that has just arrived."""
         self.has_old_node = False
-        self._add(node_id, time.monotonic() - progress.age_ms / 1000)
+        self._current_at[node_id] = current_at
 
     def compare(self, statuses: Collection[NodeStatus], asked_at: float) -> None:
         """Compare the nodes with the leader. In a busy cluster, a follower has reached only an earlier index."""
@@ -51,26 +51,24 @@ class Proofs:
         if leader is not None and not leader.is_behind:
             self._commits = [*self._commits[-2:], (leader.commit_index, asked_at)]
         for status, (index, at) in product(statuses, self._commits):
-            if status.applied_index >= index:
-                self._add(status.node_id, at)
-
-    def _add(self, node_id: int, at: float) -> None:
-        self._current_at[node_id] = max(at, self.current_at(node_id))
+            if status.applied_index >= index and at > self.current_at(status.node_id):
+                self._current_at[status.node_id] = at
 
 
 class Staleness:
     """As of when one watch is current, across its requests and nodes."""
 
     def __init__(self) -> None:
-        self._node_id = 0
+        self.node_id = 0
         """The node that got the latest request."""
         self._expects_proofs = True
         self._current_at = time.monotonic()
         """The watch has every change that was acknowledged before this time."""
         self._doubt, self._doubted_at = "", -math.inf
         self._node_current_at = -math.inf
-        self._taken: list[tuple[float, float]] = []
-        """The proofs during the latest request: as of when the node was current, and when the watch took the proof."""
+        self._pending = -math.inf
+        """A proof that came during the latest request. It counts if the next one also comes before an answer."""
+        self._pending_until = -math.inf
         self._goals: list[tuple[int, float]] = []
         """The indexes that the answers have not reached yet, each with the time as of which it is current."""
         self._answer_current_at = -math.inf
@@ -91,29 +89,33 @@ class Staleness:
         if self._doubted_at <= self._current_at:
             self._doubted_at = time.monotonic()
 
-    def on_request(self, node_id: int, proofs: Proofs, *, expects_proofs: bool) -> None:
-        """Note that a request for changes was sent to a node."""
+    def on_request(self, node_id: int, current_at: float, *, expects_proofs: bool) -> None:
+        """Note that a request for changes was sent to a node, with that node's latest proof."""
         if not self._expects_proofs:
             # Otherwise an upgrade of the nodes would cause a failure.
             self.confirm()
-        self._node_id, self._expects_proofs = node_id, expects_proofs
-        self._node_current_at, self._taken = proofs.current_at(node_id), []
+        self.node_id, self._expects_proofs = node_id, expects_proofs
+        self._node_current_at, self._pending = current_at, -math.inf
 
-    def take_proof(self, proofs: Proofs) -> None:
-        """Take the latest proof for the node at which the request waits."""
-        now = time.monotonic()
-        for current_at, taken_at in self._taken:
-            # Two proofs in quick succession may both be ahead of the answer.
-            if now - taken_at >= PROGRESS_S / 2:
-                self._current_at = max(self._current_at, current_at)
-        self._node_current_at = proofs.current_at(self._node_id)
-        self._taken.append((self._node_current_at, now))
+    def on_proof(self, current_at: float, now: float) -> None:
+        """Note the latest proof for the node at which the request waits."""
+        self._node_current_at = current_at
+        if self._pending > self._current_at:
+            if now < self._pending_until:
+                # Two proofs in quick succession may both be ahead of the answer.
+                return
+            self._current_at = self._pending
+        self._pending, self._pending_until = current_at, now + PROGRESS_S / 2
 
     def on_answer(self, result: ChangesResult, applied_index: int) -> None:
         """Note the node's answer. If it has changes, a limit may have cut it short."""
         if result.lost_before:
             return
-        goals = [*self._goals, (applied_index if result.changes else result.through, self._node_current_at)]
+        if not result.changes or result.through >= applied_index:
+            self._goals.clear()
+            self._answer_current_at = self._node_current_at
+            return
+        goals = [*self._goals, (applied_index, self._node_current_at)]
         self._goals = [(index, at) for index, at in goals if index > result.through]
         self._answer_current_at = max((at for index, at in goals if index <= result.through), default=-math.inf)
 

@@ -163,7 +163,7 @@ class LagMonitor:
             self._note_trouble(waiting)
             # A watch that is in doubt needs news on its own connection, where its answer may be stuck.
             if waiting.is_waiting and not waiting.staleness.doubt:
-                waiting.staleness.take_proof(self._proofs)
+                waiting.staleness.on_proof(self._proofs.current_at(waiting.staleness.node_id), time.monotonic())
 
     def _judge(self, address: str, own: NodeStatus, others: dict[str, NodeStatus], asked_at: float) -> None:
         """Act on the statuses of one check."""
