@@ -50,6 +50,8 @@ class FailureDetector:
         self._is_idle = True
         self._moved_at = -math.inf
         """When a transfer last made progress."""
+        self._transfer_began_at = math.inf
+        """When the large answer that is under way began to arrive."""
         self._answered = 0
         """The id of the last answer."""
         self._poll_silence_s = math.inf
@@ -85,8 +87,10 @@ class FailureDetector:
         # Between reports, a few bytes may be a part of the next one.
         if answers or protocol.is_transferring or now - self._reported_at > CURRENT_S:
             self._silent_since = now
+        if answers or not protocol.is_transferring:
+            self._transfer_began_at = math.inf
         if protocol.is_transferring:
-            self._moved_at = now
+            self._moved_at, self._transfer_began_at = now, min(now, self._transfer_began_at)
         if answers:
             self._answered = answers[-1].id
 
@@ -126,15 +130,18 @@ class FailureDetector:
             # Short polls that follow each other count as one, or none of them would last until a verdict.
             if time.monotonic() - self._probed_at > poll.silence_s:
                 self._probed_at, self._probes, self._stale = time.monotonic(), 0, None
-        protocol = self._protocol
-        current_at = protocol.proofs.current_at(protocol.node_id)
-        poll.staleness.on_request(protocol.node_id, current_at, expects_proofs=protocol.expects_proofs)
+        poll.latest_proof = self.latest_proof
+        poll.staleness.on_request(self.latest_proof(), expects_proofs=self._protocol.expects_proofs)
         if self._stale is not None:
             poll.note_trouble(self._trouble())
         self.polls.add(poll)
         is_earlier = poll.silence_s < self._poll_silence_s
         self._poll_silence_s = min(self._poll_silence_s, poll.silence_s)
         return is_earlier
+
+    def latest_proof(self) -> float:
+        """Return as of when the node is current. A later proof says nothing about an answer that is under way."""
+        return min(self._protocol.proofs.current_at(self._protocol.node_id), self._transfer_began_at)
 
     @property
     def probe_in_s(self) -> float:
@@ -161,15 +168,15 @@ class FailureDetector:
             self._probe_id = self._protocol.send(GetStatus(0))
 
     def _on_news(self, news: Progress | NodeStatus, now: float) -> None:
-        proofs, node_id = self._protocol.proofs, self._protocol.node_id
         if isinstance(news, Progress):
             self._stale, self._reported_at = None, now
             self._skip_probe(now)
             current_at = now - news.age_ms / 1000
-            proofs.on_report(node_id, current_at)
+            self._protocol.proofs.on_report(self._protocol.node_id, current_at)
+            proof = min(current_at, self._transfer_began_at)
             for poll in self.polls:
                 poll.trouble, poll.current_at = "", current_at
-                poll.staleness.on_proof(current_at, now)
+                poll.staleness.on_proof(proof, now)
             return
         if self._stale is None and not news.leader_address:
             # The node gets the whole silence for an election.
@@ -180,7 +187,7 @@ class FailureDetector:
             self._skip_probe(now)
         trouble = self._trouble()
         for poll in self.polls:
-            poll.staleness.on_proof(proofs.current_at(node_id), now)
+            poll.staleness.on_proof(self.latest_proof(), now)
             poll.note_trouble(trouble)
 
     def _skip_probe(self, now: float) -> None:

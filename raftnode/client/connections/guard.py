@@ -157,7 +157,7 @@ class ClusterGuard:
         self.check(address, answer)
         if isinstance(address, MemberAddress) and answer.node_id != address.node_id:
             raise address.other_node(f"{answer.node_name or 'a node'} (id {answer.node_id})")
-        self.proofs.on_welcome(answer)
+        self.proofs.on_version(answer.version)
         self.stats.connected(address, answer.node_id)
         return answer
 

@@ -16,7 +16,6 @@ from itertools import product
 
 from raftnode.client.connections.membership import find_leader
 from raftnode.wire.client import NodeStatus
-from raftnode.wire.hello import Welcome
 from raftnode.wire.kv import ChangesResult
 from raftnode.wire.progress import PROGRESS_S, sends_progress
 
@@ -35,9 +34,9 @@ class Proofs:
         """Return the latest time as of which a node had every write."""
         return self._current_at.get(node_id, -math.inf)
 
-    def on_welcome(self, welcome: Welcome) -> None:
+    def on_version(self, version: str) -> None:
         """Note a node's version."""
-        if not sends_progress(welcome.version):
+        if not sends_progress(version):
             self.has_old_node = True
 
     def on_report(self, node_id: int, current_at: float) -> None:
@@ -59,8 +58,6 @@ class Staleness:
     """As of when one watch is current, across its requests and nodes."""
 
     def __init__(self) -> None:
-        self.node_id = 0
-        """The node that got the latest request."""
         self._expects_proofs = True
         self._current_at = time.monotonic()
         """The watch has every change that was acknowledged before this time."""
@@ -89,12 +86,12 @@ class Staleness:
         if self._doubted_at <= self._current_at:
             self._doubted_at = time.monotonic()
 
-    def on_request(self, node_id: int, current_at: float, *, expects_proofs: bool) -> None:
+    def on_request(self, current_at: float, *, expects_proofs: bool) -> None:
         """Note that a request for changes was sent to a node, with that node's latest proof."""
         if not self._expects_proofs:
             # Otherwise an upgrade of the nodes would cause a failure.
             self.confirm()
-        self.node_id, self._expects_proofs = node_id, expects_proofs
+        self._expects_proofs = expects_proofs
         self._node_current_at, self._pending = current_at, -math.inf
 
     def on_proof(self, current_at: float, now: float) -> None:
@@ -107,11 +104,11 @@ class Staleness:
             self._current_at = self._pending
         self._pending, self._pending_until = current_at, now + PROGRESS_S / 2
 
-    def on_answer(self, result: ChangesResult, applied_index: int) -> None:
-        """Note the node's answer. If it has changes, a limit may have cut it short."""
+    def on_answer(self, after: int, result: ChangesResult, applied_index: int) -> None:
+        """Note the node's answer about the changes after a revision. A limit may have cut it short."""
         if result.lost_before:
             return
-        if not result.changes or result.through >= applied_index:
+        if result.through <= after or result.through >= applied_index:
             self._goals.clear()
             self._answer_current_at = self._node_current_at
             return

@@ -103,7 +103,7 @@ class ChangeReader:
         self.failure = None
         self._silent_s = 0.0
         result = expect(answer.result, kv.ChangesResult)
-        poll.staleness.on_answer(result, answer.applied_index)
+        poll.staleness.on_answer(after, result, answer.applied_index)
         return result
 
 

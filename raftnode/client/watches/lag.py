@@ -19,7 +19,7 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from raftnode.client.backoff import jittered
@@ -27,9 +27,9 @@ from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.long_poll import NO_LEADER, LongPoll
 from raftnode.client.connections.membership import find_leader, gets_entries, trouble_of
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.discovery import StatusAnswers, has_leader_and_majority, statuses_of
+from raftnode.client.dispatch.discovery import StatusAnswers, has_leader_and_majority, hears_leader, statuses_of
 from raftnode.client.dispatch.dispatcher import OTHER_NODE_WAIT_S, Dispatcher
-from raftnode.client.errors import NotDone
+from raftnode.client.errors import ClientError, NotDone
 from raftnode.client.forks import forks
 from raftnode.client.keys.reading import LONG_POLL_S
 from raftnode.wire.client import GetStatus, NodeStatus
@@ -75,6 +75,8 @@ class LagMonitor:
         """The index that the node must apply next."""
         self._current_at: float | None = None
         """When the node was last known to be current; None: it was never checked."""
+        self._asked_term = 0
+        """The last term whose leader was asked for its version."""
         self._compared_at = -math.inf
         self._reported_at = -math.inf
         """When the node was last current according to a report that counts."""
@@ -146,8 +148,9 @@ class LagMonitor:
         def enough(found: StatusAnswers) -> bool:
             return has_leader_and_majority([own, *(answer.status for answer in found.answers.values())])
 
+        lacks_reports = now - poll.current_at >= FRESH_S
         # The wait delays a watch. But without reports, only the leader shows the lag, and it may be at another site.
-        needs_leader = own.address == address and own.leader_address != "" and now - poll.current_at >= FRESH_S
+        needs_leader = lacks_reports and own.address == address and own.leader_address != ""
         wait_s = DIAL_S if needs_leader else OTHER_NODE_WAIT_S
         found = await self._dispatcher.ask_others(address, GetStatus(0), deadline, enough, wait_s)
         current = own
@@ -159,11 +162,29 @@ class LagMonitor:
         self._judge(address, current, others, now)
         self._outage.note({address: current, **others}, found.failures.values())
         self._proofs.compare([current, *others.values()], now)
-        for waiting in self._polls.copy():
-            self._note_trouble(waiting)
+        self._inform_polls()
+        if lacks_reports and not others and current.address != address:
+            await self._look_for_old_leader(current, deadline)
+
+    def _inform_polls(self) -> None:
+        for poll in self._polls.copy():
+            self._note_trouble(poll)
             # A watch that is in doubt needs news on its own connection, where its answer may be stuck.
-            if waiting.is_waiting and not waiting.staleness.doubt:
-                waiting.staleness.on_proof(self._proofs.current_at(waiting.staleness.node_id), time.monotonic())
+            if poll.is_waiting and not poll.staleness.doubt:
+                poll.staleness.on_proof(poll.latest_proof(), time.monotonic())
+
+    async def _look_for_old_leader(self, own: NodeStatus, deadline: Deadline) -> None:
+        """Ask once in a term whether the leader behind a balancer is the reason why a healthy node does not report."""
+        if self._proofs.has_old_node or own.term == self._asked_term or own.is_behind or not hears_leader(own):
+            return
+        # Without an answer, the watches keep waiting for a proof, and report its lack.
+        with suppress(ClientError):
+            self._proofs.on_version((await self._dispatcher.leader_status(deadline.capped(LAG_S))).version)
+        if not deadline.passed:
+            self._asked_term = own.term
+        if self._proofs.has_old_node:
+            # Their next requests expect no proofs.
+            self._stop_polls()
 
     def _judge(self, address: str, own: NodeStatus, others: dict[str, NodeStatus], asked_at: float) -> None:
         """Act on the statuses of one check."""

@@ -1,6 +1,7 @@
 """The failure detector of a connection, on a simulated clock."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -179,3 +180,17 @@ def test_short_polls_behind_a_balancer_report_a_stale_node_and_leave_it(talk, fa
     talk.now += 1.0
     with pytest.raises(ConnectionFailed, match="it has been behind"):
         talk.detector.probe()
+
+
+def test_a_slow_answer_is_only_as_current_as_its_beginning(talk):
+    """Neither a comparison on another connection counts, nor a report that has waited behind the answer."""
+    talk.detector.add_poll(poll := LongPoll(3.0))
+    poll.staleness = Mock()
+    large = encode_frame(ReadResult(talk.ask(), 1, bytes(50_000)))
+    talk.receive(large[:20_000], after=1.0)
+    talk.receive(large[20_000:30_000], after=5.0)
+    talk.protocol.proofs.on_report(talk.protocol.node_id, talk.now)
+    assert poll.latest_proof() == 1.0
+    talk.receive(large[30_000:] + REPORT, after=5.0)
+    talk.receive(REPORT, after=1.0)
+    assert [call.args[0] for call in poll.staleness.on_proof.call_args_list] == [1.0, 12.0]

@@ -20,7 +20,7 @@ def watch(monkeypatch):
     clock.now = 5
     watch.on_trouble("no node answers")
     clock.now = 10
-    watch.on_request(1, 9, expects_proofs=True)
+    watch.on_request(9, expects_proofs=True)
     return watch
 
 
@@ -30,20 +30,20 @@ def change_at(revision):
 
 @pytest.mark.parametrize(
     ("result", "seconds"),
-    [(change_at(20), 1), (ChangesResult([], 12), 1), (change_at(19), 10), (ChangesResult([], 20, 20), 10)],
+    [(change_at(20), 1), (ChangesResult([], 12), 1), (ChangesResult([], 19), 10), (ChangesResult([], 20, 20), 10)],
     ids=["all changes", "no changes", "perhaps a part", "a gap"],
 )
 def test_an_answer_counts_once_it_is_complete_and_applied(watch, result, seconds):
-    watch.on_answer(result, 20)
+    watch.on_answer(12, result, 20)
     assert watch.seconds == 10
     watch.on_applied()
     assert (watch.seconds, bool(watch.doubt)) == (seconds, seconds == 10)
 
 
 def test_a_watch_that_never_reaches_the_newest_index_is_current_as_of_an_earlier_answer(watch):
-    watch.on_answer(change_at(19), 20)
-    watch.on_request(1, 10, expects_proofs=True)
-    watch.on_answer(change_at(20), 30)
+    watch.on_answer(12, change_at(19), 20)
+    watch.on_request(10, expects_proofs=True)
+    watch.on_answer(12, change_at(20), 30)
     watch.on_applied()
     assert watch.seconds == 1
 
@@ -58,7 +58,7 @@ def test_without_an_answer_a_proof_counts_when_a_later_one_arrives(watch):
 
 def test_a_proof_during_a_lost_request_does_not_count(watch):
     watch.on_proof(9.5, now=10)
-    watch.on_request(2, 9, expects_proofs=True)
+    watch.on_request(9, expects_proofs=True)
     watch.on_proof(9.7, now=12)
     assert watch.seconds == 10
 
@@ -66,8 +66,8 @@ def test_a_proof_during_a_lost_request_does_not_count(watch):
 @pytest.mark.parametrize(("current_at", "doubt"), [(4, "n1 has a full disk"), (6, "")])
 def test_only_a_proof_from_after_the_first_trouble_ends_the_doubt(watch, current_at, doubt):
     watch.on_trouble("n1 has a full disk")
-    watch.on_request(1, current_at, expects_proofs=True)
-    watch.on_answer(change_at(20), 20)
+    watch.on_request(current_at, expects_proofs=True)
+    watch.on_answer(12, change_at(20), 20)
     watch.on_applied()
     assert watch.doubt == doubt
 

@@ -3,7 +3,6 @@
 from collections import deque
 from types import SimpleNamespace
 
-import msgspec
 from msgspec.structs import replace
 
 from raftnode import __version__
@@ -36,6 +35,10 @@ class Inbound:
     def __hash__(self):
         return self._socket.fileno()
 
+    @property
+    def _version(self):
+        return "0.9.0" if self.node.id in self._net.old else __version__
+
     def _end_slow_handshake(self):
         if not self._is_welcomed and not self.node.paused:
             self.close()
@@ -64,8 +67,7 @@ class Inbound:
             self.close()
             return
         self._is_welcomed = True
-        version = "0.9.0" if self.node.id in self._net.old else __version__
-        self._send(replace(self.node.replica.check_hello(decode_hello(body)), version=version), "Welcome")
+        self._send(replace(self.node.replica.check_hello(decode_hello(body)), version=self._version), "Welcome")
 
     def _serve(self, body):
         request = decode_request(body)
@@ -81,9 +83,10 @@ class Inbound:
     def take(self, _, body):
         summary = answer = decode_answer(body)
         if isinstance(answer, StatusResult):
-            status = answer.status
+            status = replace(answer.status, version=self._version)
+            answer = replace(answer, status=status)
             summary = f"status {answer.id}: leader {status.leader_id}, {status.applied_index=}, {status.is_behind=}"
-        self._send(msgspec.Raw(body), summary)
+        self._send(answer, summary)
 
     def _send(self, message, summary=None):
         if self._is_open:

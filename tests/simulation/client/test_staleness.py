@@ -6,7 +6,7 @@ import time
 import pytest
 
 from raftnode.client import NotDone
-from raftnode.wire.client import Watch
+from raftnode.wire.client import TransferLeadership, Watch
 from tests.simulation.client.helpers import both_kinds, write
 from tests.simulation.client.world import World
 from tests.support.replicas import put
@@ -67,6 +67,22 @@ def test_an_upgrade_behind_a_balancer_causes_no_failure(kind):
         world.run_until(lambda: have_failed(mirrors), 8)
         move_balancer(world, 3)
         always(world, lambda: have_failed(mirrors), 3)
+
+
+@pytest.mark.parametrize("route", ["haproxy", "round-robin"])
+def test_an_old_leader_that_the_client_has_never_met_causes_no_failure(kind, route):
+    with World(kind, route=route) as world:
+        world.net.old, world.route.pinned = {2}, [1]
+        mirrors = three_mirrors(world)
+        world.run_for(3)
+        world.route.pinned, world.cluster.old_welcomes = [], True
+        for follower in (1, 3):
+            world.cluster.disconnect(follower, 2)
+        world.run_for(1)
+        operator = world.cluster.client()
+        operator.ask(1, TransferLeadership(operator.next_id(), 2))
+        assert world.cluster.leader() == 2
+        always(world, lambda: are_current(mirrors, None), 20)
 
 
 @pytest.mark.parametrize("outage_s", [1, 10])
