@@ -22,6 +22,7 @@ from typing import Final
 from raftnode.client.connections.long_poll import NO_LEADER, LongPoll
 from raftnode.client.connections.membership import gets_entries, trouble_of
 from raftnode.client.connections.protocol import ClientProtocol
+from raftnode.client.connections.staleness import Staleness
 from raftnode.client.deadline import Deadline, HeldDeadline
 from raftnode.client.errors import ConnectionFailed
 from raftnode.wire.client import Answer, GetStatus, NodeStatus
@@ -130,8 +131,8 @@ class FailureDetector:
             # Short polls that follow each other count as one, or none of them would last until a verdict.
             if time.monotonic() - self._probed_at > poll.silence_s:
                 self._probed_at, self._probes, self._stale = time.monotonic(), 0, None
-        poll.latest_proof = self.latest_proof
-        poll.staleness.on_request(self.latest_proof(), expects_proofs=self._protocol.expects_proofs)
+        protocol, poll.give_proof = self._protocol, self.give_proof
+        poll.staleness.on_request(protocol.proofs.current_at(protocol.node_id), expects_proofs=protocol.expects_proofs)
         if self._stale is not None:
             poll.note_trouble(self._trouble())
         self.polls.add(poll)
@@ -139,9 +140,10 @@ class FailureDetector:
         self._poll_silence_s = min(self._poll_silence_s, poll.silence_s)
         return is_earlier
 
-    def latest_proof(self) -> float:
-        """Return as of when the node is current. A later proof says nothing about an answer that is under way."""
-        return min(self._protocol.proofs.current_at(self._protocol.node_id), self._transfer_began_at)
+    def give_proof(self, staleness: Staleness) -> None:
+        """Give a waiting watch the node's latest proof. The time of a transfer does not count: it may be the answer."""
+        until = min(time.monotonic(), self._transfer_began_at)
+        staleness.on_proof(min(self._protocol.proofs.current_at(self._protocol.node_id), until), until)
 
     @property
     def probe_in_s(self) -> float:
@@ -173,10 +175,9 @@ class FailureDetector:
             self._skip_probe(now)
             current_at = now - news.age_ms / 1000
             self._protocol.proofs.on_report(self._protocol.node_id, current_at)
-            proof = min(current_at, self._transfer_began_at)
             for poll in self.polls:
                 poll.trouble, poll.current_at = "", current_at
-                poll.staleness.on_proof(proof, now)
+                self.give_proof(poll.staleness)
             return
         if self._stale is None and not news.leader_address:
             # The node gets the whole silence for an election.
@@ -187,7 +188,7 @@ class FailureDetector:
             self._skip_probe(now)
         trouble = self._trouble()
         for poll in self.polls:
-            poll.staleness.on_proof(self.latest_proof(), now)
+            self.give_proof(poll.staleness)
             poll.note_trouble(trouble)
 
     def _skip_probe(self, now: float) -> None:

@@ -33,8 +33,8 @@ class LongPoll:
         """Why the node on its connection gets no changes, according to that node; "": it has named no reason."""
         self.current_at = -math.inf
         """When that node was last current, according to its reports."""
-        self.latest_proof: Callable[[], float] = lambda: -math.inf
-        """The `FailureDetector.latest_proof` of its connection."""
+        self.give_proof: Callable[[Staleness], None] = lambda _: None
+        """The `FailureDetector.give_proof` of its connection."""
         self._interrupt: Callable[[], object] = _nothing
         """Ends the wait for the present answer."""
         self._forks = forks()

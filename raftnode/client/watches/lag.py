@@ -171,7 +171,7 @@ class LagMonitor:
             self._note_trouble(poll)
             # A watch that is in doubt needs news on its own connection, where its answer may be stuck.
             if poll.is_waiting and not poll.staleness.doubt:
-                poll.staleness.on_proof(poll.latest_proof(), time.monotonic())
+                poll.give_proof(poll.staleness)
 
     async def _look_for_old_leader(self, own: NodeStatus, deadline: Deadline) -> None:
         """Ask once in a term whether the leader behind a balancer is the reason why a healthy node does not report."""

@@ -190,7 +190,7 @@ def test_a_slow_answer_is_only_as_current_as_its_beginning(talk):
     talk.receive(large[:20_000], after=1.0)
     talk.receive(large[20_000:30_000], after=5.0)
     talk.protocol.proofs.on_report(talk.protocol.node_id, talk.now)
-    assert poll.latest_proof() == 1.0
+    poll.give_proof(poll.staleness)
     talk.receive(large[30_000:] + REPORT, after=5.0)
     talk.receive(REPORT, after=1.0)
-    assert [call.args[0] for call in poll.staleness.on_proof.call_args_list] == [1.0, 12.0]
+    assert [call.args for call in poll.staleness.on_proof.call_args_list] == [(1, 1), (1, 1), (12, 12)]
