@@ -45,15 +45,18 @@ class BalancedRound(Round[StatusResult]):
         self._network = network
         self._outage = network.guard.outage
         self._endpoints = endpoints
+        self._knows_leader = False
+        """Whether any answer has named a leader, even one that a later answer at its endpoint has replaced."""
         self._others_wait: Deadline | None = None
         """Until when silent addresses delay a redial, or None before the first one is planned."""
 
     def on_answer(self, address: str, answer: StatusResult | Failed) -> None:
         super().on_answer(address, answer)
         self.left.discard(address)
-        if isinstance(answer, Failed) or address not in self._endpoints:
+        if isinstance(answer, Failed):
             return
-        if answer.status.address != address:
+        self._knows_leader |= answer.status.leader_address != ""
+        if address in self._endpoints and answer.status.address != address:
             self._plan(address, answer.status.node_id)
 
     def on_failure(self, failure: ConnectionFailed) -> None:
@@ -74,8 +77,7 @@ class BalancedRound(Round[StatusResult]):
         planned = super().planned()
         if not planned or not self._is_leader_hidden():
             return []
-        knows_leader = any(answer.status.leader_address for answer in self.answers.answers.values())
-        if self._outage.is_long and not knows_leader:
+        if self._outage.is_long and not self._knows_leader:
             # There is probably no leader to find, so each round tries only one more node.
             kept = () if self._outage.stay.passed else self.answers.answers
             planned = [redial for redial in planned if redial.tries == 1 and redial.address not in kept]

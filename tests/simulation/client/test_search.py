@@ -43,6 +43,18 @@ def test_short_calls_get_past_the_own_address_of_a_forwarded_leader(kind, own):
     check_return(kind, "forwarded", "stop-leader", timeout=0.05, round_trip_s=0.02, own=own)
 
 
+def test_a_node_without_a_leader_does_not_make_a_round_forget_that_another_named_one(kind):
+    with World(kind, route="round-robin", own="refuse") as world:
+        world.faults.strike("isolate", 3)
+        world.route.pinned = [3]
+        read = world.start(world.client().get, "k", timeout=60)
+        world.run_for(12)
+        turns = iter([2, 3, 2, 3, 2, 3])
+        world.route.choose = lambda: next(turns, 1)
+        world.run_until(read.done, LIMITS["return"])
+        assert read.result() is None
+
+
 def dials_of_short_writes(world):
     """Return how many dials it costs if 40 writes time out in a row."""
     client = world.client()
