@@ -1,5 +1,7 @@
 """Starts the watches and mirrors of one client."""
 
+import math
+
 from raftnode.client.arguments import Duration, Text, as_bytes, check_integer, check_seconds
 from raftnode.client.stats import log_warning
 from raftnode.client.store import Store
@@ -29,6 +31,8 @@ class WatchFactory:
     ) -> WatchCache:
         """Return an empty cache for the keys that begin with `prefix`."""
         reader = self._reader(prefix, silence)
+        # A mirror shows the lag as its failure. An error would only make it pause.
+        reader.behind_s_max = math.inf
         return WatchCache(self._store, reader, timeout=timeout, event=self._event, on_change=on_change)
 
     def _reader(self, prefix: Text, silence: Duration) -> WatchReader:

@@ -30,6 +30,8 @@ class WatchReader(ChangeReader):
         self, dispatcher: Dispatcher, monitor: LagMonitor, prefix: bytes, timeout: float, silence: float
     ) -> None:
         super().__init__(dispatcher, prefix, timeout, silence)
+        self.behind_s_max = timeout
+        """How long the best node may be behind before `next()` raises."""
         self._monitor = monitor
         self.staleness = Staleness()
         self._node_poll = LongPoll(silence, self.staleness)
@@ -53,7 +55,7 @@ class WatchReader(ChangeReader):
         self._node_poll.stop()
 
     async def next(self, after: int | None, deadline: Deadline | None = None) -> kv.ChangesResult | None:
-        """See `ChangeReader`. Also raises NotDone if the best node has been behind for `timeout` seconds."""
+        """See `ChangeReader`. Also raises NotDone if the best node has been behind for `behind_s_max`."""
         if after is None:
             return await super().next(after, deadline)
         result = await self._next_at_best_node(after, deadline)
@@ -68,7 +70,7 @@ class WatchReader(ChangeReader):
         self._has_begun = True
         if not result.changes and not result.lost_before and (behind_s := self._monitor.behind_s):
             self.failure = self._monitor.failure
-            if self.failure is not None and behind_s >= self._timeout:
+            if self.failure is not None and behind_s >= self.behind_s_max:
                 raise self.failure.copy()
         return result
 
@@ -85,7 +87,7 @@ class WatchReader(ChangeReader):
                 poll.note_leader(is_known=True)
                 with self._monitor.waiting(poll) as (wait_s, hold_s):
                     # A node that stays behind must be reported after the timeout.
-                    most_s = self._timeout if self._monitor.behind_s else math.inf
+                    most_s = self.behind_s_max if self._monitor.behind_s else math.inf
                     if not self._was_answered:
                         # The caller shows its last error until a poll has ended.
                         hold_s = wait_s

@@ -7,7 +7,7 @@ import pytest
 
 from raftnode.client import NotDone
 from raftnode.wire.client import TransferLeadership, Watch
-from tests.simulation.client.helpers import both_kinds, write
+from tests.simulation.client.helpers import both_kinds, received, write
 from tests.simulation.client.world import World
 from tests.support.replicas import put
 
@@ -158,6 +158,17 @@ def test_mirrors_at_a_distant_site_leave_a_follower_that_falls_behind(kind, old)
         world.run_for(5)
         write(world, b"flag")
         world.run_until(lambda: are_current(mirrors), 5)
+
+
+def test_a_mirror_with_a_short_timeout_keeps_its_request_at_a_node_that_is_behind(kind):
+    """A pause between its tries would delay the probes that make it leave the node."""
+    with World(kind, route="haproxy") as world:
+        mirror = world.enter(world.client(timeout=0.1).mirror, "flag")
+        move_balancer(world, 3)
+        world.faults.strike("congest", 3)
+        world.run_for(8)
+        assert "fallen behind" in str(mirror.failure)
+        assert min(watch.wait_ms for watch in received(world, Watch, 3)) == 1000
 
 
 def test_a_watch_believes_a_node_that_is_behind_if_the_leader_does_not_answer(kind):
