@@ -131,6 +131,9 @@ class Contract:
 
     def check_outage_load(self, since):
         story, route = self._story, self._world.route
+        if story.lock and self._outage_s > LOCK_OUTAGE_S:
+            # In its last seconds, a lock ends the backoff on purpose.
+            return
         addresses = len(story.order) + len(route.endpoints) * route.is_proxied
         seconds = (story.callers + story.mirrors + story.lock) * (self._clock.now - since)
         self._check_load(since, OUTAGE_LOAD, addresses * (seconds + ELECTION_LOAD_S + self._calls_since_fault))
