@@ -194,3 +194,11 @@ def test_a_slow_answer_is_only_as_current_as_its_beginning(talk):
     talk.receive(large[30_000:] + REPORT, after=5.0)
     talk.receive(REPORT, after=1.0)
     assert [call.args for call in poll.staleness.on_proof.call_args_list] == [(1, 1), (1, 1), (12, 12)]
+
+
+def test_proofs_advance_while_one_large_answer_follows_another(talk):
+    first, second = (encode_frame(ReadResult(talk.ask(), 1, bytes(50_000))) for _ in range(2))
+    talk.receive(first[:20_000], after=1.0)
+    talk.receive(first[20_000:] + REPORT + second[:20_000], after=1.0)
+    talk.detector.give_proof(staleness := Mock())
+    staleness.on_proof.assert_called_once_with(2, 2)

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from unittest.mock import patch
 
 import pytest
 
@@ -146,6 +147,9 @@ def test_a_mirror_that_waits_for_its_callback_says_so(kind):
         world.run_for(3)
         assert "on_change" in str(mirror.failure)
         world.run_until(lambda: are_current([mirror]), 4)
+        # The program is paused. The callback, which has returned, is not the cause.
+        with patch.object(world.clock, "now", world.clock.now + 8):
+            assert "no node has confirmed" in str(mirror.failure)
 
 
 @pytest.mark.parametrize("old", [set(), {1, 2, 3}], ids=["new nodes", "old nodes"])
