@@ -5,6 +5,7 @@ The servers share one core, and the clients another. A real fleet has more cores
 times. The result is a Markdown table, and the exit code is 1 if a client was not served or a key has expired.
 
 Rows:
+  admission     before the clients start, cheap dialers open as many connections to the leader; not with --etcd
   idle          long enough for each client to compare the nodes, which it does every 30 to 60 s
   failover      from kill -9 of the leader until all clients are served
   outage        10 s without the leader and a follower
@@ -15,8 +16,10 @@ Columns:
   Served            the clients that have read, and have seen a new value in their mirror, within 60 s
   Kept              the keys that have never expired
   Put               the seconds until raftctl or etcdctl has put that value
+  Handshakes        the TLS handshakes that each client began, including those that it abandoned
   Requests, Dials   per client and second
-  Servers, Clients  their share of a core
+  Servers, Clients  their share of a core. The admission rate is the leader's limit only if Servers is near 100%.
+  Note              the admission rate, or whether the survivor or a restarted node leads after the outage
 
 --etcd also needs etcdctl and etcd's Go client. On Debian 12: apt install etcd-client golang-go golang-etcd-server-dev.
 """
@@ -44,13 +47,15 @@ from cryptography import x509
 from raftnode.testing.nodes import watched_group
 from tests.benchmarks.costs import processor_time
 from tests.benchmarks.etcd import EtcdCluster, build_load
+from tests.benchmarks.fleet_dialers import open_connections
 from tests.benchmarks.fleet_worker import FLAG, Counts
 from tests.support.certificates import authority
 from tests.support.processes import python_module
 from tests.support.target import running_target
 
-PHASES: Final = ("idle", "failover", "outage")
-COLUMNS: Final = ("Phase", "Seconds", "Served", "Kept", "Put", "Requests", "Dials", "Servers", "Clients", "Most sent")
+PHASES: Final = ("admission", "idle", "failover", "outage")
+FIGURES: Final = ("Seconds", "Served", "Kept", "Put", "Handshakes", "Requests", "Dials", "Servers", "Clients")
+COLUMNS: Final = ("Phase", *FIGURES, "Most sent", "Note")
 TTL_S: Final = 30
 OUTAGE_S: Final = 10
 AFTERWARD_S: Final = TTL_S + 5
@@ -63,7 +68,7 @@ CLIENT_CORE: Final = max(os.sched_getaffinity(0))
 
 @contextmanager
 def on_core(core: int) -> Iterator[None]:
-    """Pin the processes that start in this block."""
+    """Pin the processes and threads that start in this block."""
     allowed = os.sched_getaffinity(0)
     os.sched_setaffinity(0, {core})
     try:
@@ -106,7 +111,8 @@ class Etcd:
         self.cluster.wait_leader()
 
     def put(self, value: str) -> subprocess.CompletedProcess[str]:
-        return self._etcdctl("put", FLAG, value)
+        # etcd loses a put that it has forwarded to a dead leader. By default, etcdctl would wait 5 s for the answer.
+        return self._etcdctl("put", FLAG, value, "--command-timeout=1s")
 
     def create_revisions(self) -> set[int]:
         done = self._etcdctl("get", "--prefix", "services/", "--write-out=json", f"--command-timeout={LIMIT_S}s")
@@ -138,15 +144,31 @@ class Fleet:
     def __init__(self, stack: ExitStack, store: Raftnode | Etcd, clients: int) -> None:
         self._store, self._cluster, self._clients = store, store.cluster, clients
         self._workers: list[subprocess.Popen[bytes]] = []
+        self._stack = stack
+        self._first_revisions: set[int] = set()
         self._put("first", time.monotonic() + LIMIT_S)
+
+    def start(self) -> None:
+        store, clients = self._store, self._clients
         for first in range(0, clients, store.clients_per_worker):
-            self._start_worker(stack, first, min(store.clients_per_worker, clients - first))
+            self._start_worker(first, min(store.clients_per_worker, clients - first))
         self._first_revisions = store.create_revisions()
 
     def idle(self, phase: str, seconds: float) -> None:
         before = self._sample()
         time.sleep(seconds)
         self._finish(phase, before, self._sample())
+
+    def admission(self) -> None:
+        leader = self._cluster.addresses[self._cluster.wait_leader()]
+        with ExitStack() as connections, on_core(CLIENT_CORE):
+            before, own_s = self._sample(), time.process_time()
+            open_connections(connections, leader, self._store.credentials, self._clients, LIMIT_S)
+            after = self._sample()
+            after.counts.dials = after.counts.handshakes = self._clients
+            after.clients_s[os.getpid()] = time.process_time() - own_s
+        rate = self._clients / (after.at - before.at)
+        self._print_row("admission", before, after, note=f"{rate:.0f} connections/s")
 
     def failover(self) -> None:
         leader, before = self._cluster.wait_leader(), self._sample()
@@ -168,15 +190,15 @@ class Fleet:
         self._print_row("outage", before, after)
         with on_core(SERVER_CORE):
             self._cluster.start(*gone)
-        self._serve("return", after)
+        self._serve("return", after, restarted=gone)
 
-    def _start_worker(self, stack: ExitStack, first: int, count: int) -> None:
+    def _start_worker(self, first: int, count: int) -> None:
         arguments = (",".join(self._cluster.endpoints), self._store.credentials, TTL_S, first, count)
         command, group = [*self._store.worker, *map(str, arguments)], watched_group(os.getpid())
         with on_core(CLIENT_CORE):
             worker = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, process_group=group)
-        self._workers.append(stack.enter_context(worker))
-        stack.callback(worker.kill)
+        self._workers.append(self._stack.enter_context(worker))
+        self._stack.callback(worker.kill)
         # The first answer comes when all its clients have started.
         self._counts()
 
@@ -194,6 +216,7 @@ class Fleet:
             counts = msgspec.json.decode(line, type=Counts)
             total.requests += Counter(counts.requests)
             total.dials += counts.dials
+            total.handshakes += counts.handshakes
             total.served += counts.served
         return total
 
@@ -214,7 +237,7 @@ class Fleet:
                 raise FleetFailedError(f"no put has succeeded in {LIMIT_S} s:\n{done.stderr}")
             time.sleep(0.2)
 
-    def _serve(self, phase: str, before: Sample, gone: Sequence[str] = ()) -> None:
+    def _serve(self, phase: str, before: Sample, gone: Sequence[str] = (), restarted: Sequence[str] = ()) -> None:
         """Put the phase's name, which the clients expect, and wait until all are served."""
         until = before.at + LIMIT_S
         self._put(phase, until)
@@ -223,12 +246,16 @@ class Fleet:
             after = self._sample(gone)
             served = after.counts.served - before.counts.served
             if served == self._clients:
-                self._finish(phase, before, after, served=served, put=put)
+                note = self._describe_leader(restarted) if restarted else "-"
+                self._finish(phase, before, after, served=served, put=put, note=note)
                 return
             if after.at > until:
                 self._print_row(phase, before, after, served=served, put=put)
                 raise FleetFailedError(f"{self._clients - served} of {self._clients} clients were not served")
             time.sleep(0.1)
+
+    def _describe_leader(self, restarted: Sequence[str]) -> str:
+        return "a restarted node leads" if self._cluster.wait_leader() in restarted else "the survivor leads"
 
     def _finish(self, phase: str, before: Sample, after: Sample, **cells: object) -> None:
         """Print a row with the number of kept keys, and fail if a key has expired."""
@@ -242,6 +269,7 @@ class Fleet:
         client_seconds = seconds * self._clients
         cells["phase"] = phase
         cells["seconds"] = f"{seconds:.1f}"
+        cells["handshakes"] = f"{(after.counts.handshakes - before.counts.handshakes) / self._clients:.2f}"
         cells["dials"] = f"{(after.counts.dials - before.counts.dials) / client_seconds:.2f}"
         cells["servers"] = f"{spent(before.servers_s, after.servers_s) / seconds:.1%}"
         cells["clients"] = f"{spent(before.clients_s, after.clients_s) / seconds:.1%}"
@@ -258,8 +286,13 @@ def spent(before: dict[int, float], after: dict[int, float]) -> float:
 
 
 def measure(fleet: Fleet, phases: Sequence[str], idle_s: float) -> None:
-    print(f"| {' | '.join(COLUMNS)} |\n| --- |{' ---: |' * (len(COLUMNS) - 2)} --- |", flush=True)
-    for phase in phases:
+    print(f"| {' | '.join(COLUMNS)} |\n| --- |{' ---: |' * len(FIGURES)} --- | --- |", flush=True)
+    if "admission" in phases:
+        fleet.admission()
+    with_clients = [phase for phase in phases if phase != "admission"]
+    if with_clients:
+        fleet.start()
+    for phase in with_clients:
         time.sleep(SETTLE_S)
         if phase == "idle":
             fleet.idle("idle", idle_s)
@@ -267,14 +300,14 @@ def measure(fleet: Fleet, phases: Sequence[str], idle_s: float) -> None:
             fleet.failover()
         else:
             fleet.outage()
-    if set(phases) != {"idle"}:
+    if "failover" in phases or "outage" in phases:
         fleet.idle("afterward", AFTERWARD_S)
 
 
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--clients", type=int, default=1000, metavar="N", help="default: %(default)s")
-    parser.add_argument("--idle-seconds", type=float, default=90, metavar="N", help="default: %(default)s")
+    parser.add_argument("--idle-seconds", type=float, default=60, metavar="N", help="default: %(default)s")
     kind = parser.add_mutually_exclusive_group()
     kind.add_argument("--blocking", action="store_true", help="use Client instead of AsyncClient")
     kind.add_argument("--etcd", nargs="?", const="etcd", metavar="PROGRAM", help="measure etcd instead")
@@ -286,6 +319,10 @@ def main(arguments: Sequence[str]) -> int:
         parser.error("--clients must be at least 1")
     if options.etcd and shutil.which(options.etcd) is None:
         parser.error(f"there is no program {options.etcd}: install etcd, and put the phases before --etcd")
+    if options.etcd:
+        options.phases = [phase for phase in options.phases if phase != "admission"]
+        if not options.phases:
+            parser.error("admission is not measured for etcd")
     if SERVER_CORE == CLIENT_CORE:
         print("warning: the servers and the clients share the only core", file=sys.stderr)
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:

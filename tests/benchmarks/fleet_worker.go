@@ -21,8 +21,8 @@ import (
 )
 
 var (
-	forever       = context.Background()
-	dials, served atomic.Int64
+	forever                   = context.Background()
+	dials, handshakes, served atomic.Int64
 )
 
 type service struct {
@@ -39,7 +39,7 @@ func main() {
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		command, value, _ := strings.Cut(lines.Text(), " ")
 		if command == "count" {
-			fmt.Printf("{\"dials\": %d, \"served\": %d}\n", dials.Load(), served.Load())
+			fmt.Printf("{\"dials\": %d, \"handshakes\": %d, \"served\": %d}\n", dials.Load(), handshakes.Load(), served.Load())
 			continue
 		}
 		for _, s := range services {
@@ -56,7 +56,11 @@ func connect(endpoints, credentials string) *etcd.Client {
 	quiet.Sampling, quiet.Level = nil, zap.NewAtomicLevelAt(zap.FatalLevel)
 	dial := func(limit context.Context, address string) (net.Conn, error) {
 		dials.Add(1)
-		return endpoint.Dialer(limit, address)
+		connection, err := endpoint.Dialer(limit, address)
+		if err == nil {
+			handshakes.Add(1)
+		}
+		return connection, err
 	}
 	return must(etcd.New(etcd.Config{
 		Endpoints:   strings.Split(endpoints, ","),

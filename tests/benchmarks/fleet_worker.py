@@ -22,8 +22,11 @@ import msgspec
 from raftnode.client import AsyncClient, Client, ClientError
 from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.daemon.loop import new_event_loop
+from raftnode.wire.tls import TlsStream
 
 FLAG: Final = "flags/a"
+HANDSHAKE_RECORD: Final = b"\x16"
+"""In TLS 1.3, a client sends only its ClientHello in a record of this type."""
 
 
 class Counts(msgspec.Struct):
@@ -31,6 +34,7 @@ class Counts(msgspec.Struct):
 
     requests: dict[str, int] = msgspec.field(default_factory=Counter)
     dials: int = 0
+    handshakes: int = 0
     served: int = 0
 
 
@@ -42,8 +46,8 @@ class Service(NamedTuple):
 
 
 def count_traffic(counts: Counts) -> None:
-    """Count this process's requests and dials from now on."""
-    send, connect = ClientProtocol.send, socket.socket.connect_ex
+    """Count this process's requests, dials and handshakes from now on."""
+    send, connect, output = ClientProtocol.send, socket.socket.connect_ex, TlsStream.data_to_send
 
     def counted_send(protocol: ClientProtocol, request: object, *arguments: Any, **options: Any) -> int:
         counts.requests[type(request).__name__] += 1
@@ -53,7 +57,14 @@ def count_traffic(counts: Counts) -> None:
         counts.dials += 1
         return connect(dialed, address)
 
+    def counted_output(stream: TlsStream) -> bytes:
+        data = output(stream)
+        if data.startswith(HANDSHAKE_RECORD):
+            counts.handshakes += 1
+        return data
+
     ClientProtocol.send, socket.socket.connect_ex = counted_send, counted_connect
+    TlsStream.data_to_send = counted_output
 
 
 async def start(stack: AsyncExitStack, client: Client | AsyncClient, number: int, ttl_s: int) -> Service:
