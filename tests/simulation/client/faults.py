@@ -5,7 +5,11 @@ from tests.support.full_disk import fill, make_room
 from tests.support.replicas import add_learner, change, promote, remove
 
 NODE_FAULTS = ("kill", "stop", "freeze", "unplug", "isolate", "congest", "fill", "slow", "deny", "replace")
+SURVIVOR_FAULTS = ("reject", "firewall")
+"""The other nodes restart, and elect a leader. But they reject the survivor's connections, or cannot dial it."""
+
 SLOW_FSYNC_S = 0.3
+RESTART_S = 5.0
 
 
 class Faults:
@@ -16,7 +20,7 @@ class Faults:
         self._replaced = []
 
     def strike(self, fault, *nodes):
-        """Begin one of NODE_FAULTS, or "cut" the program's network, or let a firewall "forget" its connections."""
+        """Begin a fault of nodes, or "cut" the program's network, or let a firewall "forget" its connections."""
         self._net.log("FAULT", fault, *nodes)
         if fault == "cut":
             self._net.is_cut = True
@@ -26,6 +30,8 @@ class Faults:
         for node in nodes:
             self.victims[node] = fault
             self._strike_node(fault, self._cluster.nodes[node])
+        if fault in SURVIVOR_FAULTS:
+            self._restart_all_but(nodes, lets_them_dial=fault == "firewall")
 
     def _strike_node(self, fault, node):
         cluster, net = self._cluster, self._net
@@ -43,7 +49,7 @@ class Faults:
                 node.paused = True
                 net.unplugged.add(node.id)
                 cluster.network.cut(node.id, *cluster.nodes)
-            case "isolate":
+            case "isolate" | "reject" | "firewall":
                 cluster.network.cut(node.id, *cluster.nodes)
             case "congest":
                 cluster.network.congested[node.id] = cluster.clock.now
@@ -62,6 +68,21 @@ class Faults:
                 self._change_members(promote(new), remove(node.id))
             case _:
                 raise ValueError(f"there is no fault {fault!r}")
+
+    def _restart_all_but(self, survivors, *, lets_them_dial):
+        cluster = self._cluster
+        others = [node for node in cluster.nodes if node not in survivors]
+        for node in others:
+            cluster.kill(node)
+        cluster.run_for(RESTART_S)
+        for node in others:
+            cluster.nodes[node].start()
+        cluster.run_until(lambda: cluster.leading() in others)
+        if lets_them_dial:
+            # Before the election, a survivor could have used its connections to win.
+            cluster.network.heal()
+            for survivor in survivors:
+                cluster.refuse_connections(survivor, *others)
 
     def _change_members(self, *operations):
         operator = self._cluster.client()

@@ -164,7 +164,7 @@ class Run:
             self.contract.on_change(key, value)
 
     def _strike(self, fault):
-        cluster, (what, whom) = self.world.cluster, fault.split("-")
+        cluster, (name, target) = self.world.cluster, fault.split("-")
         leader = cluster.leader()
         voters = sorted(cluster.replica(leader).node.configuration.voters)
         watched = voters[-1]
@@ -173,8 +173,9 @@ class Run:
                 watched = node
         most = voters[: len(voters) // 2 + 1]
         victims = {"leader": [leader], "watched": [watched], "most": most, "all": voters, "client": []}
+        victims["survivors"] = voters[len(most) :]
         self.contract.on_fault()
-        self.world.faults.strike(what, *victims[whom])
+        self.world.faults.strike(name, *victims[target])
 
     def _heal(self):
         self.world.faults.heal()

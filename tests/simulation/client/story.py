@@ -5,14 +5,14 @@ from dataclasses import dataclass, fields, replace
 from itertools import product
 
 from raftnode.client.deadline import TIMEOUT_S
-from tests.simulation.client.faults import NODE_FAULTS
+from tests.simulation.client.faults import NODE_FAULTS, SURVIVOR_FAULTS
 from tests.simulation.client.routes import ROUTES
 from tests.simulation.client.world import KINDS
 
 SINGLE_FAULTS = [f"{fault}-{victim}" for fault in NODE_FAULTS for victim in ("leader", "watched")]
 OUTAGES = ["kill-most", "kill-all", "freeze-all", "unplug-most", "isolate-all", "cut-client"]
 TABLE_ROUTES = ("direct", "forwarded", "haproxy", "round-robin", "distant")
-FAULTS = [*SINGLE_FAULTS, *OUTAGES, "forget-client"]
+FAULTS = [*SINGLE_FAULTS, *OUTAGES, "forget-client", *(f"{fault}-survivors" for fault in SURVIVOR_FAULTS)]
 
 
 @dataclass(frozen=True)
