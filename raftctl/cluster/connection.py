@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 from raftctl.output.output import note
 from raftnode.cli_common.errors import CommandError
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.membership import CONTACT_MS
 from raftnode.client.connections.pool import ConnectionPool
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, pause, run
-from raftnode.client.dispatch.discovery import CONTACT_MS
 from raftnode.client.dispatch.dispatcher import Dispatcher, WriteOutcome
 from raftnode.client.dispatch.fanout import Answers, Round
 from raftnode.client.errors import ClientError, NoNodeAnswers

@@ -26,7 +26,8 @@ from raftnode.cli_common.errors import (
 from raftnode.cli_common.text import name_list
 from raftnode.client import errors as client
 from raftnode.client.connections.member_address import forwarding_advice
-from raftnode.client.dispatch.discovery import hears_leader, unforwarded_leader_fact
+from raftnode.client.connections.membership import hears_leader
+from raftnode.client.dispatch.discovery import unforwarded_leader_fact
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
 from raftnode.wire.client import ErrorCode, MemberStatus, NodeStatus, StatusResult

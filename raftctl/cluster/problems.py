@@ -9,7 +9,7 @@ from raftctl.output.table import aligned, column_widths
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import completed, raftctl
 from raftnode.cli_common.text import name_list
-from raftnode.client.dispatch.discovery import CONTACT_MS, hears_leader
+from raftnode.client.connections.membership import CONTACT_MS, hears_leader
 from raftnode.wire.address import cannot_connect
 from raftnode.wire.client import MemberStatus, NodeStatus
 from raftnode.wire.codes import dial_refusal

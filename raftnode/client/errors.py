@@ -23,6 +23,7 @@ ClientError
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Self, TypeVar
 
@@ -88,6 +89,7 @@ class ConnectionFailed(ClientError):
         self.foreign_id = ""
         """The id of that other cluster; "": not known."""
         self.unreached = unreached
+        self.failed_at = time.monotonic()
         super().__init__(f"{address}: {reason}")
 
     @property

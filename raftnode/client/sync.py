@@ -58,17 +58,23 @@ class Semaphore:
         self._holders: set[object] = set()
         """The callers that have a permit."""
         self._waiters: OrderedDict[object, tuple[WakeEvent, Deadline]] = OrderedDict()
+        self._urgent: object = None
+        """The caller that gets the next permit, if it still waits."""
         self._lock = RLock()
 
-    async def run(self, work: Callable[[], Awaitable[T]], deadline: Deadline) -> T | None:
+    async def run(self, work: Callable[[], Awaitable[T]], deadline: Deadline, *, is_urgent: bool = False) -> T | None:
         """Do `work` with a permit, and return its result. Return None if no permit is free by the deadline."""
         caller = self._event.caller()
         if caller in self._callers:
             return await work()
+        if is_urgent:
+            self._urgent = caller
         try:
             try:
                 self._callers.add(caller)
-                return await work() if self._try_acquire(caller) or await self._wait(caller, deadline) else None
+                with self._lock:
+                    is_free = self.take(caller)
+                return await work() if is_free or await self._wait(caller, deadline) else None
             finally:
                 self._release(caller)
         except BaseException:
@@ -78,7 +84,7 @@ class Semaphore:
             raise
 
     def take(self, caller: object) -> bool:
-        """Take a permit if one is free. It is faster than `run()`, but only for the tasks of one event loop."""
+        """Take a permit if one is free. It is faster than `run()`, but takes no lock against other threads."""
         if is_free := len(self._holders) < self._permits:
             self._holders.add(caller)
         return is_free
@@ -88,12 +94,6 @@ class Semaphore:
         self._holders.discard(caller)
         if self._waiters:
             self._grant()
-
-    def _try_acquire(self, caller: object) -> bool:
-        with self._lock:
-            if is_free := len(self._holders) < self._permits:
-                self._holders.add(caller)
-        return is_free
 
     async def _wait(self, caller: object, deadline: Deadline) -> bool:
         """Wait for a permit. One that comes too late is not used, because the call's outcome would be unknown."""
@@ -124,7 +124,9 @@ class Semaphore:
         """
         while self._waiters and len(self._holders) < self._permits:
             caller, (event, deadline) = next(iter(self._waiters.items()))
-            if deadline.remaining() < deadline.seconds / 2:
+            if self._urgent in self._waiters:
+                caller, (event, deadline) = self._urgent, self._waiters[self._urgent]
+            elif deadline.remaining() < deadline.seconds / 2:
                 caller, (event, deadline) = next(reversed(self._waiters.items()))
             event.release()
             if not deadline.passed:
@@ -150,12 +152,15 @@ class SingleFlight(Generic[T]):
         self._semaphore = Semaphore(1, event)
         self._last: _Outcome[T] = _Outcome()
 
-    async def do(self, work: Callable[[], Awaitable[T | None]], deadline: Deadline) -> T | None:
+    async def do(
+        self, work: Callable[[], Awaitable[T | None]], deadline: Deadline, *, is_urgent: bool = False
+    ) -> T | None:
         """Return the result of `work`, done by this or another caller, or None if there is none by the deadline.
 
         Raises the ClientError that the work ended with.
         """
-        return await self._semaphore.run(partial(self._share_or_work, work, deadline, self._last), deadline)
+        share_or_work = partial(self._share_or_work, work, deadline, self._last)
+        return await self._semaphore.run(share_or_work, deadline, is_urgent=is_urgent)
 
     async def _share_or_work(
         self, work: Callable[[], Awaitable[T | None]], deadline: Deadline, before: _Outcome[T]

@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from raftnode.client import Client, ConnectionFailed, NotDone
 from raftnode.client.backoff import Backoff, Outage
+from raftnode.client.connections.membership import other_followers
 from raftnode.client.deadline import Deadline
 from raftnode.wire import client as wire
 from tests.support.fake_node import FakeCluster, make_status
@@ -58,7 +59,7 @@ class Rounds:
 def rounds(monkeypatch):
     found = Rounds()
     monkeypatch.setattr("raftnode.client.backoff.jittered", lambda seconds: seconds)
-    for module in ("backoff", "deadline"):
+    for module in ("backoff", "deadline", "errors"):
         monkeypatch.setattr(f"raftnode.client.{module}.time", SimpleNamespace(monotonic=lambda: found.now))
     return found
 
@@ -134,3 +135,30 @@ def test_a_wait_at_a_survivor_ends_when_the_next_round_can_find_a_leader_without
     for at, wait in zip((0, 2, 4), waits, strict=True):
         rounds.fail(at, *refusing)
         assert rounds.outage.wait_s() == wait
+
+
+@pytest.mark.parametrize(
+    ("fields", "skipped"),
+    [
+        ({}, {"n3:1"}),
+        ({"role": "leader", "leader_address": "n1:1", "leader_contact_ms": None}, {"n3:1"}),
+        ({"leader_contact_ms": 501}, set()),
+        ({"is_behind": True}, set()),
+        ({"storage_state": "full"}, set()),
+    ],
+)
+def test_only_a_node_that_keeps_up_with_a_leader_speaks_for_the_followers(rounds, fields, skipped):
+    rounds.fail(0, 3)
+    rounds.now = 5
+    status = replace(rounds.status, **{"role": "follower", "leader_address": "n2:1", "leader_contact_ms": 500} | fields)
+    rounds.outage.note_status(status, other_followers(status))
+    assert {failure.address for failure in rounds.outage.skipped(Deadline(5))} == skipped
+
+
+def test_a_voter_whose_machine_no_longer_answers_does_not_keep_its_turn(rounds):
+    rounds.fail(0, 2, 3)
+    rounds.now = 5
+    rounds.outage.note_status(replace(rounds.status, leader_address=""), set())
+    assert [failure.address for failure in rounds.outage.skipped(Deadline(5))] == ["n2:1"]
+    rounds.outage.note_failure(ConnectionFailed("n3:1", "no connection", unreached=True))
+    assert not rounds.outage.skipped(Deadline(5))

@@ -243,7 +243,7 @@ def test_an_endpoint_that_passes_to_another_cluster_is_no_outage(nodes: FakeClus
     """The client knows its cluster by then."""
     with Client(nodes.endpoints, timeout=4.0) as client:
         client.put("k", "1")
-        deadline = client._store.dispatcher._nodes._verify_deadline
+        deadline = client._store.dispatcher.nodes._verify_deadline
         assert deadline is not None
         while not deadline.passed:
             time.sleep(0.01)

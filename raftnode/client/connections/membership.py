@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftnode.wire.client import NodeStatus
+
+CONTACT_MS: Final = 500
+"""A leader or follower that does not answer this client still runs if the other has heard from it within this time."""
 
 
 class Membership(NamedTuple):
@@ -40,6 +43,18 @@ class Membership(NamedTuple):
 def gets_entries(status: NodeStatus) -> bool:
     """Return whether a node can receive new entries, as far as its own status shows. A removed node has no leader."""
     return status.role == "leader" or (status.leader_address != "" and status.storage_state != "full")
+
+
+def hears_leader(status: NodeStatus) -> bool:
+    """Return whether a follower has just heard from its leader. It also follows a leader that has died, for a while."""
+    return status.leader_contact_ms is not None and status.leader_contact_ms <= CONTACT_MS
+
+
+def other_followers(status: NodeStatus) -> set[str]:
+    """Return the other followers' addresses. Only a node that keeps up with a leader knows that they follow."""
+    if status.is_behind or not gets_entries(status) or not (status.role == "leader" or hears_leader(status)):
+        return set()
+    return {member.address for member in status.members} - {status.address, status.leader_address}
 
 
 def trouble_of(status: NodeStatus) -> str:

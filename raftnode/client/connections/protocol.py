@@ -236,7 +236,7 @@ class ClientProtocol:
                     answer = of_older_leader(answer, self.welcome.node_name)
                 elif type(answer) is StatusResult:
                     self.news = self.news or answer.status
-                    self._guard.learn(answer.status)
+                    self._guard.learn(answer.status, is_direct=answer.status.address == self.address)
                 request = self._in_flight.pop(answer.id, None)
                 if request is not None and (type(answer) is ANSWERED_BY[request] or type(answer) is Failed):
                     if answer.id == self._status_id:
@@ -251,9 +251,10 @@ class ClientProtocol:
 
     def _take_progress(self, progress: Progress) -> None:
         self.news = progress
-        self.outage.note_proof()
-        if not self._guard.confirm_members(progress.configuration_index):
+        # After an outage, the status names the leader, so that the next search need not dial the followers.
+        if not self._guard.confirm_members(progress.configuration_index) or self.outage.is_on:
             self.forget(self.send(GetStatus(0)))
+        self.outage.note_proof()
 
     def _take_unreadable(self, body: bytes, error: FrameError) -> Answer:
         """Return a failure if the node runs another version, which explains the error. Otherwise raise the error."""

@@ -46,7 +46,7 @@ class BalancedRound(Round[StatusResult]):
         self._outage = network.guard.outage
         self._endpoints = endpoints
         self._knows_leader = False
-        """Whether any answer has named a leader, even one that a later answer at its endpoint has replaced."""
+        """Whether any answer has named a leader. A later answer at the same endpoint does not undo that."""
         self._others_wait: Deadline | None = None
         """Until when silent addresses delay a redial, or None before the first one is planned."""
 

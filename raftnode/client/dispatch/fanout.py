@@ -251,6 +251,11 @@ class Round(Generic[T]):
         return any(address in self.welcomed for address in self.active)
 
     @property
+    def needs_polling(self) -> bool:
+        """Whether time alone can change the round before its deadline. It cannot while only refusals have come."""
+        return bool(self.answers.answers or self._known - self.active.keys() - self.answers.not_listening)
+
+    @property
     def wait_s(self) -> float:
         """How many seconds to wait for an answer before `is_over` and `due()` are checked again."""
         until = self._grace if self._in_grace else self.deadline
@@ -291,18 +296,17 @@ def run_round(
     round_: Round[T],
     request: Request[T] | Callable[[str], Request[T]],
     *,
-    guard: ClusterGuard | None = None,
+    guard: ClusterGuard,
     pool: ConnectionPool | None = None,
     pipe: int | None = None,
 ) -> Answers[T]:
     """Ask the nodes of a round, and return the results.
 
     The request may be a function of the address. Connections are taken from `pool`, and go back there if they are
-    reusable. Without a `guard`, nodes of any cluster are asked. Raises BrokenPipeError once the reader of `pipe` has
-    closed it.
+    reusable. Raises BrokenPipeError once the reader of `pipe` has closed it.
     """
     used_pool = pool or ConnectionPool()
-    driver = _Driver(round_, guard or ClusterGuard(any_cluster=True), used_pool, pipe)
+    driver = _Driver(round_, guard, used_pool, pipe)
     try:
         driver.run(request)
         driver.end(keeps_stragglers=pool is not None)

@@ -34,7 +34,7 @@ class PacedSearch:
         """When the search that is under way makes its next round, at the latest."""
         self._waits = 0
 
-    async def find(self, deadline: Deadline, *, quick: bool) -> StatusAnswers | None:
+    async def find(self, deadline: Deadline, *, quick: bool, is_renewal: bool = False) -> StatusAnswers | None:
         """Return the nodes' answers as soon as a node names the leader; None: no node does by the deadline."""
         scope = self._network.scope()
         if self._pause.remaining() > deadline.remaining() / 2:
@@ -42,7 +42,10 @@ class PacedSearch:
             found = await scope.extra_searches.do(partial(self._look_once, deadline), deadline)
             if found is not None and found.answers:
                 return found
-        return await scope.searches.do(partial(self._search, deadline, quick), deadline)
+        found = await scope.searches.do(partial(self._search, deadline, quick), deadline, is_urgent=is_renewal)
+        if not is_renewal:
+            await self._network.sleep(0)  # A renewal goes first. Behind this call, it would need its own connection.
+        return found
 
     async def _look_once(self, deadline: Deadline) -> StatusAnswers:
         """Make one round during another call's pause. Without a leader, there are no answers in the result."""

@@ -25,9 +25,9 @@ from typing import Final
 from raftnode.client.backoff import jittered
 from raftnode.client.connections.dialer import DIAL_S
 from raftnode.client.connections.long_poll import NO_LEADER, LongPoll
-from raftnode.client.connections.membership import find_leader, gets_entries, trouble_of
+from raftnode.client.connections.membership import find_leader, gets_entries, hears_leader, trouble_of
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.discovery import StatusAnswers, has_leader_and_majority, hears_leader, statuses_of
+from raftnode.client.dispatch.discovery import StatusAnswers, has_leader_and_majority, statuses_of
 from raftnode.client.dispatch.dispatcher import OTHER_NODE_WAIT_S, Dispatcher
 from raftnode.client.errors import ClientError, NotDone
 from raftnode.client.forks import forks
@@ -152,10 +152,10 @@ class LagMonitor:
         # The wait delays a watch. But without reports, only the leader shows the lag, and it may be at another site.
         needs_leader = lacks_reports and own.address == address and own.leader_address != ""
         wait_s = DIAL_S if needs_leader else OTHER_NODE_WAIT_S
-        found = await self._dispatcher.ask_others(address, GetStatus(0), deadline, enough, wait_s)
+        found = await self._dispatcher.nodes.ask_others(address, GetStatus(0), deadline, enough, wait_s)
         current = own
         if not found.answers:
-            current = await self._dispatcher.redial_if_stale(address, own, deadline)
+            current = await self._dispatcher.nodes.redial_if_stale(address, own, deadline)
         if current.node_id != own.node_id:
             self._stop_polls()
         others = statuses_of(found)

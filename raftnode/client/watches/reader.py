@@ -113,7 +113,7 @@ class WatchReader(ChangeReader):
             return any(not result.lost_before for result in results(found))
 
         request = Read(0, kv.encode(kv.Changes(self.prefix, after)), Consistency.LOCAL)
-        found = await self._dispatcher.ask_others("", request, self._limit(deadline), enough, GAP_CONFIRM_S)
+        found = await self._dispatcher.nodes.ask_others("", request, self._limit(deadline), enough, GAP_CONFIRM_S)
         return min([gap, *results(found)], key=lambda result: result.lost_before)
 
     async def _has_leader(self, deadline: Deadline | None) -> bool:

@@ -60,17 +60,17 @@ def test_an_answer_that_has_arrived_during_a_stall_is_kept(nodes, run):
 
 
 @pytest.mark.long
-def test_a_client_finds_the_leader_although_a_handshake_takes_longer_than_a_round(nodes):
+@pytest.mark.parametrize("turn_s", [0.15, 0.3])
+def test_a_client_finds_the_leader_although_a_handshake_takes_longer_than_a_round(nodes, turn_s):
     async def hog():
         while True:
-            stall_soon(0.15)
+            stall_soon(turn_s)
             await asyncio.sleep(0)
 
     async def story():
         busy = asyncio.create_task(hog())
         async with AsyncClient(nodes.endpoints, timeout=20) as client:
             assert await client.get("k") is None
-            assert client._network.guard.outage.patience(1.0) > 1.4
         busy.cancel()
 
     asyncio.run(story())

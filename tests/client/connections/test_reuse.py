@@ -59,9 +59,7 @@ class Link:
         address, network = self.relay.address, self.network
         if isinstance(network, AsyncioNetwork):
             for number in (MAIN, URGENT, FIRST_WAITING):
-                self.run(
-                    lambda number=number: network._call(network.scope(), (address, number), STATUS, Deadline(9), 9)
-                )
+                self.run(lambda number=number: network.scope().call((address, number), STATUS, Deadline(9), 9))
             return
         pool, taken = network.scope().pool, []
         for _ in range(3):

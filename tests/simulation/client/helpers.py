@@ -1,4 +1,4 @@
-"""What the named stories share: a typical program, counts of its traffic, and a node with a false status."""
+"""What the named stories share: a typical program, the end of an outage, counts of traffic, and a false status."""
 
 from collections import Counter
 from unittest.mock import patch
@@ -19,6 +19,24 @@ def start_service(world):
     """Mirror flags/ and keep a key with one client, as in the client's guide. Return the mirror and the kept key."""
     client = world.client()
     return world.enter(client.mirror, "flags/"), world.enter(client.keep, "s/1", "up")
+
+
+def until_the_next_pause(world):
+    dials = len(world.net.dials)
+    world.run_until(lambda: len(world.net.dials) > dials)
+    world.run_for(0.05)
+
+
+def come_back(world, *, leader=1, cut_off=()):
+    """Restart the nodes, and elect a leader at once. An election timeout would use up most of the client's pause."""
+    world.faults.heal()
+    world.faults.strike("isolate", *cut_off)
+    node = world.cluster.nodes[leader]
+    world.cluster.dial(node, leader % 2 + 1, node._boot)
+    world.run_until(lambda: node.links.get(leader % 2 + 1))
+    node.replica.node.election_deadline_override(node.clock())
+    node.schedule_turn(0.0)
+    world.run_until(lambda: world.cluster.leading() == leader, 0.1)
 
 
 def write(world, key):

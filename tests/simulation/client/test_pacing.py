@@ -5,7 +5,16 @@ import pytest
 from raftnode.client import ClientClosed, NoLeader
 from raftnode.client.connections.liveness import Liveness
 from raftnode.wire.client import GetStatus, KeepAlive
-from tests.simulation.client.helpers import both_kinds, false_status, received, start_service, traffic, write
+from tests.simulation.client.helpers import (
+    both_kinds,
+    come_back,
+    false_status,
+    received,
+    start_service,
+    traffic,
+    until_the_next_pause,
+    write,
+)
 from tests.simulation.client.routes import PROXY
 from tests.simulation.client.world import World
 from tests.support.replicas import address_of
@@ -24,23 +33,6 @@ def read_in_an_outage(world, *killed):
     world.run_for(5)
     until_the_next_pause(world)
     return client, read
-
-
-def until_the_next_pause(world):
-    dials = len(world.net.dials)
-    world.run_until(lambda: len(world.net.dials) > dials)
-    world.run_for(0.05)
-
-
-def come_back(world, *, cut_off=()):
-    """Restart the nodes, and elect n1 at once. An election timeout would use up most of the client's pause."""
-    world.faults.heal()
-    world.faults.strike("isolate", *cut_off)
-    first = world.cluster.nodes[1]
-    world.run_until(lambda: first.links.get(2))
-    first.replica.node.election_deadline_override(first.clock())
-    first.schedule_turn(0.0)
-    world.run_until(world.cluster.leading, 0.1)
 
 
 def test_a_service_without_a_quorum_asks_and_dials_rarely(kind, monkeypatch):

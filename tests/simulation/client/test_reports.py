@@ -70,10 +70,10 @@ def test_a_report_clears_the_failure_without_a_comparison(kind, caplog):
         world.run_until(lambda: "may be stale" in caplog.text)
         assert "leader" in str(copy.failure)
         world.faults.heal()
-        leader = world.cluster.leader()
-        asked = received(world, GetStatus, leader)
+        world.cluster.leader()
+        asked = received(world, GetStatus, 1, 2)
         world.run_until(lambda: copy.failure is None)
-        assert received(world, GetStatus, leader) == asked
+        assert received(world, GetStatus, 1, 2) == asked
 
 
 def test_a_watch_whose_time_ends_before_a_distant_answer_stays_at_its_node(kind):
