@@ -106,7 +106,7 @@ class AsyncLease(HeldLease):
 class AsyncKept(KeptKey):
     """A key that exists while an `async with` block runs, such as the address of a service.
 
-        async with client.keep("api/h1", "10.0.0.1:80", ttl=10):
+        async with client.keep("api/h1", "10.0.0.1:80"):
             await server.serve_forever()
 
     It is created again after an outage. If this process dies, the key expires after its TTL.

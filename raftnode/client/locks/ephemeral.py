@@ -75,10 +75,15 @@ class EphemeralKey:
         with self._lock:
             if not self._is_over:
                 self._held, self._failure, self._is_in_doubt = held, None, False
-                held.on_lost = partial(self._on_lost, held)
+                held.on_lost, held.is_restorable = partial(self._on_lost, held), True
+                self._store.dispatcher.network.guard.outage.lease_clocks.add(self._time_left)
                 self.renewer.keep(held)
                 return
         await self.renewer.release(held)
+
+    def _time_left(self) -> float:
+        """Return the whole TTL, because a new leader starts it again."""
+        return self._put.ttl_ms / 1000
 
     def _on_lost(self, held: HeldKey) -> None:
         self._failure = self._lost(held)
@@ -95,6 +100,7 @@ class EphemeralKey:
 
     async def _contend(self, contender: KeyContender, lost: HeldKey) -> None:
         while not self._is_over:
+            retry = Deadline(LOCK_RETRY_S)
             try:
                 await self._reclaim(contender, lost)
                 if contender.taken and not await contender.wait(Deadline(LOCK_RETRY_S)):
@@ -107,7 +113,7 @@ class EphemeralKey:
                 self._is_in_doubt |= isinstance(error, OutcomeUnknown)
                 if isinstance(error, ClientClosed):
                     return
-                await self._store.dispatcher.network.sleep(LOCK_RETRY_S)
+                await self._store.dispatcher.network.sleep(retry.remaining())
 
     async def _reclaim(self, contender: KeyContender, lost: HeldKey) -> None:
         """Take the key back if it is this client's: a write removed its TTL, or its creation was not answered."""
@@ -138,6 +144,7 @@ class EphemeralKey:
         """Remove the key. If it is being created again, wait a moment for that attempt, which then removes it."""
         with self._lock:
             self._is_over = True
+            self._store.dispatcher.network.guard.outage.lease_clocks.discard(self._time_left)
         if self._held is not None:
             self.renewer.remove(self._held)
             await self.renewer.release(self._held)
@@ -187,7 +194,7 @@ class KeptKey:
 class Kept(KeptKey):
     """A key that exists while a `with` block runs, such as the address of a service.
 
-        with client.keep("api/h1", "10.0.0.1:80", ttl=10):
+        with client.keep("api/h1", "10.0.0.1:80"):
             server.serve_forever()
 
     A thread renews it, and creates it again after an outage. If this process dies, the key expires after its TTL.

@@ -66,7 +66,7 @@ class HeldLease(Holder[LeaseLost]):
 class Lease(HeldLease):
     """A lease, which this client holds within a `with` block, or from `grant()` to `revoke()`.
 
-        with client.lease(ttl=10) as lease:
+        with client.lease() as lease:
             client.put("api/h1/address", "10.0.0.1:80", lease=lease)
             server.serve_forever()
 

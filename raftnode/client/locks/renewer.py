@@ -11,7 +11,7 @@ from itertools import count
 from threading import RLock
 from typing import Final
 
-from raftnode.client.deadline import RETRY_DELAY_S, Deadline
+from raftnode.client.deadline import RETRY_DELAY_S, TIMEOUT_S, Deadline
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import ClientClosed, ClientError, CommandAborted
 from raftnode.client.keys.reading import SILENCE_S, ChangeReader, expect
@@ -69,6 +69,8 @@ class HeldKey:
         """Why its last renewal had no answer in time; None if it had one."""
         self.refusal = "its key was deleted or overwritten"
         """Why the cluster no longer renews it, as far as that is known. Valid if `lease.is_deleted`."""
+        self.is_restorable = False
+        """Whether its holder takes it back after a loss. Its renewals then need not hurry at the end of its time."""
         self.on_lost: Callable[[], object] = _nothing
         """Called by its renewer, which no longer renews it. It must not wait."""
 
@@ -191,7 +193,8 @@ class LeaseRenewer:
     def _time_left(self) -> float:
         """Return the seconds within which the most urgent renewal must succeed."""
         moment = now()
-        return min((held.lease.time_left(moment) for held in self._held.copy()), default=math.inf)
+        urgent = [held for held in self._held.copy() if not held.is_restorable]
+        return min((held.lease.time_left(moment) for held in urgent), default=math.inf)
 
     def _next_step(self) -> Callable[[], Awaitable[None]] | None:
         """Return what to do now; None: `run()` ends. A key that is added from now on interrupts a wait."""
@@ -250,6 +253,9 @@ class LeaseRenewer:
         if not (batch := self._take_batch()):
             return
         deadline = Deadline(min(held.lease.renewal_timeout for held in batch))
+        if self._dispatcher.network.guard.outage.is_on and self._time_left() == math.inf:
+            # Each short try would begin with another round of dials.
+            deadline = Deadline(min(TIMEOUT_S, *(held.lease.ttl / 3 for held in batch)))
         keys = [held for held in batch if not isinstance(held, GrantedLease)]
         leases = [held for held in batch if isinstance(held, GrantedLease)]
         sent = now()
