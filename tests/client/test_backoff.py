@@ -151,14 +151,14 @@ def test_only_a_node_that_keeps_up_with_a_leader_speaks_for_the_followers(rounds
     rounds.fail(0, 3)
     rounds.now = 5
     status = replace(rounds.status, **{"role": "follower", "leader_address": "n2:1", "leader_contact_ms": 500} | fields)
-    rounds.outage.note_status(status, other_followers(status))
+    rounds.outage.note_status("n1:1", status, other_followers(status))
     assert {failure.address for failure in rounds.outage.skipped(Deadline(5))} == skipped
 
 
 def test_a_voter_whose_machine_no_longer_answers_does_not_keep_its_turn(rounds):
     rounds.fail(0, 2, 3)
     rounds.now = 5
-    rounds.outage.note_status(replace(rounds.status, leader_address=""), set())
+    rounds.outage.note_status("n1:1", replace(rounds.status, leader_address=""), set())
     assert [failure.address for failure in rounds.outage.skipped(Deadline(5))] == ["n2:1"]
     rounds.outage.note_failure(ConnectionFailed("n3:1", "no connection", unreached=True))
     assert not rounds.outage.skipped(Deadline(5))

@@ -236,7 +236,7 @@ class ClientProtocol:
                     answer = of_older_leader(answer, self.welcome.node_name)
                 elif type(answer) is StatusResult:
                     self.news = self.news or answer.status
-                    self._guard.learn(answer.status, is_direct=answer.status.address == self.address)
+                    self._guard.learn(answer.status, self.address)
                 request = self._in_flight.pop(answer.id, None)
                 if request is not None and (type(answer) is ANSWERED_BY[request] or type(answer) is Failed):
                     if answer.id == self._status_id:

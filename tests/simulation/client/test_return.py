@@ -118,6 +118,23 @@ def test_the_skipped_nodes_are_dialed_if_the_new_leader_fails(kind, timeout, fau
 
 
 @both_kinds
+def test_a_survivor_under_another_name_ends_the_trust_in_the_last_leader(kind):
+    with World(kind, route="forwarded", own="open", order=(1, 2, 3, 4, 5)) as world:
+        client = world.client(world.route.endpoints[:1])
+        world.call(client.get, "k")
+        world.faults.strike("kill", 1, 2, 3, 4, 5)
+        with pytest.raises(NoLeader):
+            world.call(client.get, "k", timeout=1)
+        come_back(world)
+        world.run_for(1)
+        world.call(client.get, "k")
+        world.faults.strike("isolate", 5)
+        world.faults.strike("kill", 1)
+        world.run_until(world.cluster.leading)
+        assert world.call(client.get, "k", timeout=LIMITS["return"]) is None
+
+
+@both_kinds
 @pytest.mark.parametrize(("voters", "killed", "each_time"), [(3, 2, 1), (5, 3, 1), (5, 4, 2)])
 def test_the_stopped_voters_take_turns_in_completing_a_majority(kind, voters, killed, each_time):
     with World(kind, order=range(1, voters + 1)) as world:
