@@ -23,7 +23,6 @@ ClientError
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Self, TypeVar
 
@@ -70,6 +69,8 @@ class ConnectionFailed(ClientError):
     """Whether a node rejected the Hello for a reason that has no subclass, such as being busy or waiting."""
     waiting: Waiting | None = None
     """What the node said if it has no data, and waits to join or form a cluster."""
+    noted_at: float = -1.0
+    """When `Outage` first noted this refusal, on the monotonic clock; negative if it has not."""
 
     def __init__(
         self,
@@ -89,7 +90,6 @@ class ConnectionFailed(ClientError):
         self.foreign_id = ""
         """The id of that other cluster; "": not known."""
         self.unreached = unreached
-        self.failed_at = time.monotonic()
         super().__init__(f"{address}: {reason}")
 
     @property

@@ -59,7 +59,7 @@ class Rounds:
 def rounds(monkeypatch):
     found = Rounds()
     monkeypatch.setattr("raftnode.client.backoff.jittered", lambda seconds: seconds)
-    for module in ("backoff", "deadline", "errors"):
+    for module in ("backoff", "deadline"):
         monkeypatch.setattr(f"raftnode.client.{module}.time", SimpleNamespace(monotonic=lambda: found.now))
     return found
 

@@ -43,7 +43,7 @@ def test_a_tunnel_may_use_a_port_that_is_another_members_own(tmp_path, is_tunnel
         network = BlockingNetwork(ClusterGuard(trust=trust))
         try:
             with pytest.MonkeyPatch.context() as patch:
-                patch.setattr(ClusterGuard, "learn", lambda self, status: None)
+                patch.setattr(ClusterGuard, "learn", lambda *_: None)
                 run(network.call(first, GetStatus(0), Deadline(30), 30))
             own = "127.0.0.1:1" if is_tunnel else first
             trust.learn([MemberStatus(1, "n1", own, "voter"), MemberStatus(2, "n2", second, "voter")], 1)
