@@ -16,7 +16,7 @@ Columns:
   Served            the clients that have read, and have seen a new value in their mirror, within 60 s
   Kept              the keys that have never expired
   Put               the seconds until raftctl or etcdctl has put that value
-  Handshakes        the TLS handshakes that each client began, including those that it abandoned
+  Handshakes        TLS handshakes per client, including unfinished ones
   Requests, Dials   per client and second
   Servers, Clients  their share of a core. The admission rate is the leader's limit only if Servers is near 100%.
   Note              the admission rate, or whether the survivor or a restarted node leads after the outage

@@ -3,17 +3,20 @@
 import asyncio
 import contextlib
 import time
+from types import SimpleNamespace
 
 import pytest
 import uvloop
 
-from raftnode.client import AsyncClient
+from raftnode.client import AsyncClient, ConnectionFailed
 from raftnode.client.connections.async_connection import AsyncConnection, connect
 from raftnode.client.connections.async_dialer import dial
 from raftnode.client.connections.dialer import Dialer
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.sockets import host_and_port
 from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.async_network import AsyncioNetwork
+from raftnode.client.dispatch.lanes import MAIN
 from raftnode.wire import client as wire
 from tests.client.helpers import put
 
@@ -35,6 +38,25 @@ def test_a_socket_that_has_connected_during_a_stall_is_kept(nodes, run):
                 assert connected.getpeername() == host_and_port(nodes.nodes[1].address)
 
     run(story())
+
+
+def test_a_dial_that_starts_after_its_callers_deadline_gets_its_whole_time(monkeypatch):
+    starts = []
+
+    async def refuse(address, _guard, deadline, _patience_s):
+        starts.append(deadline.elapsed)
+        raise ConnectionFailed(address, "connection refused", refused=True)
+
+    async def story():
+        asyncio.get_running_loop().call_soon(setattr, clock, "monotonic", lambda: 9.0)
+        with pytest.raises(ConnectionFailed):
+            await AsyncioNetwork(ClusterGuard()).scope().connect(("n1:1", MAIN), Deadline(1))
+
+    clock = SimpleNamespace(monotonic=lambda: 0.0)
+    monkeypatch.setattr("raftnode.client.deadline.time", clock)
+    monkeypatch.setattr("raftnode.client.dispatch.lanes.connect", refuse)
+    asyncio.run(story())
+    assert starts == [0]
 
 
 def test_a_welcome_that_has_arrived_during_a_stall_is_kept(nodes, run, monkeypatch):

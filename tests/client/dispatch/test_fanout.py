@@ -169,3 +169,22 @@ def test_an_answer_may_refer_to_an_address_that_only_it_names() -> None:
     assert round_.due() == ["d"]
     round_.on_answer("d", "d")
     assert round_.is_over
+
+
+@pytest.mark.parametrize(
+    ("first", "polls"), [("silent", False), ("refuses", False), ("fails", True), ("answers", True)]
+)
+def test_a_round_is_not_polled_while_only_refusals_have_come(first, polls):
+    round_ = Round(["n1:1", "n2:1"], Deadline(60))
+    round_.due()
+    if first == "answers":
+        round_.on_answer("n1:1", "an answer")
+    elif first != "silent":
+        round_.on_failure(ConnectionFailed("n1:1", first, refused=first == "refuses"))
+    assert round_.needs_polling is polls
+
+
+def test_a_round_is_polled_for_the_end_of_its_head_start():
+    round_ = Round(["n1:1", "n2:1"], Deadline(60), head_start=60)
+    assert round_.due() == ["n1:1"]
+    assert round_.needs_polling
