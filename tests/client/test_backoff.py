@@ -162,3 +162,9 @@ def test_a_voter_whose_machine_no_longer_answers_does_not_keep_its_turn(rounds):
     assert [failure.address for failure in rounds.outage.skipped(Deadline(5))] == ["n2:1"]
     rounds.outage.note_failure(ConnectionFailed("n3:1", "no connection", unreached=True))
     assert not rounds.outage.skipped(Deadline(5))
+
+
+def test_a_status_ends_the_refusal_of_its_address(rounds):
+    rounds.fail(0, 2, 3)
+    rounds.outage.note_status("n2:1", replace(rounds.status, address="n2:1"), set())
+    assert [failure.address for failure in rounds.outage.refusals()] == ["n3:1"]

@@ -2,6 +2,9 @@
 
 import pytest
 
+from raftnode.client import NotDone
+from raftnode.client.locks.ephemeral import EphemeralKey
+from raftnode.client.locks.renewer import LOCK_RETRY_S
 from raftnode.wire.client import KeepAlive
 from tests.simulation.client.helpers import both_kinds, come_back, received, traffic
 from tests.simulation.client.world import World
@@ -45,10 +48,11 @@ def test_it_is_renewed_within_a_third_of_its_ttl_after_a_leader_is_back(kind, tt
 
 
 @pytest.mark.parametrize("holder", ["lock", "lease"])
-def test_what_is_lost_for_good_keeps_its_pace_beside_a_kept_key(kind, holder):
+def test_what_is_lost_for_good_keeps_its_pace_beside_a_kept_key_and_a_longer_lease(kind, holder):
     with World(kind) as world:
         client = world.client()
         world.enter(client.keep, "s/1", "up")
+        world.enter(client.lease, ttl=60)
         held = client.lock("job", ttl=10) if holder == "lock" else client.lease(ttl=10)
         world.call(held.acquire if holder == "lock" else held.grant)
         world.faults.strike("kill", 1, 2, 3)
@@ -56,3 +60,21 @@ def test_what_is_lost_for_good_keeps_its_pace_beside_a_kept_key(kind, holder):
         come_back(world)
         world.run_for(2)
         world.call(held.check)
+
+
+def test_a_creation_that_fails_at_once_is_repeated_after_a_pause(kind, monkeypatch):
+    tries, create = [], EphemeralKey._create_again
+
+    async def fail_once(key, contender):
+        tries.append(world.clock.now)
+        if len(tries) == 1:
+            raise NotDone("refused")
+        return await create(key, contender)
+
+    monkeypatch.setattr(EphemeralKey, "_create_again", fail_once)
+    with World(kind) as world:
+        client = world.client()
+        world.enter(client.keep, "s/1", "up", ttl=6)
+        world.call(client.delete, "s/1")
+        world.run_until(lambda: len(tries) == 2)
+        assert tries[1] - tries[0] == pytest.approx(LOCK_RETRY_S, abs=0.05)

@@ -64,7 +64,8 @@ def test_a_report_shows_new_members(kind):
 
 def test_a_report_clears_the_failure_without_a_comparison(kind, caplog):
     with World(kind) as world:
-        copy = world.enter(world.client().mirror)
+        client = world.client()
+        copy = world.enter(client.mirror)
         until_held(world)
         world.faults.strike("isolate", 1, 2, 3)
         world.run_until(lambda: "may be stale" in caplog.text)
@@ -74,6 +75,7 @@ def test_a_report_clears_the_failure_without_a_comparison(kind, caplog):
         asked = received(world, GetStatus, 1, 2)
         world.run_until(lambda: copy.failure is None)
         assert received(world, GetStatus, 1, 2) == asked
+        assert not client._network.guard.outage.is_on
 
 
 def test_a_watch_whose_time_ends_before_a_distant_answer_stays_at_its_node(kind):
@@ -98,3 +100,16 @@ def test_a_failure_lasts_while_a_balancer_leads_to_the_same_stale_node(kind):
         assert copy.failure is not None
         world.faults.heal()
         world.run_until(lambda: copy.failure is None)
+
+
+def test_a_finished_long_poll_leaves_its_connection_to_the_next(kind, monkeypatch):
+    monkeypatch.setattr("raftnode.client.dispatch.lanes.POLLS_MAX", 2)
+    with World(kind) as world:
+        client = world.client()
+        copy = world.enter(client.mirror)
+        world.run_for(3)
+        world.net.dials.clear()
+        for key in "abc":
+            write(world, key.encode())
+            world.run_until(lambda key=key: copy.get(key))
+        assert not world.net.dials

@@ -7,6 +7,7 @@ from tests.simulation.client.contract import LIMITS
 from tests.simulation.client.run import Run
 from tests.simulation.client.story import Story
 from tests.simulation.client.world import KINDS, World
+from tests.support.replicas import address_of
 
 pytestmark = pytest.mark.long
 
@@ -110,3 +111,10 @@ def test_a_watch_that_loses_its_node_prefers_a_follower(kind):
         world.run_for(6.0)
         world.call(client.put, "k", "v")
         assert {host for _, host in world.net.dials} == {"10.0.0.3"}
+
+
+def test_the_leader_that_a_survey_finds_is_remembered(kind):
+    with World(kind) as world:
+        store = world.client()._store
+        world.call(store.dispatcher.survey, store.deadline(None))
+        assert store.dispatcher.leader == address_of(1)
