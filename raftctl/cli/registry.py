@@ -38,7 +38,7 @@ COMMANDS: Final = {
     "member promote": Entry("member.commands:promote", "Promote a caught-up learner to voter"),
     "member demote": Entry("member.commands:demote", "Demote a voter to learner"),
     "member remove": Entry("member.commands:remove", "Remove a member"),
-    "member replace": Entry("member.join:replace", "Replace a voter with a new member"),
+    "member replace": Entry("member.replace:replace", "Replace a voter with a new member"),
     "member transfer": Entry("member.commands:transfer", "Transfer leadership to a voter"),
     "member can-stop": Entry("member.commands:can_stop", "Check whether a member can be stopped safely"),
     "member drain": Entry("member.commands:drain", "Prepare a member to be stopped"),
