@@ -125,10 +125,15 @@ RULES = (
         _own("provisioning", "cli_common", "config", "storage", "wire", "core"),
         forbidden=EVENT_LOOP,
     ),
-    # It alone asks other nodes, for both programs.
+    # Only these two ask other nodes, for both programs.
     Rule(
         "raftnode.provisioning.peer_query",
         _own("provisioning", "client", "cli_common", "config", "wire"),
+        forbidden=EVENT_LOOP,
+    ),
+    Rule(
+        "raftnode.provisioning.join",
+        _own("provisioning", "client", "cli_common", "config", "storage", "wire", "core"),
         forbidden=EVENT_LOOP,
     ),
     Rule("raftnode.client", _own("client", "lazy", "wire", "core"), forbidden=EVENT_LOOP),

@@ -1,7 +1,6 @@
 """Sockets, timers and signals around a replica. Begin with server.py, which assembles a node, and loop.py.
 
 start.py             `raftnode run`; run.py is its process
-join.py              `raftnode join`
 reload.py            `raftnode config reload`
 boot/                `raftnode run --cluster-file`, which also joins or forms a cluster
 startup.py           opens a node's files; start_check.py finds what keeps it from starting

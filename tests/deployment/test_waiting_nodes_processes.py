@@ -6,7 +6,7 @@ import pytest
 
 from raftctl.deploy.runner import Runner
 from raftctl.deploy.steps import DeployStep, Do
-from raftnode.daemon.join import JoinRequest, join
+from raftnode.provisioning.join import JoinRequest, join
 from tests.deployment.loopback import Loopback
 
 

@@ -178,7 +178,7 @@ class History:
 @pytest.fixture
 def history(tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch) -> Iterator[History]:
     monkeypatch.setenv("RAFTCTL_CONFIG", str(tmp_path / "contexts.toml"))
-    monkeypatch.setattr("raftnode.daemon.join.MEMBERSHIP_CHECK_S", READY_SECONDS)
+    monkeypatch.setattr("raftnode.provisioning.join.MEMBERSHIP_CHECK_S", READY_SECONDS)
     history = History(tmp_path, seed)
     yield history
     history.cluster.kill()

@@ -3,7 +3,7 @@
 import pytest
 
 from raftnode.core.types import EntryKind, NodeRole
-from raftnode.daemon.join import members_configuration
+from raftnode.provisioning.join import members_configuration
 from raftnode.storage.data_dir import DataDirError, read_identity
 from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, GetStatus, StatusResult, Written

@@ -29,7 +29,6 @@ from raftnode.core.messages import (
     TimeoutNowRequest,
 )
 from raftnode.core.types import FEATURE_LEVEL, EntryKind, NodeRole
-from raftnode.daemon.join import members_configuration
 from raftnode.machine.kv.history import CHANGES_MAX
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.kv.snapshot import Loaded
@@ -37,6 +36,7 @@ from raftnode.machine.protocol import CommandRefused, LevelNeeded
 from raftnode.machine.sessions.machine import Applied, SessionMachine
 from raftnode.machine.sessions.session import Session
 from raftnode.machine.sessions.snapshot import SessionSnapshot
+from raftnode.provisioning.join import members_configuration
 from raftnode.replica.membership.address_book import member_context
 from raftnode.replica.process import Process
 from raftnode.replica.replica import Replica

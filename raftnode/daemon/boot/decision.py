@@ -18,7 +18,7 @@ from raftnode.client.dispatch.leader_search import settled_leader
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.core.membership import Configuration, make_configuration
 from raftnode.daemon.boot.witness import JUST_STARTED, SAW_DATA
-from raftnode.daemon.join import has_had_data
+from raftnode.provisioning.join import has_had_data
 from raftnode.wire.address import same_address
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, NodeStatus
 from raftnode.wire.hello import Waiting

@@ -33,7 +33,6 @@ from raftnode.daemon.boot.local import answering_locally
 from raftnode.daemon.boot.port import Rejector, waiting_port
 from raftnode.daemon.boot.survey import take_survey
 from raftnode.daemon.boot.witness import Witness
-from raftnode.daemon.join import CHANGE_TIMEOUT_S, JoinRequest, access_of, access_warning, format_member
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.network.listener import Listener, is_only_local, listen_addresses, loopback_name_advice
 from raftnode.daemon.reload import Reloaded
@@ -43,6 +42,7 @@ from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles
 from raftnode.daemon.tls.security import OFF, Security
 from raftnode.daemon.tls.watch import reload_failures
 from raftnode.provisioning.format import check_writable, formatting, has_data, leave_template
+from raftnode.provisioning.join import CHANGE_TIMEOUT_S, JoinRequest, access_of, access_warning, format_member
 from raftnode.storage.data_dir import format_data_dir
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import MemberStatus, NodeStatus

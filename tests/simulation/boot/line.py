@@ -17,7 +17,7 @@ from raftnode.daemon.boot.joining import Join
 from raftnode.daemon.boot.survey import SURVEY_SECONDS
 from raftnode.daemon.boot.waiting import REFUSAL_PAUSE_S, ROUND_PAUSE_S
 from raftnode.daemon.boot.witness import Witness
-from raftnode.daemon.join import CHANGE_TIMEOUT_S, members_configuration
+from raftnode.provisioning.join import CHANGE_TIMEOUT_S, members_configuration
 from raftnode.replica.process import Process
 from raftnode.storage.data_dir import format_data_dir, read_identity
 from raftnode.wire.client import (

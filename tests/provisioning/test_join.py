@@ -15,7 +15,7 @@ import pytest
 from raftnode import commands
 from raftnode.cli_common.errors import ConflictError, NotAllowedError, RefusedError, UnknownOutcomeError, UsageError
 from raftnode.client.dispatch.discovery import KnownNodes
-from raftnode.daemon.join import JoinRequest, join
+from raftnode.provisioning.join import JoinRequest, join
 from raftnode.storage.data_dir import DataDir, format_data_dir, origin_of, read_identity, restored_index_of
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire import client as wire
@@ -214,7 +214,7 @@ def test_a_directory_that_fails_after_the_addition_gives_an_unknown_outcome(
     """The exit codes 6, 8 and 9 promise that nothing was changed."""
     asked = request(cluster, tmp_path / "data", authority().issue(tmp_path / "n4", "raft://demo/node/n4"))
     with monkeypatch.context() as patch:
-        patch.setattr("raftnode.daemon.join.format_data_dir", Mock(side_effect=NoSpaceError("the disk is full")))
+        patch.setattr("raftnode.provisioning.join.format_data_dir", Mock(side_effect=NoSpaceError("the disk is full")))
         with pytest.raises(UnknownOutcomeError, match="n4 is a member now"):
             join(asked)
     assert join(asked)[:2] == (4, True)
