@@ -99,6 +99,15 @@ class CommandContext:
             self._file = NamedFile(self._file.path, self._file.source._replace(credentials=directory))
         self._forget_target()
 
+    def use_target(self, target: Target) -> None:
+        """Ask this cluster, whatever contexts and variables say. For a command without the options that choose one.
+
+        Advised commands get the options that reach it.
+        """
+        self._forget_target()
+        self.flags = Flags(target.endpoints, None, target.cluster_id, target.credentials)
+        self.target = target
+
     def _forget_target(self) -> None:
         for cached in ("target", "trust"):
             self.__dict__.pop(cached, None)
@@ -123,6 +132,8 @@ class CommandContext:
         from raftctl.cli.target_advice import mismatch_advice
         from raftnode.client.errors import NoLeader, NoNodeAnswers
 
+        if not self.command.connects:
+            return ""
         cause = error.__cause__
         if isinstance(error, Unreachable) and self._used_target.origin is DEFAULT and needs_sudo():
             return "to ask this machine's node, repeat the command with sudo"

@@ -24,6 +24,7 @@ COMMANDS: Final = {
     "deploy": Entry("deploy:deploy", "Form, change, upgrade or restore a cluster over ssh"),
     "cluster init": Entry("cluster.init:init", "Create a cluster file and its data directories on this machine"),
     "cluster up": Entry("cluster.up:up", "Start the nodes of a cluster file, and wait for a leader"),
+    "cluster add": Entry("cluster.add:add", "Add a node to a cluster on this machine, and start it"),
     "cluster down": Entry("cluster.local:down", "Stop the nodes of a cluster file that run on this machine"),
     "cluster list": Entry("cluster.local:list_nodes", "List the nodes of a cluster file and their local processes"),
     "cluster plan": Entry("cluster.apply:plan", "Show the steps that make the members match the cluster file"),

@@ -20,6 +20,7 @@ from raftctl.cli.parser import fill_bare, leading_options, sort_words
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.output.text import common_prefix, duration
 from raftnode.cli_common.errors import CommandError
+from raftnode.config import data_files
 from raftnode.config.event_types import EVENT_PATTERNS
 
 if TYPE_CHECKING:
@@ -110,6 +111,14 @@ def _nodes(line: Line, _begun: str) -> Iterable[str]:
     if line.arguments and line.command and any(param.declaration is FILE_ARGUMENT for param in line.command.params):
         path = cluster_file_at(line.arguments[0])
     return [node.name for node in ClusterFile.load(Path(path), tolerate=lambda _flaw: None).nodes] if path else ()
+
+
+def _newcomers(line: Line, begun: str) -> Iterable[str]:
+    """Return the names that `cluster add` can continue with. For other commands, a NAME is new."""
+    if line.command is None or line.command.path != "cluster add":
+        return ()
+    data = Path(cluster_file_at(line.arguments[0])).with_name(data_files.LOCAL_DATA)
+    return [*_nodes(line, begun), *(path.parent.name for path in data.glob(f"*/{data_files.IDENTITY}"))]
 
 
 def _holders(line: Line, _begun: str) -> Iterable[str]:
@@ -238,6 +247,7 @@ CANDIDATES: Final[Mapping[str, Callable[[Line, str], Iterable[str]]]] = {
     "PREFIX": _keys,
     "CONTEXT": _contexts,
     "NODE": _nodes,
+    "NAME": _newcomers,
     "HOLDER": _holders,
     "HOLDER|SERIAL": _holders,
     "GLOB": _event_types,

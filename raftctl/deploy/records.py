@@ -2,9 +2,7 @@
 
 import json
 import os
-import tomllib
-from collections.abc import Callable, Mapping
-from itertools import count
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, Final
 
@@ -13,13 +11,13 @@ from raftctl.deploy.settings import values_in
 from raftctl.deploy.state import update_gitignore
 from raftctl.deploy.steps import ADMIN
 from raftctl.local.atomic_write import whole_file
+from raftctl.local.cluster_edit import unique_ids, write_ids
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
 from raftctl.local.credentials import load_credentials
-from raftctl.local.toml_edit import change_toml
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.address import parse_address, same_address
-from raftnode.wire.files import decode_text, expand_home
+from raftnode.wire.files import expand_home
 
 TARGETS: Final = "targets.json"
 GATEWAY_PORT: Final = 2379
@@ -30,7 +28,9 @@ OnSwitch = Callable[[str], None] | None
 
 def update_records(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) -> tuple[str, ...]:
     """Make the records match a cluster that has a leader. Return the names of those that were out of date."""
-    file, ids = facts.file, _node_ids(facts)
+    assert facts.view is not None, "there is a leader"
+    file = facts.file
+    ids = unique_ids(file, {member.name: member.id for member in facts.view.members})
     has_wrong_ids = file.id != facts.cluster_id or any(ids[node.name] != node.id for node in file.nodes)
     if has_wrong_ids and not dry_run:
         write_ids(file, facts.cluster_id, ids)
@@ -41,28 +41,6 @@ def update_records(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) -
         TARGETS: _update_targets(facts, dry_run=dry_run),
     }
     return tuple(name for name, is_changed in changes.items() if is_changed)
-
-
-def _node_ids(facts: Facts) -> dict[str, int]:
-    """Return the members' ids. A node that has not joined keeps its id in the file, unless a member has got it."""
-    assert facts.view is not None, "there is a leader"
-    ids = {member.name: member.id for member in facts.view.members}
-    free = count(max(*ids.values(), *(node.id for node in facts.file.nodes)) + 1)
-    for node in facts.file.nodes:
-        if node.name not in ids:
-            ids[node.name] = next(free) if node.id in ids.values() else node.id
-    return ids
-
-
-def write_ids(file: ClusterFile, cluster_id: str, node_ids: Mapping[str, int]) -> None:
-    """Change ids in the cluster file. Its comments stay."""
-    text = decode_text(file.path.read_bytes())
-    document = tomllib.loads(text)
-    document["cluster"]["id"] = cluster_id
-    for node in document["node"]:
-        node["id"] = node_ids.get(node["name"], node["id"])
-    with whole_file(str(file.path), replace=True, keep_access=True) as write:
-        write(change_toml(text, document).encode())
 
 
 def is_own_context(context: EndpointSource, file: ClusterFile) -> bool:

@@ -18,7 +18,7 @@ from raftctl.deploy.last_check import check_stopped
 from raftctl.deploy.machines import LockedOut
 from raftctl.deploy.packages import Wanted
 from raftctl.deploy.read_only import reboot_warning
-from raftctl.deploy.records import OnSwitch, update_records, write_ids
+from raftctl.deploy.records import OnSwitch, update_records
 from raftctl.deploy.retrieval import find_rescue
 from raftctl.deploy.revisions import choose_id
 from raftctl.deploy.site import Site
@@ -27,6 +27,7 @@ from raftctl.deploy.state import Founding, Placement
 from raftctl.deploy.steps import DeployStep, Do
 from raftctl.deploy.survey import find_view, with_reports
 from raftctl.deploy.upkeep import has_rejoined, settled
+from raftctl.local.cluster_edit import write_ids
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted

@@ -71,7 +71,7 @@ def chosen_credentials(file: ClusterFile) -> str:
     RAFTCTL_CREDENTIALS comes before the credentials beside the file, which may be from another authority.
     """
     given = os.environ.get("RAFTCTL_CREDENTIALS")
-    return expand_home(given) if given and _with_tls(file) else local_credentials(file)
+    return expand_home(given) if given and tls_data_dirs(file) else local_credentials(file)
 
 
 def local_credentials(file: ClusterFile) -> str:
@@ -79,19 +79,20 @@ def local_credentials(file: ClusterFile) -> str:
 
     These are the administrator's, else a node's own, which have the same rights.
     """
-    with_tls = _with_tls(file)
+    with_tls = tls_data_dirs(file)
     found = [file.path.parent / "pki" / "admin" / "client.key", *(tls_dir_of(d) / "node.key" for d in with_tls)]
     return next((str(key.parent) for key in found if os.access(key, os.R_OK)), "") if with_tls else ""
 
 
-def _with_tls(file: ClusterFile) -> list[Path]:
+def tls_data_dirs(file: ClusterFile) -> list[Path]:
     """Return the data directories whose nodes speak TLS."""
     directories = [n.data_dir for n in file.nodes if n.data_dir is not None]
-    return [d for d in directories if exists(tls_dir_of(d)) and not _is_off(d / data_files.SETTINGS)]
+    return [d for d in directories if exists(tls_dir_of(d)) and not is_tls_off(d)]
 
 
-def _is_off(settings: Path) -> bool:
-    return NodeSettings.load(settings).tls_mode == "off"
+def is_tls_off(data_dir: Path) -> bool:
+    """Return whether a node's settings turn TLS off."""
+    return NodeSettings.load(data_dir / data_files.SETTINGS).tls_mode == "off"
 
 
 def nodes_here(file: ClusterFile, nodes: Sequence[ClusterNode]) -> tuple[ClusterNode, ...]:
@@ -158,7 +159,7 @@ def source_of_node(data_dir: str) -> EndpointSource:
     if identity is None:
         raise UsageError(f"{data_dir} is not a data directory", "it has no identity", "name a node with -e")
     address = listening_address(ClusterNode(identity.node_id, identity.node_name, identity.address, path))
-    has_tls = exists(tls_dir_of(path)) and not _is_off(path / data_files.SETTINGS)
+    has_tls = exists(tls_dir_of(path)) and not is_tls_off(path)
     return EndpointSource((address,), identity.cluster_id, str(tls_dir_of(path)) if has_tls else "")
 
 

@@ -406,13 +406,17 @@ def still_running(
             return [child for child in children if child.poll() is None]
 
 
-def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: Arguments, *, required: bool) -> Report:
+def wait_for_leader(
+    cluster: Cluster, children: Sequence[Child], reach: Arguments, *, required: bool, missing_voters: Sequence[str] = ()
+) -> Report:
     """Wait for a leader, and return the status report. Unless `required`, also return if there is no quorum.
 
     `reach` has the options that other commands need to ask these nodes. Raises UnknownOutcomeError at the deadline. The
-    nodes then keep running, and may still elect a leader.
+    nodes then keep running, and may still elect a leader. `missing_voters` is the advice if too few are up for that.
     """
-    known = "no node answers"
+    wait: str = advise("wait for a leader", "wait --leader", *reach)
+    start = join("; ", [*missing_voters, advise("see how to start the other voters", "doctor", *reach)])
+    known, next_step = "", wait
     while True:
         check_alive(children)
         try:
@@ -420,8 +424,8 @@ def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: Argument
         except Unreachable:
             # The nodes answered before, so they were stopped since, or the timeout cut this round short.
             if not cluster.deadline.passed:
-                known = "no node answers"
-            _pause(cluster.deadline, known, reach)
+                known, next_step = "", start
+            _pause(cluster.deadline, known or "no node answers", next_step)
             continue
         view = view_of(statuses, asked)
         report = status_report(view, asked.reasons)
@@ -439,16 +443,19 @@ def wait_for_leader(cluster: Cluster, children: Sequence[Child], reach: Argument
         if not required and view.voters_up < view.quorum:
             note(f"no leader can be elected: {count_up(view.voters_up)}, {view.quorum} are needed")
             return report
-        known = join("; ", view.reasons) or "the members do not agree on a leader yet"
-        _pause(cluster.deadline, known, reach)
+        # If the timeout has cut this round short, voters that are up may not have answered.
+        if not known or not cluster.deadline.passed:
+            known = join("; ", view.reasons) or "the members do not agree on a leader yet"
+            next_step = start if view.voters_up < view.quorum else wait
+        _pause(cluster.deadline, known, next_step)
 
 
-def _pause(deadline: Deadline, known: str, reach: Arguments) -> None:
+def _pause(deadline: Deadline, known: str, next_step: str) -> None:
     if not deadline.pause(POLL_S):
         raise UnknownOutcomeError(
             f"no leader was found within {deadline.seconds:.4g} s",
             "last known: " + known,
-            advise("wait for a leader", "wait --leader", *reach),
+            next_step,
             code="E_TIMEOUT",
         )
 

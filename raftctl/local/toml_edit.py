@@ -8,7 +8,7 @@ from typing import Any
 import tomli_w
 import tomlkit
 from tomlkit.exceptions import TOMLKitError
-from tomlkit.items import AoT, Table
+from tomlkit.items import AoT, Array, Item, Table
 
 
 def change_toml(text: str, wanted: Mapping[str, Any]) -> str:
@@ -36,11 +36,48 @@ def _update(table: MutableMapping[str, Any], wanted: Mapping[str, Any]) -> None:
     for key, value in wanted.items():
         if isinstance(value, dict) and isinstance(table.get(key), dict):
             _update(table[key], value)
-        elif isinstance(table.get(key), AoT) and isinstance(value, list) and len(value) == len(table[key]):
-            for old, new in zip(table[key], value, strict=True):
+        elif _are_tables(table.get(key)) and _are_tables(value) and len(value) >= len(table[key]):
+            for old, new in zip(table[key], value, strict=False):
                 _update(old, new)
+            for new in value[len(table[key]) :]:
+                _append(table[key], new)
+        elif isinstance(table, Table) and key not in table and not isinstance(value, dict):
+            _add(table, key, value)
         elif table.get(key) != value:
             table[key] = value
+
+
+def _add(table: Table, key: str, value: object) -> None:
+    """Add a key before the comments at the end of a table, because they describe the next table."""
+    ending = _ending(table)
+    del table.value.body[len(table.value.body) - len(ending) :]
+    table[key] = value
+    for item in ending:
+        table.raw_append(None, item)
+
+
+def _ending(table: Table) -> list[Item]:
+    """Return the comments and blank lines after the last key of a table."""
+    entries = takewhile(lambda entry: entry[0] is None, reversed(table.value.body))
+    return [item for _, item in entries][::-1]
+
+
+def _are_tables(value: object) -> bool:
+    return isinstance(value, list) and bool(value) and all(isinstance(item, dict) for item in value)
+
+
+def _append(tables: AoT | Array, values: Mapping[str, Any]) -> None:
+    """Add a table to an array of them. If they have headers, a blank line precedes it."""
+    if isinstance(tables, Array):
+        tables.append(values)
+        return
+    table, last = tomlkit.table(), tables[-1].as_string()
+    table.update(values)
+    if last.endswith("\n\n"):
+        table.add(tomlkit.nl())
+    else:
+        table.trivia.indent = "\n" if last.endswith("\n") else "\n\n"
+    tables.append(table)
 
 
 def _delete(table: MutableMapping[str, Any], key: str) -> None:
@@ -48,7 +85,6 @@ def _delete(table: MutableMapping[str, Any], key: str) -> None:
     keys = list(table)
     deleted, *following = (table[name] for name in keys[keys.index(key) :])
     if isinstance(deleted, Table) and following and isinstance(following[0], Table):
-        ending = takewhile(lambda entry: entry[0] is None, reversed(deleted.value.body))
-        comments = "".join(item.as_string() for _, item in reversed(list(ending)))
+        comments = "".join(item.as_string() for item in _ending(deleted))
         following[0].trivia.indent = comments.lstrip("\n") + following[0].trivia.indent
     del table[key]

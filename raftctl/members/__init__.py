@@ -1,9 +1,11 @@
 """Plans and makes changes of the members. Begin with change.py for one change, and plan.py for a cluster file.
 
-change.py       evaluates, confirms and makes a change, and waits until every member has it
-operations.py   the operations on one member, such as removing it
-stop.py         decides whether a member can be stopped
-catch_up.py     adds a member, and waits until it has caught up
-advance.py      decides whether that member still advances
-plan.py         plans the steps from the present members to those of cluster.toml; no I/O
+change.py           evaluates, confirms and makes a change, and waits until every member has it
+operations.py       the operations on one member, such as removing it
+stop.py             decides whether a member can be stopped
+kinds.py            the options that choose a new member's kind
+catch_up.py         adds a member, and waits until it has caught up
+advance.py          decides whether that member still advances
+local_addition.py   the checks and steps of `cluster add`; local_cluster.py asks the nodes for it
+plan.py             plans the steps from the present members to those of cluster.toml; no I/O
 """

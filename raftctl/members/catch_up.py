@@ -120,11 +120,16 @@ def _removed(what: str) -> ConflictError:
 
 def check_newcomer(view: View, name: str, address: str, trust: "TlsConfig | None") -> None:
     """Raise UsageError for an invalid name, and RefusedError if another node answers at `address`."""
+    check_name(name)
+    check_foreign_node(view, address, trust)
+
+
+def check_name(name: str) -> None:
+    """Raise UsageError if no member can have this name."""
     try:
         parse_node_name(name)
     except ValueError as error:
         raise UsageError(f"{name!r} cannot be a member's name", f"it {error}", "choose another one") from error
-    check_foreign_node(view, address, trust)
 
 
 def check_foreign_node(view: View, address: str, trust: "TlsConfig | None", member: int = 0) -> None:

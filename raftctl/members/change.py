@@ -233,17 +233,7 @@ def emit_change(ctx: CommandContext, schema: str, member: str, *, changed: bool,
 
 def emit_evaluation(ctx: CommandContext, schema: str, member: str, result: MembersChanged) -> None:
     """Print what a change would do, as the leader evaluated it."""
-    before, after = result.tolerates_before, result.tolerates_after
     record, line = ctx.changed(result.changed)
-    data = {
-        "member": member,
-        **record,
-        "voters": {"before": result.voters_before, "after": result.voters_after},
-        "quorum": {"before": result.quorum_before, "after": result.quorum_after},
-        "tolerates": {"before": max(0, before), "after": max(0, after)},
-    }
-    if before < 0 or after < 0:
-        data["quorum_lost"] = {"before": before < 0, "after": after < 0}
     text = (
         f"{line}\n"
         f"  voters     {result.voters_before} -> {result.voters_after}\n"
@@ -251,11 +241,25 @@ def emit_evaluation(ctx: CommandContext, schema: str, member: str, result: Membe
         f"  tolerates  {tolerance_text(result)}"
     )
     if falls := falling_quota(result.quota_before, result.quota_after):
-        data["quota_bytes"] = {"before": result.quota_before or None, "after": result.quota_after}
         text += f"\n  quota      {falls}"
-    ctx.output.emit(Report(schema, data, text, names=[member]))
-    if after < 0:
+    ctx.output.emit(Report(schema, {"member": member, **record, **effect_record(result)}, text, names=[member]))
+    if result.tolerates_after < 0:
         ctx.note("the cluster would have no quorum: nothing could be written, and no member could be changed")
+
+
+def effect_record(effect: MembersChanged) -> dict[str, Any]:
+    """Return a change's effect on the voters as JSON."""
+    before, after = effect.tolerates_before, effect.tolerates_after
+    record: dict[str, Any] = {
+        "voters": {"before": effect.voters_before, "after": effect.voters_after},
+        "quorum": {"before": effect.quorum_before, "after": effect.quorum_after},
+        "tolerates": {"before": max(0, before), "after": max(0, after)},
+    }
+    if before < 0 or after < 0:
+        record["quorum_lost"] = {"before": before < 0, "after": after < 0}
+    if falling_quota(effect.quota_before, effect.quota_after):
+        record["quota_bytes"] = {"before": effect.quota_before or None, "after": effect.quota_after}
+    return record
 
 
 def effect_text(effect: MembersChanged) -> str:

@@ -108,7 +108,7 @@ class Pki:
     @property
     def authorities(self) -> list[Certificate]:
         """The authorities that are trusted."""
-        return self._certificates_in(self.authorities_file)
+        return self.certificates_in(self.authorities_file)
 
     @property
     def authority_names(self) -> list[str]:
@@ -334,8 +334,8 @@ class Pki:
         self.write(self.record_of(serial), pem)
 
     def install(self, name: str, target: Path) -> None:
-        """Copy the files of NAME to a new directory `target`."""
-        with whole_directory(str(target)) as part:
+        """Copy the files of NAME to the directory `target`, in place of all that it has."""
+        with whole_directory(str(target), replace=True) as part:
             for path in sorted((self.directory / name).iterdir()):
                 self.write(Path(part, path.name), self.read(path))
 
@@ -413,7 +413,7 @@ class Pki:
     def _owned_in(self, path: Path) -> list[Certificate]:
         """Return the certificates in a holder's file, which must have the holder's name; none if it is damaged."""
         try:
-            found = [certificate for certificate in self._certificates_in(path) if certificate.identity.name]
+            found = [certificate for certificate in self.certificates_in(path) if certificate.identity.name]
         except (TlsError, UsageError) as error:
             # A damaged file must not stop work on the others.
             self._damaged[path] = error
@@ -421,7 +421,8 @@ class Pki:
         self._damaged.pop(path, None)
         return found
 
-    def _certificates_in(self, path: Path) -> list[Certificate]:
+    def certificates_in(self, path: Path) -> list[Certificate]:
+        """Return the certificates in a file, which has at least one."""
         try:
             return certificates.read_certificates(self.read(path))
         except ValueError as error:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.local.atomic_write import whole_file
+from raftctl.local.cluster_files import is_tls_off, tls_data_dirs
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
 from raftctl.pki import open_pki_beside
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS
@@ -16,6 +17,8 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
 from raftnode.config.settings import template
+from raftnode.config.tls_path import tls_dir_of
+from raftnode.provisioning.format import formatting
 from raftnode.wire.gateway import gateway_identity
 from raftnode.wire.identity import CLIENT, NODE, Identity
 
@@ -47,12 +50,59 @@ def issue_all(pki: "Pki", plan: ClusterFile) -> None:
     """Make the authority, an admin's certificate, and a certificate in each node's data directory."""
     with pki.changing():
         pki.create(plan.name)
-        signer = pki.signer
-        pki.issue(Identity(plan.name, CLIENT, ADMIN, ("admin",)), CLIENT_DAYS, signer)
+        pki.issue(Identity(plan.name, CLIENT, ADMIN, ("admin",)), CLIENT_DAYS, pki.signer)
         for node in plan.nodes:
             assert node.data_dir is not None, "each node of the plan has one"
-            pki.issue(Identity(plan.name, NODE, node.name), NODE_DAYS, signer, node.address.rpartition(":")[0])
+            _issue_node(pki, node)
             pki.install(node.name, plan.path.parent / node.data_dir / data_files.TLS)
+
+
+def _issue_node(pki: "Pki", node: ClusterNode) -> None:
+    pki.issue(Identity(pki.cluster, NODE, node.name), NODE_DAYS, pki.signer, node.address.rpartition(":")[0])
+
+
+def needs_certificate(file: ClusterFile, node: ClusterNode, *, is_new: bool) -> bool:
+    """Return whether a node lacks the certificate that its cluster needs. Raises CommandError if it cannot get one.
+
+    A node that `is_new` may have the revoked or expired certificate of a former member, which does not count. A member
+    keeps such a certificate, because it may have been locked out on purpose.
+    """
+    if not tls_data_dirs(file):
+        return False
+    directory, pki = tls_dir_of(node.data_path), open_pki_beside(str(file.path))
+    installed = directory / f"{NODE}.crt"
+    if exists(installed) and not (is_new and pki.exists and not pki.is_usable(pki.certificates_in(installed)[0])):
+        return False
+    if not pki.exists:
+        raise RefusedError(
+            f"{node.name} needs a certificate, and there is no CA in {pki.directory}",
+            "the other nodes use TLS",
+            f"put its TLS files into {directory}, and repeat the command with its name; "
+            + advise("the machine that has the CA makes them", "tls node", node.name),
+        )
+    if not _is_issued(pki, node):
+        pki.check_can_sign()
+    return True
+
+
+def _is_issued(pki: "Pki", node: ClusterNode) -> bool:
+    """Return whether the CA's directory has a usable certificate for a node. Raises if another holder has its name."""
+    current = pki.current.get(node.name)
+    if current is None or current.identity != Identity(pki.cluster, NODE, node.name):
+        pki.check_name(node.name)
+        return False
+    return pki.is_usable(current)
+
+
+def give_certificate(ctx: CommandContext, file: ClusterFile, node: ClusterNode) -> None:
+    """Put a certificate into the data directory of a node that `needs_certificate()`."""
+    pki = open_pki_beside(str(file.path))
+    with pki.changing(), formatting(Path(node.data_path)):
+        if not _is_issued(pki, node):
+            if (old := pki.current.get(node.name)) is not None and pki.is_revoked(old):
+                ctx.output.warn(f"warning: the last certificate of {node.name} was revoked, so it gets a new one")
+            _issue_node(pki, node)
+        pki.install(node.name, Path(node.data_path, data_files.TLS))
 
 
 def gateway_credentials(file: ClusterFile, nodes: Sequence[ClusterNode]) -> Mapping[str, str]:
@@ -74,6 +124,14 @@ def turn_off(data_dir: Path) -> None:
     text = template({"tls.mode": "off"}).replace(_OFF, f"{_WARNING}\n{_OFF}")
     with whole_file(str(data_dir / data_files.SETTINGS), replace=True, keep_access=True) as write:
         write(text.encode())
+
+
+def turn_off_like_others(file: ClusterFile, data_dir: Path) -> None:
+    """Turn TLS off for a new node without settings, if the file's nodes have done so. Beyond loopback, it must."""
+    is_off = any(is_tls_off(Path(node.data_path)) for node in file.nodes)
+    if is_off and not tls_data_dirs(file) and not exists(data_dir / data_files.SETTINGS):
+        with formatting(data_dir):
+            turn_off(data_dir)
 
 
 def save_context(ctx: CommandContext, file: ClusterFile, pki: "Pki") -> None:

@@ -83,7 +83,7 @@ class ClusterFile:
         `tolerate` is for the file of an existing cluster. It is called with each error that matters only for a new
         cluster: an unknown key, or an address that only the machine itself can dial. Version 0.1.0 accepted both.
         """
-        return cls._parse(path, read_file(path) or b"", data_dirs=data_dirs, tolerate=tolerate)
+        return cls.parse(path, read_file(path) or b"", data_dirs=data_dirs, tolerate=tolerate)
 
     @classmethod
     def load_for_boot(cls, path: Path) -> "ClusterFile":
@@ -91,10 +91,10 @@ class ClusterFile:
 
         The boot line reads the file repeatedly, so it must be a regular file.
         """
-        return cls._parse(path, read_file(path, opener=open_regular) or b"", ignore_ids=True)
+        return cls.parse(path, read_file(path, opener=open_regular) or b"", ignore_ids=True)
 
     @classmethod
-    def _parse(
+    def parse(
         cls,
         path: Path,
         data: bytes,
@@ -103,6 +103,7 @@ class ClusterFile:
         tolerate: Callable[[SettingsError], None] | None = None,
         ignore_ids: bool = False,
     ) -> "ClusterFile":
+        """Check `data` as the content of `path`. See `load()`."""
         flaws: list[SettingsError] = []
 
         def flawed(error: SettingsError, next_step: str) -> None:
@@ -303,14 +304,15 @@ def move_away(data_dir: Path) -> str:
 
 def render(name: str, cluster_id: str, nodes: Sequence[ClusterNode]) -> str:
     """Return the text of a new cluster file, with the data directories as they are in `nodes`."""
-    tables = [
-        {"id": node.id, "name": node.name, "address": node.address, "data_dir": str(node.data_dir)}
-        | ({} if node.kind == "voter" else {"kind": node.kind})
-        for node in nodes
-    ]
     # Write each table separately: a whole document would get an inline array, to which no [[node]] can be added.
     parts = [f"[cluster]\n{tomli_w.dumps({'name': name, 'id': cluster_id})}"]
-    return "\n".join([*parts, *(f"[[node]]\n{tomli_w.dumps(table)}" for table in tables)])
+    return "\n".join([*parts, *(f"[[node]]\n{tomli_w.dumps(node_table(node))}" for node in nodes)])
+
+
+def node_table(node: ClusterNode) -> dict[str, object]:
+    """Return the values of a node's [[node]]."""
+    table = {"id": node.id, "name": node.name, "address": node.address, "data_dir": str(node.data_dir)}
+    return table if node.kind == "voter" else table | {"kind": node.kind}
 
 
 def derived_id(name: str, nodes: tuple[ClusterNode, ...]) -> str:

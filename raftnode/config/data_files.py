@@ -2,6 +2,9 @@
 
 from typing import Final
 
+LOCAL_DATA: Final = "data"
+"""Beside the file of a cluster on one machine, the parent of the data directories."""
+
 IDENTITY: Final = "identity.json"
 INSTANCES: Final = "instances.json"
 BOOTS: Final = "boots.json"

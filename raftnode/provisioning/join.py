@@ -74,6 +74,8 @@ class JoinRequest:
     """The machine of a program that joins with its embedded node; None: the command, which joins any cluster."""
     wants_vote: bool = False
     """Whether the node itself asks for a vote when it has caught up. Only the boot line does."""
+    cluster_id: str = ""
+    """The only cluster to join; empty: the one at the endpoints."""
 
     @property
     def capacity(self) -> str:
@@ -129,7 +131,7 @@ def join(request: JoinRequest) -> Joined:
 
     # The signals of a program with an embedded node belong to that program.
     signals = tell_if_interrupted(left) if request.machine is None else contextlib.nullcontext()
-    with contextlib.closing(BlockingNetwork(ClusterGuard(trust=trust))) as network, signals:
+    with contextlib.closing(BlockingNetwork(ClusterGuard(request.cluster_id, trust=trust))) as network, signals:
         dispatcher = Dispatcher(request.endpoints, network)
         deadline = Deadline(request.timeout)
         while True:

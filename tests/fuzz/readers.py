@@ -184,7 +184,7 @@ NO_READERS = {
     "raftctl.deploy.packages:_version": "reads what packaging/build.sh has written",
     "raftctl.deploy.records:_node_targets": "reads what deploy has written",
     "raftctl.deploy.records:read_targets": "reads what deploy has written",
-    "raftctl.deploy.records:write_ids": "reads text again that load_cluster_file has read",
+    "raftctl.local.cluster_edit:_read": "reads text again that load_cluster_file has read",
     "raftctl.deploy.site:Site.read_file": "reads text again that load_cluster_file has read",
     "raftctl.deploy.ssh:SshCall.messages": "makes text of what ssh reports",
     "raftctl.deploy.ssh:_end_jump": "reads the kernel's list of its own child processes",

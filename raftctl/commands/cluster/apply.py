@@ -16,7 +16,8 @@ from raftctl.cluster.fetch import POLL_S, view_with_leader
 from raftctl.cluster.quota import falling_quota
 from raftctl.cluster.view import DOWN, Member, View, find_one_member
 from raftctl.local.cluster_files import data_dir_of
-from raftctl.local.removed_nodes import outlives_removal, unlisted_nodes
+from raftctl.local.removed_nodes import outlives_removal
+from raftctl.local.roster import unlisted_nodes
 from raftctl.members.catch_up import certificate_hint, change_when_caught_up
 from raftctl.members.change import effect_text, say_how_to_revoke, say_if_access_differs
 from raftctl.members.operations import (

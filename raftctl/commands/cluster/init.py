@@ -19,6 +19,7 @@ from raftnode.cli_common.errors import CommandError, RefusedError, UsageError
 from raftnode.cli_common.text import path_word
 from raftnode.config import paths
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
+from raftnode.config.data_files import LOCAL_DATA
 from raftnode.provisioning.format import format_node
 from raftnode.wire.address import is_loopback, parse_member_address, parse_node_name
 
@@ -101,7 +102,9 @@ def _plan(directory: str, name: str | None, nodes: int, host: str, base_port: in
     except ValueError as error:
         raise UsageError(f"a cluster cannot be called {cluster!r}", f"a name {error}", "pass --name") from error
     shown = f"[{host}]" if ":" in host else host
-    made = [ClusterNode(i, f"n{i}", f"{shown}:{base_port + i - 1}", Path(f"data/n{i}")) for i in range(1, nodes + 1)]
+    made = [
+        ClusterNode(i, f"n{i}", f"{shown}:{base_port + i - 1}", Path(LOCAL_DATA, f"n{i}")) for i in range(1, nodes + 1)
+    ]
     for node in made:
         try:
             parse_member_address(node.address)
@@ -115,7 +118,7 @@ def _plan(directory: str, name: str | None, nodes: int, host: str, base_port: in
 
 def _make(plan: ClusterFile, pki: "Pki | None", *, turn_tls_off: bool) -> None:
     """Format the data directories, then write cluster.toml: if it exists, the cluster is complete."""
-    data = plan.path.parent / "data"
+    data = plan.path.parent / LOCAL_DATA
     if paths.is_directory(data) and os.listdir(data):
         raise RefusedError(
             f"{data} is not empty",

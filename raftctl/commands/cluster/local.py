@@ -21,7 +21,8 @@ from raftctl.local.processes import (
     locked_by,
     send_signal,
 )
-from raftctl.local.removed_nodes import non_members, unlisted_nodes
+from raftctl.local.removed_nodes import non_members
+from raftctl.local.roster import find_roster, unlisted_nodes
 from raftctl.output.output import note
 from raftctl.output.report import Column, Report, list_report
 from raftnode.cli_common.advice import advise_shell
@@ -92,7 +93,7 @@ def down(
 def _to_stop(ctx: CommandContext, file: ClusterFile, names: Sequence[str]) -> list[ClusterNode]:
     """Return the file's local nodes, and the removed nodes that still run. `names` selects some of them."""
     unlisted = [node for node in unlisted_nodes(file) if not names or node.name in names]
-    removed = non_members(file, unlisted, usable_credentials(file)) if unlisted else []
+    removed = non_members(file, unlisted, find_roster(file, unlisted, usable_credentials(file))) if unlisted else []
     for node in unlisted:
         # Several copies of the file on one machine may each have a node of their own.
         if node not in removed and file.node(node.name) is None:

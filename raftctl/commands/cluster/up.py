@@ -26,9 +26,11 @@ from raftctl.local.cluster_files import (
     local_credentials,
     made_for_other_machines,
     nodes_here,
+    usable_credentials,
 )
 from raftctl.local.credentials import load_credentials
 from raftctl.local.gateways import gateway_of, start_gateways, url_of, wait_for_gateways, without_gateway
+from raftctl.local.growth import AddAdvice, file_word
 from raftctl.local.processes import (
     HOW_TO_MOVE,
     Child,
@@ -41,7 +43,8 @@ from raftctl.local.processes import (
     wait_for_leader,
     wait_for_start,
 )
-from raftctl.local.removed_nodes import non_members, unlisted_nodes
+from raftctl.local.removed_nodes import non_members
+from raftctl.local.roster import find_roster, nodes_beside, unlisted_nodes
 from raftctl.local.taken_ports import init_command, is_unused
 from raftctl.output.progress import reported
 from raftctl.output.report import Report
@@ -110,17 +113,23 @@ def up(
     """
     cluster_file = path or cluster_file
     file = load_cluster_file(cluster_file, warn=ctx.note)
-    picked = _on_this_machine(ctx, file, file.pick(node), is_named=bool(node))
+    advice = AddAdvice(file, credentials)
+    picked = _on_this_machine(ctx, file, _pick(file, node, advice), is_named=bool(node))
     chosen = _startable(picked)
     deadline, loading = ctx.patience(), ctx.patience()
     credentials = credentials or chosen_credentials(file)
     trust = _load_trust(credentials, needed=wait and not dry_run) if credentials else None
-    removed = _skip_removed(ctx, file, chosen, trust)
+    running_unlisted, beside = unlisted_nodes(file), nodes_beside(file)
+    roster = find_roster(file, [*running_unlisted, *beside], trust)
+    unlisted = advice.for_unlisted(beside, roster)
+    for line in unlisted:
+        ctx.note(line)
+    removed = _skip_removed(ctx, file, chosen, non_members(file, [*chosen, *running_unlisted], roster), advice)
     chosen = [n for n in chosen if n.name not in removed]
     stopped = [n for n in chosen if not lock_held(n.data_path)]
     lacking = without_gateway(file, chosen) if gateway else []
     started = [n.name for n in (*stopped, *(gateway_of(file, n) for n in lacking))]
-    _check_data(file, stopped)
+    _check_data(file, stopped, advice)
     _check_not_running(stopped, deadline, trust)
     if dry_run:
         would = f"would start: {', '.join(started) or 'nothing'}"
@@ -149,7 +158,7 @@ def up(
                 progress("waiting for a leader")
                 with Cluster(list(addresses.values()), deadline, cluster_id, trust) as cluster:
                     required = not node and len(picked) == len(file.nodes)
-                    report = wait_for_leader(cluster, children, reach, required=required)
+                    report = wait_for_leader(cluster, children, reach, required=required, missing_voters=unlisted)
             else:
                 wait_for_start(stopped, cluster_id, children, deadline, trust)
             certificates = gateway_credentials(file, lacking) if credentials and lacking else {}
@@ -174,7 +183,7 @@ def up(
         ctx.note(_etcdctl_line([gateway_of(file, n) for n in chosen], credentials))
     for n in picked:
         if n.name not in here and n.name not in removed:
-            ctx.note(f"{n.name} has not joined yet: {file.join_command(n)}")
+            ctx.note(f"{n.name} has not joined yet: " + (advice.command(n) or file.join_command(n)))
     were_running = [n.name for n in chosen if n.name not in started]
     said = f"started: {', '.join(started) or 'nothing'}"
     result, title = ctx.changed(bool(children), said, started=started, running=were_running, not_members=removed)
@@ -191,11 +200,22 @@ def up(
     ctx.note(_export_line(addresses, credentials, report))
 
 
+def _pick(file: ClusterFile, names: Sequence[str], advice: AddAdvice) -> tuple[ClusterNode, ...]:
+    """Return the nodes of --node. Raises NotFound, with advice for a member that the file lacks."""
+    try:
+        return file.pick(names)
+    except NotFound as error:
+        beside = nodes_beside(file)
+        if any(node.name in names for node in beside):
+            unlisted = advice.for_unlisted(beside, find_roster(file, beside, usable_credentials(file)))
+            error.next_step = join("; ", unlisted) or error.next_step
+        raise
+
+
 def _skip_removed(
-    ctx: CommandContext, file: ClusterFile, chosen: Sequence[ClusterNode], trust: TlsConfig | None
+    ctx: CommandContext, file: ClusterFile, chosen: Sequence[ClusterNode], found: Sequence[ClusterNode], add: AddAdvice
 ) -> list[str]:
-    """Name the local nodes that are not members, and return those among `chosen`. Raises RefusedError if all are."""
-    found = non_members(file, [*chosen, *unlisted_nodes(file)], trust)
+    """Name the nodes `found` not to be members, and return those among `chosen`. Raises RefusedError if all are."""
     skipped = [node for node in found if node in chosen]
     for node in found:
         state = "is not a member" if is_without_data(Path(node.data_path)) else "was removed from the cluster"
@@ -210,7 +230,9 @@ def _skip_removed(
     names = [node.name for node in skipped]
     delete = f"delete {name_list(names)} from {file.path}"
     joining = advise("see how a node joins as a new member", "cluster plan -f", file.path)
-    may_be_new = any(is_without_data(Path(node.data_path)) for node in skipped)
+    may_be_new = [node for node in skipped if is_without_data(Path(node.data_path))]
+    if may_be_new and add.is_possible:
+        joining = join("; ", (f"add {node.name}: " + add.command(node) for node in may_be_new))
     next_step = join("; or ", [joining, delete] if may_be_new else [delete, joining])
     if len(skipped) == len(chosen):
         what = f"{name_list(names)} cannot start"
@@ -357,7 +379,7 @@ def _if_it_is_here(file: ClusterFile, node: ClusterNode) -> str:
     return new + f"; if it had data there, {MOUNT}, or {AS_NEW_MEMBER}"
 
 
-def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode]) -> None:
+def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode], advice: AddAdvice) -> None:
     """Raise NotFound for a node that has no data directory, before any is started."""
     with denials_explained():
         node = next((n for n in nodes if is_without_data(Path(n.data_path))), None)
@@ -365,6 +387,11 @@ def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode]) -> None:
         return
     lost = find_lost_data(file, node)
     what = f"{node.name} cannot start: there is no data in {node.data_path}"
+    if lost.has_not_joined and advice.is_possible:
+        steps = ["add it: " + advice.command(node)]
+        if others := [word for n in nodes if not is_without_data(Path(n.data_path)) for word in ("--node", n.name)]:
+            steps.insert(0, advise("first start the others", "cluster up", file_word(file), *others))
+        raise NotFound(what, "it has not joined the cluster", join("; then ", steps), code="E_NO_DATA_DIR")
     if lost.is_certain:
         raise NotFound(what, lost.reason, f"{MOUNT}; if that is impossible, " + lost.way_back, code="E_NO_DATA_DIR")
     if lost.peer_records:

@@ -19,9 +19,9 @@ from raftctl.members.change import (
     MemberChange,
     say_if_access_differs,
 )
+from raftctl.members.kinds import LEARNER, OBSERVER, asked_kind, final_kind
 from raftctl.output.text import with_article
-from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import ConflictError, UsageError
+from raftnode.cli_common.advice import raftctl
 from raftnode.wire.client import MemberAction, MemberOperation
 
 
@@ -31,8 +31,8 @@ def add(
     name: Annotated[str, Arg("NAME", "The new member's name.")],
     *,
     address: Annotated[str, Opt("--address", "The new member's address.", "HOST:PORT")],
-    learner: Annotated[bool, Opt("--learner", "Keep it a learner; do not make it a voter.")] = False,
-    observer: Annotated[bool, Opt("--observer", "Add it as a permanent read-only copy.")] = False,
+    learner: Annotated[bool, LEARNER] = False,
+    observer: Annotated[bool, OBSERVER] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
     wait: Annotated[
         bool,
@@ -55,24 +55,17 @@ def add(
 
     Example: raftctl member add n4 --address 10.0.0.4:7001
     """
-    if learner and observer:
-        raise UsageError(
-            "--learner and --observer cannot be used together",
-            "a member is either a learner or an observer",
-            "use only one of them",
-        )
+    asked = asked_kind(learner=learner, observer=observer)
     check_member_address(address)
-    # Without waiting it stays a learner.
-    votes = wait and not learner and not observer
+    if asked == "voter" and not wait:
+        asked = "learner"
+    votes = asked == "voter"
     with ctx.cluster() as cluster:
         view = wait_for_leader(ctx, cluster)
         member = existing(view, name, address)
         if member is None:
             check_newcomer(view, name, address, ctx.trust)
-        else:
-            _check_kind(member, observer=observer)
-        asked = "observer" if observer else "voter" if votes else "learner"
-        kind = asked if member is None or votes else member.kind
+        kind = asked if member is None else final_kind(name, member.kind, asked)
 
         def change(operation: MemberOperation) -> MemberChange:
             def is_made(now: View) -> bool:
@@ -108,13 +101,3 @@ def add(
     text = f"{name} at {member.address} is {with_article(kind)}"
     last.emit(changed, text, id=member.id, kind=kind, address=member.address)
     say_if_access_differs(ctx, view)
-
-
-def _check_kind(member: Member, *, observer: bool) -> None:
-    """Raise ConflictError if the command would change a member to or from an observer."""
-    if observer != (member.kind == "observer"):
-        raise ConflictError(
-            f"{member.name} is already {with_article(member.kind)}",
-            "an observer is a permanent read-only copy: it never has a vote, and no other member becomes one",
-            advise("remove it first", "member remove", member.name) + "; then add a node with a new data directory",
-        )

@@ -1,0 +1,134 @@
+"""The running nodes of a cluster file on this machine, as `cluster add` asks them."""
+
+import os
+from typing import Self
+
+from raftctl.cli.context import CommandContext
+from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, fetch_view, known_directories
+from raftctl.cluster.health import count_up
+from raftctl.cluster.view import View
+from raftctl.local.cluster_files import chosen_credentials, cluster_id_here, listening_address, load_cluster_file
+from raftctl.local.growth import AddAdvice, add_elsewhere, file_word
+from raftctl.local.processes import locked_by
+from raftctl.local.roster import Roster, leaders_roster, nodes_beside, own_directories, stored_roster, unlisted_nodes
+from raftctl.local.target import Target
+from raftctl.output.progress import reported
+from raftnode.cli_common.advice import advise, join
+from raftnode.cli_common.errors import CommandError, NoLeaderError, NotFound, Unreachable, UsageError
+from raftnode.client.dispatch.dispatcher import EXPLAIN_S
+from raftnode.client.errors import WrongCluster
+from raftnode.config.cluster_file import ClusterFile
+from raftnode.storage.data_dir import MOUNT
+from raftnode.wire.files import expand_home
+
+
+class LocalCluster:
+    """Reads the file, and makes its nodes the command's target. Only nodes with the id of its directories count.
+
+    `credentials` is the option. Raises CommandError.
+    """
+
+    def __init__(self, ctx: CommandContext, path: str, credentials: str | None) -> None:
+        self.ctx, self._credentials, self._path = ctx, credentials, path
+        self.read_file()
+        self.id = cluster_id_here(self.file)
+        if not own_directories(self.nodes, self.id):
+            raise _no_data(self.file)
+        endpoints = tuple(dict.fromkeys(map(listening_address, self.nodes)))
+        directory = credentials or chosen_credentials(self.file)
+        token_file = expand_home(os.environ.get("RAFTCTL_TOKEN_FILE", ""))
+        ctx.use_target(Target(endpoints, cluster_id=self.id, credentials=directory, token_file=token_file))
+        self.cluster = ctx.cluster()
+        self.cluster.deadline = self.patience = ctx.patience()
+        self.view: View | None = None
+        """The result of the last `look()`; None if no node answered."""
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.cluster.close()
+
+    def read_file(self) -> None:
+        """Read the file and the directories beside it. The caller has reported the file's flaws."""
+        self.file = load_cluster_file(self._path, warn=lambda *_: None)
+        self._beside = nodes_beside(self.file)
+        self.nodes = [*self.file.nodes, *self._beside]
+        self.advice = AddAdvice(self.file, self._credentials)
+
+    def look(self) -> View | None:
+        """Return the view once a leader can change the members; None if too few voters run, or at the deadline."""
+        self.patience.allow(self.ctx.timeout)
+        with reported("waiting for a leader"):
+            while True:
+                self.view = self._fetch_view()
+                if self.view is not None and _is_settled(self.view):
+                    return self.view
+                if not self._may_elect() or not self.patience.pause(POLL_S):
+                    return None
+
+    def _fetch_view(self) -> View | None:
+        try:
+            return fetch_view(self.cluster, ROUND_S, at_least=EXPLAIN_S)
+        except Unreachable:
+            return None
+        except UsageError as error:
+            if isinstance(error.__cause__, WrongCluster):
+                error.what = f"another cluster answers at the addresses of {self.file.path}"
+                error.why += f"; the data directories belong to {self.file.name} ({self.id})"
+                error.next_step = advise("stop that cluster, and start this one", "cluster up", file_word(self.file))
+                error.code = "E_WRONG_CLUSTER"
+            raise
+
+    def _may_elect(self) -> bool:
+        """Return whether enough voters run. One that is loading its data does not answer yet."""
+        directories = own_directories(self.nodes, self.id)
+        running = {identity.node_id for path, identity in directories.items() if locked_by(path)}
+        if self.view is None:
+            return bool(running)
+        voters = [member for member in self.view.members if member.kind == "voter"]
+        return sum(voter.up or voter.id in running for voter in voters) >= self.view.quorum
+
+    def roster(self) -> Roster | None:
+        """Return the members according to the last `look()`, or without a leader from the directories."""
+        if self.view is not None and self.view.leader is not None and _is_settled(self.view):
+            return leaders_roster(self.view.leader)
+        return stored_roster(self.nodes, self.id)
+
+    def used_directories(self) -> list[str]:
+        """Return the directories in which nodes of the cluster run here, and those that the answering nodes know."""
+        running = [node.data_path for node in unlisted_nodes(self.file)]
+        routes = {m.id: m.route for m in self.view.members if m.status is not None} if self.view else {}
+        found, *_ = ask_details(self.cluster, routes.values(), self.patience.capped(ROUND_S))
+        details = {member: found[route].details for member, route in routes.items() if route in found}
+        return [*running, *known_directories(details).values()]
+
+    def no_leader(self) -> CommandError:
+        """Return the error after a `look()` that has found no leader."""
+        file, view = self.file, self.view
+        steps = self.advice.for_unlisted(self._beside, self.roster())
+        if not all(locked_by(path) for path in own_directories(file.nodes, self.id)):
+            steps.append(advise("start the nodes of the file", "cluster up", file_word(file)))
+        steps = steps or [advise("see what to do", "doctor")]
+        if view is None:
+            return Unreachable(f"cluster {file.name} does not run", "none of its nodes answers", join("; ", steps))
+        why = f"{count_up(view.voters_up)}, {view.quorum} are needed"
+        if view.voters_up >= view.quorum:
+            why = join("; ", view.reasons) or "another change of the members is still in progress"
+        return NoLeaderError(f"cluster {file.name} has no leader that can add a member", why, join("; ", steps))
+
+
+def _is_settled(view: View) -> bool:
+    """Return whether a leader has a quorum, and its list of members is committed."""
+    leader = view.leader
+    is_committed = leader is not None and leader.configuration_index <= leader.commit_index
+    return is_committed and view.can_commit and not view.joint
+
+
+def _no_data(file: ClusterFile) -> NotFound:
+    return NotFound(
+        f"no data directory of {file.path} belongs to cluster {file.title}",
+        "without one, the command cannot tell the cluster's nodes from others at these addresses",
+        f"check the file; {MOUNT}; for a cluster on other machines, " + add_elsewhere(file),
+        code="E_NO_DATA_DIR",
+    )
