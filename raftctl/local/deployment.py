@@ -74,7 +74,7 @@ def local_cluster_of(data_dirs: Iterable[str]) -> ClusterFile | None:
 
 
 def ran_under_cluster_up(data_dir: str) -> bool:
-    """Return whether `cluster up` has started a node on this directory. Only that command makes the log file."""
+    """Return whether `cluster up` or `add` has started a node on this directory. Only they make the log file."""
     return os.path.exists(os.path.join(data_dir, LOG_FILE))
 
 

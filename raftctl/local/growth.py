@@ -23,7 +23,7 @@ def refusal(file: ClusterFile) -> RefusedError | None:
     what = f"cannot add a local node to cluster {file.name}"
     if deployed := str(file.path) if is_deployment(file.path.parent) else deployed_from(*directories):
         advice = advise(f"write the node into {deployed}, then run", "deploy", path_word(deployed))
-        return RefusedError(what, "raftctl deploy manages its machines", advice)
+        return RefusedError(what, "it is a deployment, which also has machines and certificates to set up", advice)
     if not file.is_on_one_machine or not all(is_local(file, node.address) for node in file.nodes):
         return RefusedError(what, f"{file.path} has nodes on other machines", add_elsewhere(file))
     if any(identity and identity.machine for identity in map(readable_identity, map(Path, directories))):

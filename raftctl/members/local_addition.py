@@ -159,7 +159,6 @@ class LocalAddition:
         local, node = self.local, self.node
         assert node.data_dir is not None, "a newcomer has one"
         assert self._first_view is not None, "only a leader admits a node"
-        turn_off_like_others(local.file, node.data_dir)
         endpoints = tuple(member.address for member in self._first_view.members if member.up)
         is_observer, seconds = node.kind == "observer", local.patience.remaining()
         request = JoinRequest(
@@ -210,6 +209,7 @@ class LocalAddition:
         local, node = self.local, replace(self.node, address=listening_address(self.node))
         children = []
         if not lock_held(node.data_path):
+            turn_off_like_others(local.file, Path(node.data_path))
             children.append(
                 start_node(node.name, node.data_path, raftnode_command("run", "--data-dir", node.data_path))
             )

@@ -30,6 +30,7 @@ from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, ConditionFalse, RefusedError, UsageError, permission_denied
 from raftnode.config import paths
 from raftnode.config.access_file import ACCESS_FILE, AccessList
+from raftnode.storage.directory import pass_to_owner
 from raftnode.wire.files import decode_text, open_regular, read_limited
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import CLIENT, NODE, Caller, Identity
@@ -334,10 +335,14 @@ class Pki:
         self.write(self.record_of(serial), pem)
 
     def install(self, name: str, target: Path) -> None:
-        """Copy the files of NAME to the directory `target`, in place of all that it has."""
-        with whole_directory(str(target), replace=True) as part:
-            for path in sorted((self.directory / name).iterdir()):
-                self.write(Path(part, path.name), self.read(path))
+        """Copy the files of the node NAME into `target` in its data directory. The certificate is written last.
+
+        A killed command leaves its temporary file in `target`. Anywhere else, the directory could not be formatted.
+        """
+        target.mkdir(0o700, exist_ok=True)
+        pass_to_owner(str(target))
+        for path in sorted(self.files_of(name).values(), key=lambda path: path.name == f"{NODE}.crt"):
+            self.write(target / path.name, self.read(path))
 
     def check_name(self, name: str) -> None:
         """Raise RefusedError if the directory NAME cannot be made."""

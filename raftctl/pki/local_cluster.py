@@ -16,7 +16,7 @@ from raftnode.cli_common.errors import CommandError, RefusedError
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
-from raftnode.config.settings import template
+from raftnode.config.settings import read_file, template
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.format import formatting
 from raftnode.wire.gateway import gateway_identity
@@ -127,11 +127,10 @@ def turn_off(data_dir: Path) -> None:
 
 
 def turn_off_like_others(file: ClusterFile, data_dir: Path) -> None:
-    """Turn TLS off for a new node without settings, if the file's nodes have done so. Beyond loopback, it must."""
-    is_off = any(is_tls_off(Path(node.data_path)) for node in file.nodes)
-    if is_off and not tls_data_dirs(file) and not exists(data_dir / data_files.SETTINGS):
-        with formatting(data_dir):
-            turn_off(data_dir)
+    """Turn TLS off for a node whose settings were never edited, if the file's nodes have. Beyond loopback, it must."""
+    is_off = any(is_tls_off(Path(node.data_path)) for node in file.nodes) and not tls_data_dirs(file)
+    if is_off and read_file(data_dir / data_files.SETTINGS, missing_ok=True) in (None, template().encode()):
+        turn_off(data_dir)
 
 
 def save_context(ctx: CommandContext, file: ClusterFile, pki: "Pki") -> None:

@@ -185,6 +185,7 @@ NO_READERS = {
     "raftctl.deploy.records:_node_targets": "reads what deploy has written",
     "raftctl.deploy.records:read_targets": "reads what deploy has written",
     "raftctl.local.cluster_edit:_read": "reads text again that load_cluster_file has read",
+    "raftctl.local.cluster_edit:text_with_node": "reads text again that load_cluster_file has read",
     "raftctl.deploy.site:Site.read_file": "reads text again that load_cluster_file has read",
     "raftctl.deploy.ssh:SshCall.messages": "makes text of what ssh reports",
     "raftctl.deploy.ssh:_end_jump": "reads the kernel's list of its own child processes",

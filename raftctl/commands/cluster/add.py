@@ -47,7 +47,7 @@ def add(
 
     In JSON, `steps` lists what was done, or would be: certificate, join, file, start and promote.
 
-    Example: raftctl cluster add demo n4
+    Example: raftctl cluster add demo
     """
     asked = asked_kind(learner=learner, observer=observer)
     if name is not None:

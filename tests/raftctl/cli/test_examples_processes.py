@@ -99,6 +99,7 @@ ORDER = (
     "member transfer",
     "member remove",
     "member replace",
+    "cluster add",
     "cluster bench",
     "cluster down",
 )
@@ -123,7 +124,7 @@ class Shell:
 
     def __init__(self, path: Path) -> None:
         self.path = path
-        self.base = neighboring_ports(3)
+        self.base = neighboring_ports(4)
         self.new = ""
         """Where the member listens that the examples have at 10.0.0.4:7001."""
         (path / "bin").mkdir()

@@ -182,7 +182,7 @@ def test_each_value_can_be_offered_or_cannot_be_known() -> None:
         if param.kind is not bool and not param.declaration.choices and param.declaration.metavar not in known
     }
     numbers = {"N", "I", "LO", "HI", "INDEX", "TERM", "REVISION", "PORT", "COMPARISON"}
-    assert others == numbers | {"NAME", "NEW", "ID", "LOGIN", "HOST", "HOST:PORT", "DURATION", "WHEN"} | {
+    assert others == numbers | {"NEW", "ID", "LOGIN", "HOST", "HOST:PORT", "DURATION", "WHEN"} | {
         "CLUSTER",
         "VALUE",
         "EXPECTED",

@@ -44,9 +44,14 @@ def test_up_leaves_out_who_has_not_joined_yet(cli: Cli, made: Path) -> None:
     with made.open("a") as file:
         file.write('[[node]]\nid = 4\nname = "n4"\naddress = "127.0.0.1:9"\ndata_dir = "d 4"\nkind = "observer"\n')
     up = cli("cluster up -f", str(made))
+    add = f"raftctl cluster add '{made.parent}' n4 --observer"
+    assert (up.code, up.err.splitlines()[0]) == (0, f"n4 has not joined yet: {add}")
+
+    (made.parent / "deployed").mkdir()
+    (made.parent / "deployed" / "state.json").write_text("{}")
     voters = ",".join(n.address for n in load_cluster_file(str(made)).voters)
     join = f"raftnode join --cluster {voters} --name n4 --address 127.0.0.1:9 --data-dir '{made.parent}/d 4' --observer"
-    assert (up.code, up.err.splitlines()[0]) == (0, f"n4 has not joined yet: {join}")
+    assert cli("cluster up -f", str(made)).err.splitlines()[0] == f"n4 has not joined yet: {join}"
     assert cli("cluster down -f", str(made)).code == 0
 
 

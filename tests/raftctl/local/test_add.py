@@ -1,0 +1,249 @@
+"""raftctl cluster add without running nodes: its choices, its refusals, and what it writes into the file."""
+
+import shutil
+import socket
+import tomllib
+from pathlib import Path
+
+import pytest
+
+from raftctl.completion.offer import offer
+from raftctl.local.cluster_edit import text_with_node
+from raftctl.local.cluster_files import cluster_id_here, load_cluster_file
+from raftctl.local.growth import AddAdvice, refusal
+from raftctl.local.newcomer import find_newcomer, free_address, free_name
+from raftctl.local.roster import Roster, nodes_beside
+from raftnode.cli_common.errors import CommandError
+from raftnode.config.cluster_file import ClusterNode
+from raftnode.storage.data_dir import format_data_dir
+from tests.support.processes import neighboring_ports
+
+FILE = Path("demo/cluster.toml")
+
+
+@pytest.fixture(autouse=True)
+def port(cli, tmp_path, monkeypatch):
+    """The first port of the stopped cluster in demo."""
+    monkeypatch.chdir(tmp_path)
+    port = neighboring_ports(8)
+    assert cli(f"cluster init demo --base-port {port}").code == 0
+    return port
+
+
+def demo():
+    return load_cluster_file(str(FILE))
+
+
+def roster(*members, highest_id=9):
+    return Roster(1, [*demo().nodes, *members], highest_id)
+
+
+def join_by_hand(name, node_id, address, directory="", **identity):
+    file = demo()
+    values = {"cluster_id": file.id, "cluster_name": "demo", "capacity": "learner"} | identity
+    path = f"demo/data/{directory or name}"
+    format_data_dir(
+        path, node_id=node_id, node_name=name, address=address, configuration=file.configuration(), **values
+    )
+
+
+def files():
+    return {path: path.read_bytes() if path.is_file() else None for path in Path().rglob("*")}
+
+
+def test_the_first_name_and_port_follow_those_of_the_file(port):
+    assert (free_name(demo(), None), free_address(demo(), None)) == ("n4", f"127.0.0.1:{port + 3}")
+    FILE.write_text(FILE.read_text().replace('name = "n', 'name = "node'))
+    assert free_name(demo(), None) == "n4"
+
+
+def test_a_name_and_a_port_are_skipped_for_a_member_a_directory_or_a_program(port):
+    members = roster(ClusterNode(4, "N4", f"localhost:{port + 3}", None))
+    assert (free_name(demo(), members), free_address(demo(), members)) == ("n5", f"127.0.0.1:{port + 4}")
+    join_by_hand("n5", 5, f"127.0.0.1:{port + 4}", "moved-away")
+    assert (free_name(demo(), members), free_address(demo(), members)) == ("n6", f"127.0.0.1:{port + 5}")
+    for directory, name in (("demo/data/n6", "n7"), ("demo/pki/n7", "n8")):
+        Path(directory).mkdir(parents=True)
+        assert free_name(demo(), members) == name
+    with socket.create_server(("127.0.0.1", port + 5)):
+        assert free_address(demo(), members) == f"127.0.0.1:{port + 6}"
+
+
+def test_the_last_port_has_no_successor(port):
+    FILE.write_text(FILE.read_text().replace(f":{port + 2}", ":65535"))
+    with pytest.raises(CommandError, match="no free port above 65535"):
+        free_address(demo(), None)
+
+
+def test_a_directory_decides_the_id_unless_the_members_have_the_same_node(port):
+    join_by_hand("n4", 7, f"127.0.0.1:{port + 3}")
+    earlier, same = (ClusterNode(node_id, "n4", f"127.0.0.1:{port + 4}", None) for node_id in (4, 7))
+    node = find_newcomer(demo(), "n4", roster(earlier, highest_id=4)).node
+    assert (node.id, node.kind, node.address) == (7, "learner", f"127.0.0.1:{port + 3}")
+    node = find_newcomer(demo(), "n4", roster(same)).node
+    assert (node.id, node.kind, node.address) == (7, "voter", f"127.0.0.1:{port + 4}")
+    with pytest.raises(CommandError) as caught:
+        find_newcomer(demo(), "n4", roster())
+    assert caught.value.code == "E_MEMBER_REMOVED"
+
+
+def test_the_old_directory_of_a_member_that_has_moved_to_another_machine_is_not_started(port):
+    join_by_hand("n4", 4, f"127.0.0.1:{port + 3}")
+    with pytest.raises(CommandError, match="n4 is not on this machine"):
+        find_newcomer(demo(), "n4", roster(ClusterNode(4, "n4", "192.0.2.4:7001", None)))
+
+
+def copy_of_n3(_):
+    shutil.copytree("demo/data/n3", "demo/data/n4")
+
+
+def of_another_cluster(port):
+    join_by_hand("n4", 4, f"127.0.0.1:{port + 3}", cluster_id="other")
+
+
+def at_the_address_of_n3(port):
+    join_by_hand("n4", 4, f"localhost:{port + 2}")
+
+
+def deployed(_):
+    Path("demo/deployed").mkdir()
+    Path("demo/deployed/state.json").write_text("{}")
+
+
+def on_a_deployed_machine(_):
+    Path("demo/data/n1/tls").mkdir()
+    Path("demo/data/n1/tls/deployed-from").write_text("/prod/cluster.toml")
+
+
+def embedded(port):
+    shutil.rmtree("demo/data/n1")
+    join_by_hand("n1", 1, f"127.0.0.1:{port}", machine=("counter", 1, (1,)))
+
+
+def edit(old, new, count=-1):
+    return lambda _: FILE.write_text(FILE.read_text().replace(old, new, count))
+
+
+REFUSALS = {
+    "it does not run": (None, "n4", "E_UNREACHABLE", "cluster up demo"),
+    "an empty name": (None, "''", "E_USAGE", ""),
+    "a path as the name": (None, "../n4", "E_USAGE", ""),
+    "a name in another case": (None, "N1", "E_CONFLICT", ""),
+    "both kinds": (None, "n4 --learner --observer", "E_USAGE", ""),
+    "a voter as an observer": (None, "n1 --observer", "E_CONFLICT", "member remove n1"),
+    "a copy of another node": (copy_of_n3, "n4", "E_DATA_DIR", ""),
+    "a node of another cluster": (of_another_cluster, "n4", "E_DATA_DIR", ""),
+    "the address of a table": (at_the_address_of_n3, "n4", "E_CONFLICT", ""),
+    "no directories": (lambda _: shutil.rmtree("demo/data"), "n4", "E_NO_DATA_DIR", "member add"),
+    "another id in the file": (edit('id = "', 'id = "x'), "n1", "E_NO_DATA_DIR", ""),
+    "a deployment": (deployed, "n4", "E_REFUSED", "deploy demo/cluster.toml"),
+    "a deployed machine": (on_a_deployed_machine, "n4", "E_REFUSED", "deploy /prod/cluster.toml"),
+    "one other machine": (edit("127.0.0.1", "192.0.2.1", 1), "n4", "E_REFUSED", "member add"),
+    "one other host name": (edit("127.0.0.1", "db.invalid", 1), "n4", "E_REFUSED", "member add"),
+    "all on another machine": (edit("127.0.0.1", "192.0.2.1"), "n4", "E_REFUSED", "deploy demo/cluster.toml"),
+    "embedded nodes": (embedded, "n4", "E_MACHINE", ""),
+}
+
+
+@pytest.mark.parametrize("dry_run", ["", "--dry-run"])
+@pytest.mark.parametrize("case", REFUSALS)
+def test_a_refusal_changes_nothing(cli, port, case, dry_run):
+    prepare, words, code, advice = REFUSALS[case]
+    if prepare:
+        prepare(port)
+    before = files()
+    got = cli(f"cluster add demo {words} {dry_run}")
+    assert (got.error, got.out, files()) == (code, "", before), got.err
+    assert not advice or any(advice in command for command in got.advice), got.err
+
+
+def test_without_a_leader_a_dry_run_shows_the_start_of_a_member(cli, port):
+    join_by_hand("n4", 4, f"127.0.0.1:{port + 3}")
+    before = files()
+    planned = cli("cluster add demo n4 --dry-run -o json").json
+    assert (planned["id"], planned["steps"], planned["would_change"]) == (4, ["file", "start", "promote"], True)
+    assert cli("cluster add demo n4 --learner --dry-run -o json").json["steps"] == ["file", "start"]
+    assert cli("cluster add demo n1 --dry-run -o json").json["steps"] == ["start"]
+    assert files() == before
+
+
+def test_up_advises_the_command_only_for_a_file_that_it_takes(cli, port):
+    join_by_hand("n4", 4, f"127.0.0.1:{port + 3}", capacity="observer")
+    join_by_hand("n5", 5, f"127.0.0.1:{port + 4}", "n5.old")
+    join_by_hand("n6", 6, f"127.0.0.1:{port + 5}", cluster_id="other")
+    assert cli("cluster up demo --dry-run").advice == ["cluster add demo n4 --observer"]
+    assert cli("cluster up demo --node n4").advice == ["cluster add demo n4 --observer"]
+    assert cli("cluster up demo --node n9").advice == ["cluster list -f demo/cluster.toml"]
+    given = cli("cluster up demo --dry-run --credentials c").advice
+    assert given == ["cluster add demo n4 --observer --credentials c"]
+    deployed(port)
+    assert cli("cluster up demo --dry-run").advice == []
+
+
+def test_only_members_of_this_machine_are_advised_and_with_their_present_kind(port):
+    for node_id in (4, 5):
+        join_by_hand(f"n{node_id}", node_id, f"127.0.0.1:{port + node_id - 1}")
+    members = roster(
+        ClusterNode(4, "n4", f"127.0.0.1:{port + 3}", None),
+        ClusterNode(6, "n6", "192.0.2.6:7001", None),
+        ClusterNode(7, "N1", f"127.0.0.1:{port + 6}", None),
+    )
+    (line,) = AddAdvice(demo()).for_unlisted(nodes_beside(demo()), members)
+    assert line.endswith(": raftctl cluster add demo n4")
+
+
+def test_up_advises_the_command_for_a_new_voter_of_a_stopped_cluster(cli, port):
+    with FILE.open("a") as file:
+        file.write(f'[[node]]\nid = 4\nname = "n4"\naddress = "127.0.0.1:{port + 3}"\ndata_dir = "data/n4"\n')
+    got = cli("cluster up demo")
+    assert (got.code, got.advice) == (3, ["cluster up demo --node n1 --node n2 --node n3", "cluster add demo n4"])
+    assert cli("cluster up demo --node n4").advice == ["cluster add demo n4"]
+
+
+def test_several_loopback_addresses_are_one_machine():
+    edit("127.0.0.1", "127.0.0.2", 1)(None)
+    assert refusal(demo()) is None
+
+
+NODE = 'id = 1  # one\nname = "n1"\naddress = "127.0.0.1:1"\ndata_dir = "data/n1"'
+INLINE = '{id = 1, name = "n1", address = "127.0.0.1:1", data_dir = "data/n1"}'
+LAYOUTS = {
+    "comments": f'# top\n[cluster]\nname = "demo"  # name\n\n# first\n[[node]]\n{NODE}\n# [[node]]\n',
+    "no last newline": f'[cluster]\nname = "demo"\n[[node]]\n{NODE}',
+    "the cluster last": f'[[node]]\n{NODE}\n\n[cluster]\nname = "demo"  # name',
+    "dotted": f'cluster.name = "demo"  # name\n[[node]]\n{NODE}\n',
+    "inline": f'cluster = {{name = "demo"}}  # name\nnode = [\n  {INLINE},  # one\n]\n',
+    "windows": f'\ufeff[cluster]\nname = "demo"  # é\n\n[[node]]\n{NODE}\n'.replace("\n", "\r\n"),
+}
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_a_node_and_the_clusters_id_are_written_and_the_comments_stay(layout):
+    FILE.write_bytes(LAYOUTS[layout].encode())
+    file, node = demo(), ClusterNode(7, "n4", "127.0.0.1:4", Path("demo/data/n4"), "observer")
+    cluster_id = cluster_id_here(file)
+    text = text_with_node(file, cluster_id, node)
+    FILE.write_bytes(text.encode())
+    assert (demo().given_id, demo().nodes) == (cluster_id, (*file.nodes, node))
+    assert tomllib.loads(text)["node"][1]["data_dir"] == "data/n4"
+    comments = [[line[line.index("#") :] for line in t.splitlines() if "#" in line] for t in (text, LAYOUTS[layout])]
+    assert comments[0] == comments[1]
+    assert text.count("\r\n") in (0, text.count("\n"))
+    assert text_with_node(demo(), cluster_id, node) is None
+
+
+def test_the_id_does_not_part_a_comment_from_its_table():
+    FILE.write_text(LAYOUTS["comments"])
+    assert '# name\nid = "c"\n\n# first\n[[node]]\n' in text_with_node(demo(), "c", demo().nodes[0])
+
+
+def test_a_table_that_has_the_assigned_id_gets_a_free_one():
+    FILE.write_text(text_with_node(demo(), demo().id, ClusterNode(2, "n3", "", None, "learner")))
+    assert [(node.id, node.kind) for node in demo().nodes] == [(1, "voter"), (4, "voter"), (2, "learner")]
+
+
+def test_completion_offers_the_tables_and_the_directories(port):
+    join_by_hand("n4", 4, f"127.0.0.1:{port + 3}")
+    assert offer("raftctl", ["cluster", "add", "de"]).files
+    assert offer("raftctl", ["cluster", "add", "demo", ""]).words == ["n1", "n2", "n3", "n4"]
+    assert offer("raftctl", ["member", "add", ""]).words == []

@@ -1,0 +1,427 @@
+"""raftctl cluster add on real nodes."""
+
+import itertools
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from contextlib import contextmanager
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+
+from raftctl.commands.cluster.local import wait_for_end
+from raftctl.local.cluster_files import load_cluster_file
+from raftctl.local.processes import locked_directories, raftnode_command, send_signal, start_node
+from raftnode.client import Client, NotDone, OutcomeUnknown
+from raftnode.client.deadline import Deadline
+from raftnode.config.cluster_file import ClusterNode, move_away
+from raftnode.storage.data_dir import read_identity
+from tests.support.processes import READY_SECONDS, neighboring_ports, python_module
+
+FILE = Path("demo/cluster.toml")
+
+
+class Demo:
+    """The cluster in the directory demo. Contexts and RAFTCTL_ENDPOINTS do not lead to it."""
+
+    def __init__(self, cli):
+        self.cli, self.port = cli, neighboring_ports(12)
+
+    def start(self, options=""):
+        self.run(f"cluster init demo --base-port {self.port} {options}")
+        self.run("cluster up demo")
+
+    def address(self, number):
+        return f"127.0.0.1:{self.port + number - 1}"
+
+    @property
+    def credentials(self):
+        return "demo/pki/admin" if Path("demo/pki").exists() else None
+
+    @property
+    def options(self):
+        endpoints = ",".join(map(self.address, range(1, 8)))
+        return f"-e {endpoints}" + (f" --credentials {self.credentials}" if self.credentials else "")
+
+    def run(self, line):
+        done = self.cli(line)
+        assert done.code == 0, (line, done.err)
+        return done
+
+    def ask(self, line):
+        return self.run(f"{line} {self.options} --timeout 60s")
+
+    def add(self, words=""):
+        return self.run(f"cluster add demo {words} -o json").json
+
+    def members(self):
+        return {m["name"]: (m["id"], m["kind"]) for m in self.ask("member list -o json").json["members"]}
+
+    def check_fits(self):
+        """The file has the members with their ids and kinds, and all run."""
+        plan = self.ask("cluster plan demo -o json").json
+        assert (plan["steps"], plan["notes"]) == ([], [])
+        assert all(node["running"] for node in self.run("cluster list demo -o json").json["nodes"])
+
+    def join_by_hand(self, number, directory=""):
+        directory = directory or f"demo/data/n{number}"
+        options = ["--name", f"n{number}", "--address", self.address(number), "--data-dir", directory]
+        options += ["--credentials", self.credentials] if self.credentials else []
+        join = python_module("raftnode", "join", "--cluster", self.address(1), "--timeout", "60s", *options)
+        subprocess.run(join, check=True, capture_output=True)
+
+    def run_by_hand(self, number, directory=""):
+        self.join_by_hand(number, directory)
+        path = os.path.abspath(directory or f"demo/data/n{number}")
+        start_node(f"n{number}", path, raftnode_command("run", "--data-dir", path))
+        self.ask(f"member add n{number} --address {self.address(number)}")
+
+    def write_table(self, number, more="", node_id=0):
+        table = f'id = {node_id or number}\nname = "n{number}"\naddress = "{self.address(number)}"\n'
+        FILE.write_text(f'{FILE.read_text()}\n[[node]]  # mine\n{table}data_dir = "data/n{number}"\n{more}\n')
+
+    def refused(self, words, directory="demo"):
+        """Return the outcome of a command that fails, and changes neither a file nor a process."""
+
+        def state():
+            return Path(directory, "cluster.toml").read_text(), sorted(Path(directory).glob("*/*")), running()
+
+        before = state()
+        planned, done = (self.cli(f"cluster add {directory} {words} {more}") for more in ("--dry-run", ""))
+        assert (done.code != 0, planned.error, state()) == (True, done.error, before), done.err
+        return done
+
+
+def running():
+    return [path for path in locked_directories() if Path(path).is_relative_to(Path.cwd())]
+
+
+def kill(*directories):
+    for directory in directories:
+        send_signal(directory, signal.SIGKILL)
+    assert not wait_for_end([ClusterNode(0, "", "", Path(path)) for path in directories], Deadline(READY_SECONDS))
+
+
+@pytest.fixture
+def demo(cli, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    demo = Demo(cli)
+    monkeypatch.setenv("RAFTCTL_ENDPOINTS", demo.address(12))
+    monkeypatch.setenv("RAFTCTL_CONTEXT", "missing")
+    yield demo
+    kill(*running())
+
+
+@contextmanager
+def writer(demo):
+    """Write during the block. At its end, every acknowledged write must be there."""
+    acknowledged, is_over = [], threading.Event()
+
+    def write():
+        for number in itertools.takewhile(lambda _: not is_over.is_set(), itertools.count()):
+            try:
+                client.put(f"w/{number}", "v", timeout=1)
+            except (NotDone, OutcomeUnknown):
+                continue
+            acknowledged.append(f"w/{number}".encode())
+            is_over.wait(0.005)
+
+    with Client(list(map(demo.address, range(1, 7))), credentials=demo.credentials, timeout=60) as client:
+        thread = threading.Thread(target=write)
+        thread.start()
+        try:
+            yield
+            assert thread.is_alive()
+        finally:
+            is_over.set()
+            thread.join()
+        assert acknowledged
+        assert set(acknowledged) <= {found.key for found in client.list("w/", keys_only=True)}
+
+
+@pytest.mark.parametrize("tls", ["", "--tls"])
+def test_a_cluster_grows_returns_and_shrinks_under_a_writer(demo, tls):
+    demo.start(tls)
+    with writer(demo):
+        first = ["certificate"] if tls else []
+        planned, added = demo.add("--dry-run"), demo.add()
+        assert planned["steps"] == added["steps"] == [*first, "join", "file", "start", "promote"]
+        assert (planned["id"], planned["voters"]) == (None, {"before": 3, "after": 4})
+        assert (added["member"], added["id"], added["address"]) == ("n4", 4, demo.address(4))
+        assert demo.run("cluster add demo").out == f"changed: true  n5 at {demo.address(5)} is a voter\n"
+        demo.check_fits()
+        findings = demo.ask("doctor -f demo -o json").json["findings"]
+        assert [finding for finding in findings if finding["code"].startswith("cluster-file")] == []
+
+        kill(*running())
+        assert demo.run("cluster up demo -o json").json["started"] == ["n1", "n2", "n3", "n4", "n5"]
+        demo.ask("wait --health healthy --voters 5")
+
+        kill("demo/data/n2")
+        assert demo.add("--learner")["member"] == "n6"
+        demo.ask(f"member replace n2 n6 --address {demo.address(6)} --yes")
+        assert demo.add("n6")["steps"] == ["file"]
+        for name in ("n1", "n4"):
+            demo.ask(f"member remove {name} --yes")
+        assert demo.members() == {"n3": (3, "voter"), "n5": (5, "voter"), "n6": (6, "voter")}
+    demo.run("cluster down demo")
+    assert running() == []
+
+
+STEPS = (
+    "raftctl.pki.directory.Pki.install",
+    "raftctl.members.local_addition.join",
+    "raftnode.provisioning.join.format_data_dir",
+    "raftctl.members.local_addition.write_text",
+    "raftctl.members.local_addition.start_node",
+    "raftctl.members.local_addition.change_when_caught_up",
+)
+
+
+def test_the_advised_command_continues_after_an_interruption_before_any_step(demo, monkeypatch):
+    demo.start("--tls --nodes 1")
+    for number, step in enumerate(STEPS, 2):
+        with monkeypatch.context() as patch:
+            patch.setattr(step, Mock(side_effect=KeyboardInterrupt))
+            stopped = demo.cli("cluster add demo")
+        assert (stopped.code, stopped.advice[-1]) == (130, f"cluster add demo n{number}"), step
+        planned, added = demo.add(f"n{number} --dry-run"), demo.add(f"n{number}")
+        assert (added["id"], added["address"], added["steps"]) == (number, demo.address(number), planned["steps"])
+        assert demo.add(f"n{number}")["changed"] is False
+        assert demo.members() == {"n1": (1, "voter"), f"n{number}": (number, "voter")}
+        demo.ask(f"member remove n{number} --yes")
+        demo.run(f"cluster down demo --node n{number}")
+
+
+KILLED_AT_A_RENAME = """
+import os, sys
+from raftctl.main import run
+
+left, rename = int(sys.argv[1]), os.replace
+
+def killed(*arguments, **options):
+    global left
+    if (left := left - 1) == 0:
+        os.kill(os.getpid(), 9)
+    rename(*arguments, **options)
+
+os.replace = os.rename = killed
+sys.exit(run(sys.argv[2:]))
+"""
+
+
+@pytest.mark.parametrize("tls", ["--tls", "--no-tls"])
+def test_it_continues_after_a_kill_that_leaves_any_temporary_file(demo, tls):
+    """Each run is killed one rename later than the last, unless its steps have fewer."""
+    demo.start(f"{tls} --nodes 1")
+    renames, steps = 1, demo.add("n2 --dry-run")["steps"]
+    line = ["cluster", "add", "demo", "n2"]
+    while (code := subprocess.call([sys.executable, "-c", KILLED_AT_A_RENAME, str(renames), *line])) != 0:
+        assert code == -signal.SIGKILL
+        before, steps = steps, demo.add("n2 --dry-run")["steps"]
+        renames = renames + 1 if steps == before else 1
+    assert demo.members() == {"n1": (1, "voter"), "n2": (2, "voter")}
+    demo.check_fits()
+
+
+def test_a_node_that_cannot_start_is_exit_7_and_the_command_with_its_name(demo):
+    demo.start("--nodes 1")
+    Path("demo/data/n2").mkdir()
+    Path("demo/data/n2/node.toml").write_text("broken")
+    failed = demo.cli("cluster add demo n2")
+    assert (failed.code, failed.error, failed.advice) == (7, "E_NODE_EXITED", ["cluster add demo n2"])
+    assert demo.cli("cluster add demo n2").code == 2, "this run has changed nothing"
+    Path("demo/data/n2/node.toml").unlink()
+    assert demo.add("n2")["steps"] == ["start", "promote"]
+
+
+def test_the_options_choose_the_kind_as_in_member_add(demo):
+    demo.start("--nodes 1")
+    for words, kind, steps in (
+        ("a --learner", "learner", ["join", "file", "start"]),
+        ("a --learner", "learner", []),
+        ("a", "voter", ["file", "promote"]),
+        ("a --learner", "voter", []),
+        ("b --observer", "observer", ["join", "file", "start"]),
+        ("b --observer", "observer", []),
+    ):
+        planned, added = demo.add(f"{words} --dry-run"), demo.add(words)
+        assert (added["kind"], added["steps"], added["changed"]) == (kind, steps, bool(steps))
+        assert (planned["kind"], planned["steps"], planned["would_change"]) == (kind, steps, bool(steps))
+        assert demo.ask("status -o json").json["health"] == "healthy"
+        demo.check_fits()
+    for words in ("a --observer", "b", "b --learner"):
+        assert demo.refused(words).error == "E_CONFLICT"
+
+
+def test_nodes_that_were_written_into_a_file_without_an_id_are_added_as_up_advises(demo):
+    demo.start("--nodes 1")
+    cluster_id = load_cluster_file(str(FILE)).id
+    FILE.write_text(FILE.read_text().replace(f'id = "{cluster_id}"', "# no id"))
+    demo.write_table(2, node_id=9)
+    demo.write_table(3, 'kind = "learner"', node_id=2)
+    assert demo.refused("n3").advice == ["cluster add demo n3 --learner"]
+    with socket.create_server(("127.0.0.1", demo.port + 1)):
+        assert demo.refused("n2").error == "E_ADDRESS_IN_USE"
+    advice = demo.run("cluster up demo").advice
+    assert advice == ["cluster add demo n2", "cluster add demo n3 --learner"]
+    for command in advice:
+        demo.run(command)
+    demo.check_fits()
+    assert (load_cluster_file(str(FILE)).given_id, FILE.read_text().count("# ")) == (cluster_id, 3)
+
+
+def test_a_node_of_the_file_that_was_only_added_as_a_member_joins_with_that_id(demo):
+    demo.start("--nodes 1")
+    demo.write_table(2)
+    demo.ask(f"member add n2 --address {demo.address(2)} --no-wait")
+    (command,) = demo.cli("cluster up demo").advice
+    demo.run(command)
+    assert demo.members() == {"n1": (1, "voter"), "n2": (2, "voter")}
+
+
+def test_members_that_were_joined_by_hand_are_taken_whether_they_run_or_not(demo):
+    demo.start("--tls --nodes 1")
+    demo.join_by_hand(2)
+    assert demo.run("cluster up demo").advice == ["cluster add demo n2 --learner"]
+    before = FILE.read_text()
+    assert demo.add("n2")["steps"] == ["certificate", "file", "start", "promote"]
+    FILE.write_text(before)
+    assert demo.run("cluster up demo").advice == ["cluster add demo n2"]
+    assert demo.add("n2")["steps"] == ["file"]
+    demo.check_fits()
+
+
+def test_without_a_quorum_up_advises_the_commands_that_bring_it_back(demo):
+    demo.start("--nodes 1")
+    for number in (2, 3, 4):
+        demo.run_by_hand(number)
+    demo.ask("kv put key value")
+    kill(*running())
+    demo.run("cluster up demo --no-wait")
+    stuck = demo.cli("cluster up demo --timeout 3s -o json")
+    advised = [f"cluster add demo n{number}" for number in (2, 3, 4)]
+    assert (stuck.code, stuck.advice[:3]) == (7, advised)
+    assert "wait --leader" not in stuck.err
+    new = demo.refused("n5")
+    assert (new.code, new.advice) == (5, advised)
+
+    first = demo.add("n2")
+    assert (first["steps"], "cluster add demo n3" in first["warnings"][0]) == (["file", "start"], True)
+    for name in ("n3", "n4"):
+        assert "warnings" not in demo.add(name)
+    demo.check_fits()
+    assert demo.ask("kv get key").out == "value\n"
+
+
+def test_without_a_leader_a_learner_is_started_and_gets_its_vote_later(demo):
+    demo.start("--nodes 1")
+    demo.add("n2 --learner")
+    demo.run("cluster down demo")
+    stuck = demo.cli("cluster add demo n2")
+    assert (stuck.code, stuck.advice) == (7, ["cluster add demo n2", "cluster up demo"]), stuck.err
+    assert demo.cli("cluster add demo n2").code == 5
+    demo.run("cluster up demo")
+    assert demo.add("n2")["steps"] == ["file", "promote"]
+
+
+def test_a_start_that_brings_the_leader_back_also_corrects_the_file(demo):
+    demo.start("--nodes 1")
+    demo.add("n2 --learner")
+    demo.ask("member promote n2")
+    demo.run("cluster down demo --node n2")
+    assert demo.add("n2")["steps"] == ["start", "file"]
+    demo.check_fits()
+
+
+def test_another_cluster_on_the_same_ports_gets_no_member(demo):
+    demo.start("--nodes 1")
+    demo.run(f"cluster init other --name demo --nodes 1 --base-port {demo.port}")
+    other = Path("other/cluster.toml")
+    for text in (other.read_text(), other.read_text().replace('id = "', '# id = "')):
+        other.write_text(text)
+        for name in ("", "n1"):
+            assert demo.refused(name, "other").error == "E_WRONG_CLUSTER"
+    assert list(demo.members()) == ["n1"]
+
+
+def test_no_copy_of_a_directory_is_started(demo):
+    demo.start()
+    demo.run_by_hand(4, "elsewhere")
+    moving = demo.refused("n4")
+    assert (moving.error, "mv -T " in moving.err) == ("E_DATA_DIR", True)
+    shutil.copytree("demo", "copy", ignore=shutil.ignore_patterns("*.sock"))
+    for name in ("", "n1"):
+        assert demo.refused(name, "copy").error == "E_ADDRESS_TAKEN"
+    shutil.copytree("elsewhere", "demo/data/n4", ignore=shutil.ignore_patterns("*.sock"))
+    assert demo.refused("n4").error == "E_ADDRESS_TAKEN"
+    kill("elsewhere")
+    assert demo.refused("n4").error == "E_ADDRESS_TAKEN", "the members know where it ran"
+    shutil.rmtree("demo/data/n4")
+    Path("elsewhere").rename("demo/data/n4")
+    assert demo.add("n4")["steps"] == ["file", "start"]
+
+
+@pytest.mark.parametrize("kind", ["", "--learner"])
+def test_an_empty_directory_gets_only_a_new_id(demo, kind):
+    demo.start()
+    demo.add(f"n4 {kind}")
+    demo.run("cluster down demo")
+    shutil.rmtree("demo/data/n4")
+    demo.run("cluster up demo --node n1 --node n2 --node n3")
+    wiped = demo.refused(f"n4 {kind}")
+    assert wiped.error == "E_MEMBER_WIPED"
+    for command in wiped.advice:
+        demo.run(command)
+    assert read_identity("demo/data/n4").node_id == 5
+    demo.check_fits()
+
+
+def test_a_removed_node_returns_without_its_data_and_its_revoked_certificate(demo):
+    demo.start("--tls --nodes 1")
+    demo.add()
+    demo.ask("member remove n2 --yes")
+    demo.ask("tls revoke n2 -f demo")
+    removed = demo.refused("n2")
+    assert (removed.error, move_away(Path("demo/data/n2")) in removed.err) == ("E_MEMBER_REMOVED", True)
+    demo.run("cluster down demo --node n2")
+    subprocess.run(["sh", "-c", move_away(Path("demo/data/n2"))], check=True)
+    added = demo.add("n2")
+    assert (added["id"], added["steps"][0], "revoked" in added["warnings"][0]) == (3, "certificate", True)
+    demo.check_fits()
+
+
+def test_with_tls_nothing_changes_without_the_ca_or_the_right(demo):
+    demo.start("--tls --nodes 1")
+    demo.run("tls client viewer --role reader -f demo")
+    assert demo.refused("--credentials demo/pki/viewer").code == 9
+    assert demo.refused("admin").error == "E_EXISTS"
+    Path("demo/pki/ca.key").rename("ca.key")
+    assert demo.refused("").error == "E_TLS_FILES"
+    Path("demo/pki").rename("pki")
+    assert demo.refused("").error == "E_REFUSED"
+    Path("ca.key").rename("pki/ca.key")
+    demo.run(f"tls node n2 --pki pki -e {demo.address(1)} --credentials pki/admin")
+    shutil.copytree("pki/n2", "demo/data/n2/tls")
+    assert demo.add("n2")["steps"] == ["join", "file", "start", "promote"]
+
+
+def test_a_new_node_turns_tls_off_as_the_others_do(demo):
+    demo.start("--no-tls --nodes 1")
+    demo.add()
+    assert Path("demo/data/n2/node.toml").read_text() == Path("demo/data/n1/node.toml").read_text()
+
+
+def test_two_commands_at_once_add_two_nodes(demo):
+    demo.start("--nodes 1")
+    line = python_module("raftctl", "cluster", "add", "demo", "-o", "json")
+    commands = [subprocess.Popen(line, stdout=subprocess.PIPE) for _ in range(2)]
+    outputs = [command.communicate()[0] for command in commands]
+    assert sorted(json.loads(output)["member"] for output in outputs) == ["n2", "n3"]
+    demo.check_fits()
