@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from raftctl.cli import registry
 from raftctl.cli.command import COMMON_PARAMS, CONNECT_PARAMS, Arg, Command, Opt, Param
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import FILE_ARGUMENT, check_file_argument, names_cluster_file
+from raftctl.cli.options import FILE_ARGUMENT, ONLY_NODES, check_file_argument, directory_for, names_cluster_file
 from raftctl.cli.parser import fill_bare, parse, sort_words
 from raftctl.cli.time_range import parse_range
 from raftnode.cli_common.advice import advise, advise_shell, join
@@ -49,6 +49,7 @@ OTHER_NAMES: Final = {
     "cluster down": ("cluster stop", "stop", "stop cluster"),
     "cluster up --node *": ("start member|node|nodes *",),
     "cluster down --node *": ("stop member|node|nodes *",),
+    "cluster scale": ("cluster resize|grow|expand",),
     "cluster list": ("cluster ls",),
     "cluster plan": ("cluster diff",),
     "cluster plan -f *": ("diff -f=*|--filename=*",),
@@ -63,7 +64,8 @@ OTHER_NAMES: Final = {
         "cluster|catalog|list|ls|show nodes",
         "operator raft list-peers",
     ),
-    "member add": ("cluster add", "add member|node"),
+    "member add": ("add member|node",),
+    "member add --address *": ("cluster add --address=*|--peer-urls=*",),
     "member remove": ("member rm|delete|del", "cluster remove", "delete|remove member|node|nodes", "force-leave"),
     "member remove *": ("operator raft remove-peer -address=*|-id=*", "rm|del member|node *"),
     "member replace": ("replace member|node",),
@@ -223,6 +225,12 @@ _OVERVIEWS: Final = ("doctor", "top", "cluster health", "member list", "log info
 _MEMBER_NAMES: Final = ("--node=*", "--member=*")
 """Options that users try in place of the argument MEMBER."""
 
+_NAME_NAMES: Final = ("--node=*", "--name=*")
+"""Options that users try in place of the argument NAME of `cluster add`."""
+
+_SIZE_NAMES: Final = ("--nodes=*", "--replicas=*", "--size=*", "--count=*")
+"""Options that users try for the number of nodes."""
+
 _LO_NAMES: Final = ("--from", "--start", "--lo")
 _HI_NAMES: Final = ("--to", "--end", "--hi")
 """Options that users try in place of the arguments LO and HI."""
@@ -254,6 +262,8 @@ def guess(words: Sequence[str]) -> Guess:
             return Guess(line[0], _add_verb(line[0], line[1:], literal))
         return Guess("")
     path, given = found
+    if path in ("cluster up", "cluster add") and (_take_option(_SIZE_NAMES, list(given)) or "").isdecimal():
+        return Guess(path, _scale_cluster(given, literal))
     arguments = _valid_arguments(path, given, literal)
     if arguments is not None:
         return Guess(path, advise("did you mean", path, *arguments))
@@ -367,7 +377,25 @@ def _step_down(given: list[str], literal: Sequence[str]) -> str:
     return advise("did you mean", "member transfer", *arguments)
 
 
-TASKS: Final = {"snapshot create": _create_snapshot, "member restart": _restart_member, "member step-down": _step_down}
+def _scale_cluster(given: list[str], _literal: Sequence[str]) -> str:
+    """Return the advice for `cluster scale`, and for a number of nodes that another command does not take."""
+    size = _take_option(_SIZE_NAMES, given) or next(filter(str.isdecimal, given), "")
+    named = _take_option(("-f=*", "--cluster-file=*"), given)
+    words = [word for word in given if not word.startswith("-") and not word.isdecimal()]
+    file = named or next(filter(names_cluster_file, words), "") or next(iter(words), ".")
+    exists = names_cluster_file(file)
+    nodes = ("--nodes", size if size.isdecimal() else "N")
+    add = advise("to add one node to a cluster on this machine", "cluster add", file if exists else "DIR")
+    create = advise("to create a cluster", "cluster init", "DIR" if exists else directory_for(file), *nodes)
+    return join("; ", (add, create) if exists else (create, add))
+
+
+TASKS: Final = {
+    "snapshot create": _create_snapshot,
+    "member restart": _restart_member,
+    "member step-down": _step_down,
+    "cluster scale": _scale_cluster,
+}
 """Guesses that no single command stands for. Each function returns its advice, or "" if the arguments do not fit."""
 
 
@@ -490,6 +518,8 @@ def _translate_options(command: Command, given: Sequence[str], literal: Sequence
     first = places[0].declaration.metavar if places else ""
     if first == "MEMBER" and (member := _take_option(_MEMBER_NAMES, words)):
         arguments.append(member)
+    if command.path == "cluster add" and (name := _take_option(_NAME_NAMES, words)):
+        words.append(name)
     takes_range = first == "LO"
     lo, hi = (_take_index(_LO_NAMES, words), _take_index(_HI_NAMES, words)) if takes_range else ([], [])
     while words:
@@ -510,13 +540,29 @@ def _translate_options(command: Command, given: Sequence[str], literal: Sequence
     if places and places[0].declaration is FILE_ARGUMENT:
         # Only an existing file takes this place. Other words may be nodes.
         arguments.sort(key=names_cluster_file, reverse=True)
-        if not any(map(names_cluster_file, arguments)):
-            places = []
+        if arguments and not any(map(names_cluster_file, arguments)):
+            file = _take_option(("-f=*", "--cluster-file=*"), options if len(places) > 1 else list(options))
+            if len(places) > 1:
+                arguments.insert(0, file or ".")
+            elif file or _may_be_nodes(arguments):
+                places = []
     while len(arguments) > len(places) and not any(param.many for param in places):
         if (option := _as_option(command, arguments.pop(), options)) is None:
             return None
         options = [*option, *options]
     return [*options, "--", *arguments, *literal] if literal else [*arguments, *options]
+
+
+def _may_be_nodes(words: Sequence[str]) -> bool:
+    """Return whether words in the place of FILE can be nodes of the cluster file in the working directory."""
+    from raftctl.local.cluster_files import load_cluster_file
+
+    try:
+        file = load_cluster_file("cluster.toml", data_dirs=False, warn=lambda *_: None)
+    except UsageError:
+        # A single word is a missing directory.
+        return len(words) > 1
+    return all(map(file.node, words))
 
 
 def _as_option(command: Command, word: str, options: Sequence[str]) -> list[str] | None:
@@ -627,11 +673,17 @@ def _is_valid(command: Command, arguments: Sequence[str]) -> bool:
         parse_range(values.get("since"), values.get("until"), time.time())
     except UsageError:
         return False
-    return not any(_takes_cluster_for_member(param, values[param.name]) for param in command.own_params)
+    return not any(_is_no_node(param, values[param.name]) for param in command.own_params)
 
 
-def _takes_cluster_for_member(param: Param, value: Any) -> bool:
-    """Return whether the directory of a cluster is in the place of a member, as after `cluster remove demo`."""
+def _is_no_node(param: Param, value: Any) -> bool:
+    """Return whether a member or a node is a cluster's directory, as after `cluster remove demo`, or a number.
+
+    A number can be a member's id, but no node of a cluster file has it as its name.
+    """
     if param.declaration.metavar not in ("MEMBER", "NODE") or not value:
         return False
-    return any(os.path.isdir(word) and names_cluster_file(word) for word in (value if param.many else [value]))
+    words = value if param.many else [value]
+    if param.declaration is ONLY_NODES and any(map(str.isdecimal, words)):
+        return True
+    return any(os.path.isdir(word) and names_cluster_file(word) for word in words)

@@ -6,8 +6,10 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftctl.cli.command import Arg, Command, Opt, RawValue
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.interrupts import Interrupted
+from raftnode.cli_common.text import path_word
 from raftnode.wire.files import expand_home
 
 
@@ -30,6 +32,12 @@ def names_cluster_file(text: str) -> bool:
     return True
 
 
+def directory_for(path: str) -> str:
+    """Return the argument with which `cluster init` creates this missing file or directory, or a placeholder."""
+    directory = os.path.dirname(path) if os.path.basename(path) == "cluster.toml" else path
+    return "DIR" if directory in ("", ".") or directory.endswith(".toml") else path_word(os.path.join(directory, ""))
+
+
 def check_file_argument(command: Command, raw: Mapping[str, RawValue]) -> None:
     """Raise UsageError if FILE_ARGUMENT names no file, or another file than FILE_OPTION."""
     given = {param.declaration: str(raw[param.name]) for param in command.own_params if param.name in raw}
@@ -38,11 +46,22 @@ def check_file_argument(command: Command, raw: Mapping[str, RawValue]) -> None:
         return
     path = cluster_file_at(given[FILE_ARGUMENT])
     if not names_cluster_file(path):
-        why = "FILE must be a cluster file or its directory; cluster init creates both"
-        raise UsageError(f"there is no cluster file {path!r}", why, "check the path")
+        why = "the first argument must be a cluster file or its directory; cluster init creates both"
+        raise UsageError(f"there is no cluster file {path!r}", why, _missing_file_advice(command, path))
     other = cluster_file_at(given.get(FILE_OPTION, path))
     if _place(path) != _place(other):
         raise UsageError(f"two cluster files are given: {path} and {other}", "nothing was done", "give only one")
+
+
+def _missing_file_advice(command: Command, path: str) -> str:
+    if command.connects:
+        return "check the path"
+    if names_cluster_file("cluster.toml"):
+        return "check the path, or leave it out to use cluster.toml in this directory"
+    advice = advise("check the path and the working directory, or create it", "cluster init", directory_for(path))
+    if command.path == "cluster add":
+        advice += advise("; a node's name follows the cluster's directory", "cluster add DIR NAME")
+    return advice
 
 
 def _place(path: str) -> tuple[str, str]:

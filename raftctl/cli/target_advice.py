@@ -27,6 +27,9 @@ def mismatch_advice(error: CommandError, flags: Flags, target: Target, deploymen
     # A misspelled directory should be corrected. Another context may have other rights.
     if is_foreign or (error.code == "E_TLS_FILES" and os.path.isdir(target.credentials)):
         return _credentials_advice(flags, target, is_plain=error.code == "E_TLS_PLAIN")
+    if error.code == "E_TLS_FILES" and (owner := target.credentials_origin.context):
+        # `cluster init --tls` saves a context, which outlives the cluster's directory.
+        return advise(f"context {owner} names that directory; only if its cluster is gone", "context delete", owner)
     return ""
 
 

@@ -187,7 +187,7 @@ OTHERS = {
     "xyzzy": "--help",
 }
 MISPLACED = {
-    "cluster down n1": "cluster down --node n1",
+    "cluster add n4 --address h:7001": "member add n4 --address h:7001",
     "stop n1 n2 --kill": "cluster down --node n1 --node n2 --kill",
     "cluster --kill": "cluster --help",
     "deploy cluster.toml n1": "deploy --help",

@@ -93,7 +93,7 @@ def test_each_suggestion_keeps_the_endpoints_and_works(endpoints: str, cli: Cli)
 
 
 def test_the_suggestion_for_one_node_leaves_the_others_alone(endpoints: str, cli: Cli) -> None:
-    assert "in your cluster's directory" in cli(*cli("cluster down n1").advice).err
+    assert "in your cluster's directory" in cli(*cli("cluster down n1 n2").advice).err
     for guess, running in {
         "cluster down n1 -f demo": ["n2", "n3"],
         "cluster up demo n1": ["n1", "n2", "n3"],

@@ -1,6 +1,7 @@
 """The cluster commands take the cluster file, or its directory, as an argument."""
 
 import shlex
+import shutil
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -39,12 +40,18 @@ def test_two_different_files_are_refused(cli: Cli, verb: str) -> None:
 @pytest.mark.parametrize(
     ("line", "meant"),
     [
-        ("down n1", "down --node n1"),
         ("down demo n1", "down demo --node n1"),
         ("down n1 demo n2", "down demo --node n1 --node n2"),
         ("down n1 -f demo", "down --node n1 -f demo"),
         ("down demo demo", "down --help"),
         ("start demo", "up demo"),
+        ("up demo --nodes n1", "up demo --node n1"),
+        ("up demo 5", "up --help"),
+        ("down demo --nodes 5", "down --help"),
+        ("add n4 demo", "add demo n4"),
+        ("add -f demo n4 --learner", "add demo n4 --learner"),
+        ("add demo --node n4", "add demo n4"),
+        ("add demo --name n4", "add demo n4"),
     ],
 )
 def test_a_word_without_a_cluster_file_may_be_a_node(cli: Cli, line: str, meant: str) -> None:
@@ -64,6 +71,53 @@ def test_a_word_without_a_cluster_file_may_be_a_node(cli: Cli, line: str, meant:
 )
 def test_no_guess_takes_the_directory_of_a_cluster_for_a_member(cli: Cli, line: str, meant: str) -> None:
     assert cli(line).advice == [meant]
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"), [("down n1", ["down --node n1"]), ("add n4", ["add . n4"]), ("up demo", []), ("up 5", [])]
+)
+def test_beside_a_cluster_file_only_its_nodes_are_guessed(cli, monkeypatch, line, advice):
+    monkeypatch.chdir("demo")
+    assert cli(f"cluster {line}").advice == [f"cluster {command}" for command in advice]
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        ("up prod", ["init prod/"]),
+        ("up prod --gateway", ["init prod/"]),
+        ("up prod --node n1", ["init prod/"]),
+        ("start prod", ["up --help"]),
+        ("down prod/cluster.toml", ["init prod/"]),
+        ("list prod.toml", ["init DIR"]),
+        ("add prod", ["init prod/", "add DIR NAME"]),
+        ("up --nodes 5", ["init DIR --nodes 5", "add DIR"]),
+        ("up prod --nodes=5", ["init prod/ --nodes 5", "add DIR"]),
+        ("up --nodes 5 demo", ["add demo", "init DIR --nodes 5"]),
+        ("add demo --nodes 2", ["add demo", "init DIR --nodes 2"]),
+        ("scale", ["init DIR --nodes N", "add DIR"]),
+        ("scale demo 5", ["add demo", "init DIR --nodes 5"]),
+        ("scale -o wide demo", ["add demo", "init DIR --nodes N"]),
+        ("resize -f demo --replicas 5", ["add demo", "init DIR --nodes 5"]),
+    ],
+)
+def test_a_missing_cluster_and_a_number_of_nodes_lead_to_init_and_add(cli, line, advice):
+    got = cli(f"cluster {line}")
+    assert (got.error, got.advice) == ("E_USAGE", [f"cluster {command}" for command in advice])
+
+
+def test_the_context_of_a_deleted_cluster_is_named_with_the_command_that_deletes_it(cli):
+    port = neighboring_ports(1)
+    assert cli(f"cluster init old --tls --nodes 1 --base-port {port}").code == 0
+    shutil.rmtree("old")
+    assert cli(f"cluster init old --nodes 1 --base-port {port}").code == 0
+    lines = ["status", f"status -e 127.0.0.1:{port}", "doctor -f old", "cluster plan old", "kv get a --context old"]
+    for line in lines:
+        got = cli(line)
+        assert (got.error, got.advice[0]) == ("E_TLS_FILES", "context delete old"), line
+    assert "context delete" not in cli("status --credentials missing").err
+    assert cli("context delete old").code == 0
+    assert cli(f"status -e 127.0.0.1:{port}").error == "E_UNREACHABLE"
 
 
 @pytest.mark.parametrize("line", ["up missing.toml", "up missing/demo", "list missing", "down n1,n2", "down ''"])
