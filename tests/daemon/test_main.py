@@ -560,6 +560,8 @@ def test_join_makes_a_learner_and_its_data_directory(
     assert join() == 0
     assert "joined as node 4" in raftnode.err
     assert "if it replaces a member, " in raftnode.err, "member add would make one voter too many"
+    assert "raftctl member replace OLD n4 --address " in raftnode.err
+    assert "waiting" not in raftnode.err, "no command waits for this node"
     assert "changed: true" in raftnode.err
     identity = read_identity(tmp_path / "d4")
     assert (identity.cluster_id, identity.node_id, identity.capacity) == ("c1", 4, "learner")
