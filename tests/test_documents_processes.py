@@ -121,7 +121,7 @@ def test_a_terminal_shows_the_transcript_of_the_readme(tmp_path: Path) -> None:
 
 def test_a_terminal_shows_the_transcript_of_the_membership_guide(tmp_path: Path) -> None:
     """The later sections need machines: see tests/deployment."""
-    local, _deployed = OPERATIONS["membership"].split("\n## Change a deployed cluster\n")
+    local, _deployed = OPERATIONS["membership"].split("\n## Add a member on another machine\n")
     follow(steps_of(local), tmp_path, nodes=5)
 
 
