@@ -1,7 +1,11 @@
-"""The operator's view of a cluster and its members at one moment. health.py builds it."""
+"""The operator's view of a cluster and its members at one moment. health.py builds it.
 
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+`find_member()` decides for all commands which member an argument names.
+"""
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from raftctl.cluster.certificates import tls_record
 from raftctl.cluster.problems import (
@@ -11,8 +15,9 @@ from raftctl.cluster.split import SPLIT
 from raftctl.cluster.waiting import waiting_record
 from raftnode.cli_common.advice import advise, completed
 from raftnode.cli_common.errors import NotFound, Unreachable, UsageError
-from raftnode.cli_common.text import did_you_mean, nearest
+from raftnode.cli_common.text import did_you_mean, name_list, nearest
 from raftnode.client.connections.member_address import MemberAddress, forwarding_advice
+from raftnode.wire.address import normal_address, same_address
 from raftnode.wire.client import Joining, NodeStatus, QuotaStatus
 from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import MemberState
@@ -266,6 +271,19 @@ class View(NamedTuple):
                 return f"{member.name} is the leader, but is {member.condition}"
         return "no reachable node is the leader" if may_work_unseen(self.members, self.quorum) else "there is no leader"
 
+    @property
+    def why_stale(self) -> str:
+        """Why `members` may be out of date, like the list of a removed node; empty if a leader confirms them."""
+        if self.can_commit:
+            return ""
+        cause = self.without_leader if self.leader is None else f"{self.leader.node_name} has lost its quorum"
+        return f"{cause}, so the members may have changed"
+
+    def warn_if_stale(self, warn: Callable[[str], object]) -> None:
+        """Call this in a command whose result rests on `members`, unless it reports the cluster's health."""
+        if self.why_stale:
+            warn(f"warning: {self.why_stale}")
+
     def record(self) -> dict[str, Any]:
         """Return the view as JSON, without its schema."""
         leader, quota = self.leader, self.quota
@@ -324,10 +342,88 @@ def has_taken_part(status: NodeStatus) -> bool:
     return status.last_log_index > 0 or status.term > 0
 
 
-def find_member(members: Sequence[Member], which: str) -> list[Member]:
-    """Return the members that `which` names: by id, by name or by address."""
-    by_id = [m for m in members if str(m.id) == which]
-    return by_id or [m for m in members if which in (m.name, m.address)]
+class Named(Protocol):
+    """A member, also of a data directory or an event."""
+
+    @property
+    def id(self) -> int: ...
+    @property
+    def name(self) -> str: ...
+    @property
+    def address(self) -> str: ...
+
+
+N = TypeVar("N", bound=Named)
+
+
+def find_member(members: Sequence[N], which: str) -> list[N]:
+    """Return the members that `which` names: by id, else by name, else by address or by a literal IP address.
+
+    A host name is not enough. It often is a removed member's name too, so a repeated script would remove a successor
+    on that host.
+    """
+    if not which:
+        return []
+    found = [m for m in members if str(m.id) == which] or [m for m in members if m.name == which]
+    if found:
+        return found
+    if is_ip_address(which):
+        return _on_host(members, which)
+    return [m for m in members if same_address(m.address, which)]
+
+
+def is_ip_address(text: str) -> bool:
+    """Return whether this has the form of an IP address. Short forms such as 10.1 are more likely typos."""
+    if ":" in text:
+        return bool(_normal_host(text))
+    return re.fullmatch(r"((0|[1-9][0-9]{0,2})\.){3}(0|[1-9][0-9]{0,2})", text) is not None
+
+
+def _normal_host(host: str) -> str:
+    """Return the form that all spellings of a host share; empty if this is not a host, such as HOST:PORT."""
+    if host.count(":") > 1 and not host.startswith("["):
+        host = f"[{host}]"
+    return _host_of(f"{host}:1")
+
+
+def _host_of(address: str) -> str:
+    try:
+        return normal_address(address)[0]
+    except ValueError:
+        return ""
+
+
+def _on_host(members: Sequence[N], host: str) -> list[N]:
+    wanted = _normal_host(host)
+    return [m for m in members if wanted and _host_of(m.address) == wanted]
+
+
+def host_hint(members: Sequence[Named], which: str) -> str:
+    """Return a sentence if `which` is the host name of members; else empty."""
+    hosted = [] if is_ip_address(which) else _on_host(members, which)
+    if not hosted:
+        return ""
+    return f"{which} is the host of {name_list(m.name for m in hosted)}, but a host name does not identify a member"
+
+
+def with_addresses(members: Sequence[Named]) -> str:
+    """Return "n1 at 10.0.0.1:7001, n2 at 10.0.0.2:7001"."""
+    return ", ".join(f"{m.name} at {m.address}" for m in members)
+
+
+def only_member(members: Sequence[N], which: str) -> N | None:
+    """Return the member that `which` names, or None. Raises UsageError if it names several."""
+    found = find_member(members, which)
+    if len(found) > 1:
+        matches = ", ".join(f"{with_addresses([m])} (id {m.id})" for m in found)
+        raise UsageError(f"{which!r} matches {len(found)} members", matches, "use the id")
+    return found[0] if found else None
+
+
+def no_member(members: Sequence[Named], which: str, next_step: str, remark: str = "") -> NotFound:
+    """Return the error for a member that was not found. A `remark` follows the list of the members."""
+    reasons = (host_hint(members, which), f"the cluster has: {with_addresses(members)}", remark)
+    return NotFound(f"there is no member {which!r}", "; ".join(filter(None, reasons)), next_step)
 
 
 def find_one_member(view: View, which: str, *, suggest: bool = True) -> Member:
@@ -336,16 +432,10 @@ def find_one_member(view: View, which: str, *, suggest: bool = True) -> Member:
     A command that can take a member out of service must not `suggest` a similar name: if node4 is already gone, the
     nearest name is that of a working member.
     """
-    found = find_member(view.members, which)
-    if not found:
-        names = [m.name for m in view.members]
-        raise NotFound(
-            f"there is no member {which!r}",
-            f"the cluster has: {', '.join(names)}",
-            did_you_mean(nearest(which, names) if suggest else None) + advise("see", "member list"),
-        )
-    if len(found) > 1:
-        raise UsageError(
-            f"{which!r} matches {len(found)} members", ", ".join(f"id {m.id}" for m in found), "use the id"
-        )
-    return found[0]
+    found = only_member(view.members, which)
+    if found is None:
+        similar = nearest(which, [m.name for m in view.members]) if suggest else None
+        # A view from the leader alone does not show whether it has a quorum.
+        doubt = view.why_stale if view.leader is None else ""
+        raise no_member(view.members, which, did_you_mean(similar) + advise("see", "member list"), doubt)
+    return found

@@ -11,7 +11,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import ROUND_S, fetch_view
 from raftctl.cluster.health import count_up
 from raftctl.cluster.problems import LEADER_UNREACHABLE
-from raftctl.cluster.view import View, find_member
+from raftctl.cluster.view import View, no_member, only_member
 from raftctl.output.report import Report
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise, join
@@ -180,10 +180,11 @@ def _why_unknown(view: View) -> str:
 def _not_up(view: View, which: str) -> str:
     if view.leader is None:
         return _why_unknown(view)
-    found = find_member(view.members, which)
-    if any(m.up for m in found):
-        return ""
-    return f"{found[0].name} is {found[0].condition}" if found else f"there is no member {which!r}"
+    found = only_member(view.members, which)
+    if found is None:
+        missing = no_member(view.members, which, "")
+        return f"{missing.what} ({missing.why})"
+    return "" if found.up else f"{found.name} is {found.condition}"
 
 
 def _count_up(view: View, noun: str, wanted: int) -> str:

@@ -8,7 +8,7 @@ from raftctl.cli.options import YES, require_yes
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, as_leader_sees, ask_details, fetch_view
 from raftctl.cluster.health import build_view
-from raftctl.cluster.view import FULL, Member, View, find_one_member
+from raftctl.cluster.view import FULL, Member, View, find_one_member, host_hint
 from raftctl.members.change import (
     ACCEPT,
     DRY_RUN,
@@ -166,9 +166,13 @@ def remove(
         try:
             found = find_one_member(view, member, suggest=False)
         except NotFound as error:
+            hint = host_hint(view.members, member)
             if not if_exists:
-                error.next_step = "pass --if-exists to ignore a missing member; " + error.next_step
+                if member and not hint:
+                    error.next_step = "pass --if-exists to ignore a missing member; " + error.next_step
                 raise
+            if hint:
+                ctx.output.warn(printable(f"warning: no member was removed: {error.why}"))
             emit_change(ctx, "member.remove", member, changed=False, text=f"there is no member {member}")
             return
         require_yes(

@@ -1,13 +1,13 @@
 """raftctl member update: change an address, even if so many members have moved that there is no leader."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import closing
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, NamedTuple
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import as_leader_sees
-from raftctl.cluster.view import find_one_member
+from raftctl.cluster.view import find_one_member, no_member, only_member
 from raftctl.local.contexts import check_member_address
 from raftctl.members.change import DRY_RUN, WAIT
 from raftctl.members.operations import (
@@ -24,17 +24,33 @@ from raftctl.members.operations import (
 from raftctl.offline.data_dir import members_record, storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text
-from raftnode.cli_common.errors import NotFound, RefusedError
+from raftnode.cli_common.errors import RefusedError
 from raftnode.storage.address_overrides import AddressOverride, current_address, read_overrides, save_overrides
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.inspect import DataDirReader
 from raftnode.wire.address import same_address
 
 
+class _StoredMember(NamedTuple):
+    """A member according to a data directory."""
+
+    id: int
+    name: str
+    address: str
+    """The address that the node will use, after earlier offline updates."""
+    configured_address: str
+
+
 def _update_offline(ctx: CommandContext, data_dirs: Sequence[str], which: str, address: str, *, dry_run: bool) -> None:
     """Write a member's new address into each data directory. Raises CommandError."""
-    each = [_write_address(ctx, data_dir, which, address, dry_run=dry_run) for data_dir in dict.fromkeys(data_dirs)]
-    records, lines = zip(*each, strict=True)
+    records, lines = [], []
+    for data_dir in dict.fromkeys(data_dirs):
+        record, line = _write_address(ctx, data_dir, which, address, dry_run=dry_run)
+        records.append(record)
+        lines.append(line)
+        if which != record["member"]:
+            # In the next directory, another member may have that address.
+            which = str(record["id"])
     changes = any(record["would_change" if dry_run else "changed"] for record in records)
     names = [record["data_dir"] for record in records]
     record, _ = ctx.changed(changes, directories=records)
@@ -47,42 +63,37 @@ def _write_address(
     """Write the address into one data directory. Return the result, as JSON and as a line."""
     # Opening takes the lock: a running node has already read the addresses.
     with storage_errors(), closing(DataDir.open(data_dir)) as opened:
-        members, moves = _members(opened), read_overrides(data_dir)
-        member = _find(members, which, data_dir)
-        now = {m["id"]: current_address(moves, m["id"], m["address"]) for m in members}
+        moves = read_overrides(data_dir)
+        members = _members(opened, moves)
+        member = only_member(members, which)
+        if member is None:
+            raise no_member(members, which, "use one of these names", f"this list is from {data_dir}")
         for other in members:
-            if other is not member and same_address(now[other["id"]], address):
+            if other is not member and same_address(other.address, address):
                 raise RefusedError(
                     f"the address {address} is taken",
-                    f"{other['name']} (id {other['id']}) has it according to {data_dir}",
-                    f"choose another address, or move {other['name']} first",
+                    f"{other.name} (id {other.id}) has it according to {data_dir}",
+                    f"choose another address, or move {other.name} first",
                 )
-        changed = now[member["id"]] != address
+        changed = member.address != address
         if changed and not dry_run:
-            save_overrides(opened, {**moves, member["id"]: AddressOverride(member["address"], address)})
-    text = escape_text(f"{data_dir}: the address of {member['name']} is {address}")
+            save_overrides(opened, {**moves, member.id: AddressOverride(member.configured_address, address)})
+    text = escape_text(f"{data_dir}: the address of {member.name} is {address}")
     record, line = ctx.changed(changed, text, text)
-    known = {"data_dir": data_dir, "member": member["name"], "id": member["id"]}
-    return {**known, **record, "address": address, "previous_address": now[member["id"]]}, line
+    known = {"data_dir": data_dir, "member": member.name, "id": member.id}
+    return {**known, **record, "address": address, "previous_address": member.address}, line
 
 
-def _members(opened: DataDir) -> list[dict[str, Any]]:
-    """Return the members that a node will know when it starts, as JSON."""
+def _members(opened: DataDir, moves: Mapping[int, AddressOverride]) -> list[_StoredMember]:
+    """Return the members that a node will know when it starts."""
     with DataDirReader(opened.path) as reader:
         known = reader.members_before(reader.wal.last_index + 1) or opened.identity.configuration
-    groups = members_record(known).values()
-    return list({member["id"]: member for group in groups for member in group}.values())
-
-
-def _find(members: Sequence[dict[str, Any]], which: str, data_dir: str) -> dict[str, Any]:
-    for member in members:
-        if which in (member["name"], str(member["id"])):
-            return member
-    raise NotFound(
-        f"there is no member {which!r}",
-        f"according to {data_dir}, the cluster has: {', '.join(member['name'] for member in members)}",
-        "use one of these names",
-    )
+    members = {}
+    for group in members_record(known).values():
+        for member in group:
+            node, address = member["id"], member["address"]
+            members[node] = _StoredMember(node, member["name"], current_address(moves, node, address), address)
+    return list(members.values())
 
 
 DATA_DIRS: Final = Opt(

@@ -8,7 +8,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.reconnect import repeat
 from raftctl.cluster.certificates import present_access
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.view import Member, find_member, find_one_member
+from raftctl.cluster.view import Member, find_member, find_one_member, no_member
 from raftctl.diagnosis.diagnose import diagnose
 from raftctl.diagnosis.event_reader import EventReader
 from raftctl.diagnosis.findings import Facts, Finding
@@ -34,7 +34,7 @@ class Examination(NamedTuple):
             # A node may run under this name before its join, or after its removal.
             for finding in self.findings:
                 if finding.subject == which:
-                    raise NotFound(f"there is no member {which!r}", finding.text, advise("see what to do", "doctor"))
+                    raise no_member(view.members, which, advise("see what to do", "doctor"), finding.text)
         return find_one_member(view, which)
 
     def report(self, which: str, width: int = 0, height: int = 0, *, wide: bool = False) -> Report:

@@ -135,7 +135,8 @@ def test_a_command_in_a_nodes_own_words_is_not_broken() -> None:
 
 def test_an_empty_name_gets_no_finding_as_its_reason(cli: Cli, cluster: FakeCluster) -> None:
     cluster.members.pop()
-    assert "the cluster has: n1, n2" in cli("status", "").err
+    n1, n2 = (member.address for member in cluster.members)
+    assert f"the cluster has: n1 at {n1}, n2 at {n2}\n" in cli("status", "").err
 
 
 def test_the_events_are_its_own_and_those_about_it() -> None:

@@ -34,7 +34,7 @@ def test_a_dry_run_tells_nothing(data_dir: str, cli: Cli) -> None:
 @pytest.mark.parametrize(
     ("arguments", "code", "reason"),
     [
-        ("n9 --address 10.0.0.2:1", 3, "the cluster has: n1, n2, n3"),
+        ("n9 --address 10.0.0.2:1", 3, "has: n1 at 127.0.0.1:7001, n2 at 127.0.0.1:7002, n3 at 127.0.0.1:7003"),
         ("n2 --address 127.0.0.1:7003", 6, "n3 (id 3) has it"),
         ("n2 --address 0.0.0.0:7001", 2, "0.0.0.0:7001 cannot be a member"),
     ],
@@ -61,3 +61,22 @@ def test_a_damaged_file_says_how_to_replace_it(data_dir: str, cli: Cli) -> None:
     Path(data_dir, FILE_NAME).write_text("{")
     got = cli("member update n2 --address 10.0.0.2:1 --data-dir", data_dir)
     assert f"delete {FILE_NAME}" in got.err
+
+
+def test_a_member_is_found_at_its_present_address(data_dir: str, cli: Cli) -> None:
+    def update(which: str, address: str) -> int:
+        return cli("member update", which, "--address", address, "--data-dir", data_dir).code
+
+    assert update("127.0.0.1", "10.0.0.2:7001") == 2
+    assert update("127.0.0.1:7002", "10.0.0.2:7001") == 0
+    assert update("10.0.0.2", "10.0.0.3:7001") == 0
+    assert [update(which, "10.0.0.4:7001") for which in ("10.0.0.2", "localhost", "")] == [3, 3, 3]
+    assert read_overrides(data_dir) == {2: AddressOverride("127.0.0.1:7002", "10.0.0.3:7001")}
+
+
+def test_an_address_names_the_same_member_in_each_directory(data_dir: str, cli: Cli) -> None:
+    """Only the first directory has recorded an earlier move."""
+    other = str(Path(data_dir).with_name("n3"))
+    cli("member update n2 --address 10.0.0.2:7001 --data-dir", data_dir)
+    got = cli("member update 10.0.0.2 --address 10.0.0.3:7001 -o json --data-dir", data_dir, "--data-dir", other)
+    assert [directory["member"] for directory in got.json["directories"]] == ["n2", "n2"]
