@@ -311,6 +311,7 @@ def effective(
             late = chosen.name
             chosen = next(m for m in answering if m.id in details)
             ctx.note(f"{late} did not report its settings: these are the settings of {chosen.name}")
+    view.warn_if_stale(ctx.output.warn)
     own = details[chosen.id]
     settings: list[dict[str, Any]] = [
         {

@@ -22,6 +22,7 @@ def metrics(ctx: CommandContext, node: Annotated[str | None, Arg("MEMBER", "Show
         view = fetch_view(cluster, ROUND_S)
         members = view.members if node is None else (find_one_member(view, node),)
         details = take_details(cluster, members)
+    view.warn_if_stale(ctx.output.warn)
     for member in members:
         if member.is_unforwarded:
             ctx.output.warn(f"{member.absence}: its metrics are missing")

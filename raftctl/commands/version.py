@@ -48,7 +48,11 @@ def _nodes(ctx: CommandContext) -> list[dict[str, Any]]:
         if advice := ctx.context_advice(error):
             ctx.note(advice)
         return []
-    unforwarded = {member.id: member.absence for member in view_of(statuses, asked).members if member.is_unforwarded}
+    view = view_of(statuses, asked)
+    # Without a probe, the leader's status does not show whether it has a quorum.
+    if view.leader is None:
+        view.warn_if_stale(ctx.output.warn)
+    unforwarded = {member.id: member.absence for member in view.members if member.is_unforwarded}
     members = max(statuses, key=lambda status: (status.configuration_index, status.term)).members
     # A removed node may still run. A node that has just joined has no list of members yet.
     statuses = [s for s in statuses if not members or s.node_id in {member.id for member in members}]

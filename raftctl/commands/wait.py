@@ -90,6 +90,9 @@ def wait(
             if not cluster.deadline.pause(POLL_S):
                 raise missing
         waited = cluster.deadline.elapsed
+    # The other conditions need a leader, or are about its absence.
+    if applied_to is not None or lag is not None:
+        view.warn_if_stale(ctx.output.warn)
     name = view.leader.node_name if view.leader is not None else None
     ctx.output.emit(
         Report(

@@ -92,6 +92,7 @@ def read_range(
                 view = fetch_view(cluster, ROUND_S)
                 stream.find_members(view)
             found = stream.read_all()
+            view.warn_if_stale(ctx.note)
             if cluster.is_recorded:
                 view = None
         offsets, future = stream.clock_offsets, stream.future

@@ -139,7 +139,9 @@ def log_source(
 def member_source(ctx: CommandContext, cluster: Cluster, node: str | None) -> "MemberSource":
     """Return the log of a member; without `node`, the leader's. Raises CommandError."""
     view = fetch_view(cluster, ROUND_S)
-    return MemberSource(ctx, cluster, view, _chosen(view, node), only=node is not None)
+    source = MemberSource(ctx, cluster, view, _chosen(view, node), only=node is not None)
+    view.warn_if_stale(ctx.note)
+    return source
 
 
 @contextmanager
@@ -163,6 +165,8 @@ def log_sources(ctx: CommandContext, places: Sequence[str]) -> Iterator[list[Log
                 cluster = stack.enter_context(ctx.cluster())
                 view = fetch_view(cluster, ROUND_S)
             sources.append(MemberSource(ctx, cluster, view, _named(view, place)))
+        if cluster is not None:
+            view.warn_if_stale(ctx.note)
         yield sources
 
 

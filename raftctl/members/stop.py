@@ -1,5 +1,6 @@
 """Decides whether a cluster still takes writes while one member is stopped."""
 
+from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster
@@ -107,8 +108,11 @@ class Stop(NamedTuple):
         }
 
 
-def check_stop(cluster: Cluster, member: str) -> Stop:
-    """Ask the nodes whether a member can stop. Wait for a leader, and for a link that is being dialed again."""
+def check_stop(cluster: Cluster, member: str, warn: Callable[[str], object] = lambda text: None) -> Stop:
+    """Ask the nodes whether a member can stop. Wait for a leader, and for a link that is being dialed again.
+
+    A member without a vote needs no leader. `warn` is then called, because it may have been promoted since.
+    """
     # Half of the time remains for the last round. A voter that it cuts short would count as connected.
     wait_limit = cluster.deadline.for_one_try(REDIAL_S)
     while True:
@@ -118,6 +122,8 @@ def check_stop(cluster: Cluster, member: str) -> Stop:
             view = view_with_leader(cluster)
             stop = evaluate_stop(view, find_one_member(view, member, suggest=False))
         if not stop.lacks_links or not wait_limit.pause(POLL_S):
+            if not stop.votes:
+                view.warn_if_stale(warn)
             return stop
 
 

@@ -12,6 +12,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import DATA_DIR, FOLLOW
 from raftctl.cli.time_range import SINCE, UNTIL, chosen_range
 from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import ROUND_S, fetch_view
 from raftctl.commands.events.format import (
     COLUMNS,
     HIDDEN_LEVELS,
@@ -111,7 +112,8 @@ def tail(
     with ctx.cluster() as cluster:
         stream = EventStream(cluster, type_, node, range)
         with or_offline(raftctl("events list --data-dir DIR")):
-            stream.find_members()
+            view = fetch_view(cluster, ROUND_S)
+            stream.find_members(view)
         table = EventTable(ctx.output, folds=not type_) if ctx.output.is_terminal_table else None
         if since is None and until is None:
             found = stream.read_tail(Tail(lines, type_, HIDDEN_LEVELS[level], folds=table is not None and table.folds))
@@ -120,6 +122,7 @@ def tail(
             found = stream.read_all()
         if not any(isinstance(item, StreamedEvent) for item in found):
             check_type(type_)
+        view.warn_if_stale(ctx.note)
         found = at_level(found, level)
         last = found if since is not None else found[max(0, len(found) - lines) :]
         if since is None:

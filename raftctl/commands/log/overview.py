@@ -48,6 +48,7 @@ def info(ctx: CommandContext, *, data_dir: Annotated[str | None, DATA_DIR] = Non
         return
     with ctx.cluster() as cluster:
         view = fetch_view(cluster)
+    view.warn_if_stale(ctx.output.warn)
     for member in view.members:
         if member.is_unforwarded:
             ctx.note(member.absence)

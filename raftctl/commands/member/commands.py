@@ -51,6 +51,7 @@ def list_members(ctx: CommandContext) -> None:
     """
     with ctx.cluster() as cluster:
         view = fetch_view(cluster)
+    view.warn_if_stale(ctx.output.warn)
     members = [m.record() for m in view.members]
     data = {"cluster": {"id": view.cluster_id, "name": view.name}, "joint": view.joint, "members": members}
     shown = [
@@ -337,7 +338,7 @@ def can_stop(ctx: CommandContext, member: Annotated[str, MEMBER]) -> None:
     Example: raftctl member can-stop n2 && echo "n2 can be stopped"
     """
     with ctx.cluster() as cluster:
-        stop = check_stop(cluster, member)
+        stop = check_stop(cluster, member, ctx.output.warn)
         refused, unchecked = _refused_files(cluster, stop.member)
     stop = stop._replace(refused_files=refused)
     for warning in unchecked:

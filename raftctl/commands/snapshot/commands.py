@@ -67,6 +67,7 @@ def list_snapshots(
             reasons |= {m.id: f"{m.name}: {asked.failed[m.route].message}" for m in chosen if m.route in asked.failed}
             chosen = [m for m in chosen if m.id not in reasons]
         found = every_answer(chosen, asked)
+    view.warn_if_stale(ctx.output.warn)
     snapshots = [snapshot_record(m.name, s) for m in chosen for s in found[m.route].snapshots]
     for member in view.members:
         if not node and member.id in reasons:

@@ -66,6 +66,7 @@ def status(
         return
     with ctx.cluster() as cluster:
         view, now = fetch_view(cluster), cluster.now
+    view.warn_if_stale(ctx.output.warn)
     present = present_access(ctx.authority)
     gateways = gateways_of(cluster, view, ASK_S)
     ctx.output.emit(nodes_report(view, present, gateways))

@@ -122,3 +122,44 @@ def test_if_exists_is_not_advised_for_a_host_and_warns_of_it(hosts, cli: Cli, op
     assert (got.code, got.json["changed"], len(hosts.members)) == (0, False, 3)
     assert "host of n1 and n2" in got.json["warnings"][0]
     assert "warnings" not in cli(f"member remove n4 {option} --if-exists -o json").json
+
+
+READERS = [
+    "member list",
+    "member can-stop n3",
+    "wait --applied-to 1",
+    "log info",
+    "log range 1 1",
+    "log diff n1 n2",
+    "snapshot list",
+    "events list",
+    "events tail",
+    "events explain",
+    "tls status",
+    "metrics",
+    "config effective",
+    "version",
+]
+STALE = "the members may have changed"
+
+
+@pytest.mark.parametrize("line", READERS)
+def test_members_that_no_leader_confirms_come_with_a_warning(hosts, cli: Cli, line):
+    hosts.members[2] = replace(hosts.members[2], kind="learner")
+    led = cli(line)
+    assert (led.code, STALE in led.err) == (0, False)
+    hosts.leader = 0
+    got = cli(line)
+    assert (got.code, got.err.count(STALE)) == (0, 1)
+
+
+def test_the_warning_is_in_json_and_in_the_error_for_a_missed_member(hosts, cli: Cli):
+    hosts.leader = 0
+    assert STALE in cli("member list -o json").json["warnings"][0]
+    assert STALE in cli("metrics n5").err
+
+
+def test_a_leader_without_a_quorum_confirms_no_members(hosts, cli: Cli):
+    hosts.stop(2)
+    hosts.stop(3)
+    assert STALE in cli("member list").err
