@@ -126,7 +126,9 @@ class Runner:
             case DeployStep(Do.PROMOTE, [place]):
                 site.ask("member add", place.name, "--address", place.address)
             case DeployStep(Do.REPLACE, [place], [old]):
-                site.ask("member replace", old, place.name, "--address", place.address, "--yes")
+                result = site.ask("member replace", old, place.name, "--address", place.address, "--yes")
+                for warning in result.get("warnings", ()):
+                    self.say(f"warning: {warning}")
             case DeployStep(Do.TRANSFER, [place]):
                 site.ask("member transfer", place.name)
             case DeployStep(Do.REMOVE, [place]):

@@ -1,6 +1,7 @@
 """Reads the events that nodes recorded, shows them, and arranges them into incidents. Begin with stream.py.
 
     stream.py                 reads the events
+    removals.py               finds the removed nodes, for `member replace`
     tail.py                   decides how far back `events tail` reads
     fields.py                 reads an event's fields, which may have any value
     table.py                  shows the events, with the words of sentences.py

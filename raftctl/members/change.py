@@ -71,8 +71,8 @@ class MemberChange(NamedTuple):
     waits: bool = False
     """Whether the command waits for a learner to catch up. The evaluation then assumes that it has."""
 
-    def is_wanted(self, question: str, *, yes: bool, dry_run: bool, besides: str = "") -> bool:
-        """Return whether to make the change. A dry run only prints the leader's evaluation.
+    def is_wanted(self, question: str, *, yes: bool, dry_run: bool, besides: str = "", **more: Any) -> bool:
+        """Return whether to make the change. A dry run only prints the leader's evaluation, and `more` in JSON.
 
         Without `yes`, this asks at the terminal and shows the effect. Afterwards --timeout starts again.
         """
@@ -82,7 +82,7 @@ class MemberChange(NamedTuple):
         force = self.checks.force or self.waits
         effect = self.cluster.call_leader(self._request(dry_run=True, force=force, wait_ms=int(self.waits)))
         if dry_run:
-            emit_evaluation(self.ctx, self.schema, self.member, effect)
+            emit_evaluation(self.ctx, self.schema, self.member, effect, **more)
             return False
         confirm(f"{question}: {effect_text(effect)}{besides}?")
         self.cluster.deadline = Deadline(self.ctx.timeout)
@@ -231,7 +231,7 @@ def emit_change(ctx: CommandContext, schema: str, member: str, *, changed: bool,
     ctx.output.emit(Report(schema, {"member": member, **record, **more}, line, names=[member]))
 
 
-def emit_evaluation(ctx: CommandContext, schema: str, member: str, result: MembersChanged) -> None:
+def emit_evaluation(ctx: CommandContext, schema: str, member: str, result: MembersChanged, **more: Any) -> None:
     """Print what a change would do, as the leader evaluated it."""
     record, line = ctx.changed(result.changed)
     text = (
@@ -242,7 +242,8 @@ def emit_evaluation(ctx: CommandContext, schema: str, member: str, result: Membe
     )
     if falls := falling_quota(result.quota_before, result.quota_after):
         text += f"\n  quota      {falls}"
-    ctx.output.emit(Report(schema, {"member": member, **record, **effect_record(result)}, text, names=[member]))
+    data = {"member": member, **record, **effect_record(result), **more}
+    ctx.output.emit(Report(schema, data, text, names=[member]))
     if result.tolerates_after < 0:
         ctx.note("the cluster would have no quorum: nothing could be written, and no member could be changed")
 

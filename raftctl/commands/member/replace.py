@@ -7,8 +7,18 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, require_yes
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.fetch import ROUND_S, fetch_view, view_with_leader
-from raftctl.cluster.view import Member, View, find_member, find_one_member
+from raftctl.cluster.fetch import POLL_S, ROUND_S, as_leader_sees, fetch_view, view_with_leader
+from raftctl.cluster.view import (
+    Member,
+    View,
+    find_member,
+    find_one_member,
+    host_hint,
+    is_ip_address,
+    no_member,
+    only_member,
+)
+from raftctl.events.removals import RemovedNode, read_removals
 from raftctl.local.contexts import check_member_address
 from raftctl.members.catch_up import (
     access_explained,
@@ -30,7 +40,8 @@ from raftctl.members.change import (
 )
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import RefusedError, UsageError
+from raftnode.cli_common.errors import NoLeaderError, RefusedError, UsageError
+from raftnode.cli_common.text import printable
 from raftnode.wire.client import MemberAction, MemberOperation
 
 
@@ -59,19 +70,28 @@ def replace(
     raftnode join, before or after this command. If the cluster is still starting, the command waits for it. After a
     timeout, repeat the command to continue. OLD may also be a joining node that has not had its vote yet.
 
+    If OLD is not a member, the exit code is 3, unless NEW has joined and a member's events record the removal of OLD.
+    The command also succeeds if NEW already votes, and the events cannot be read or do not reach back to its promotion.
+    In both cases it warns that it removes no member. An IP address as OLD never names NEW.
+
     Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
     progress. With --timeout, the limit is for the whole command.
 
     In JSON, `done` says whether the swap was made; if it was not, `next` is the command that continues.
+    `replaced` is the member that this command removed or would remove, or null.
 
     Example: raftctl member replace n3 n4 --address 10.0.0.4:7001 --yes
     """
+    if not old:
+        raise UsageError("OLD is empty", "a shell variable may be unset", advise("see the members", "member list"))
     check_member_address(address)
     again = raftctl("member replace", old, new, "--address", address, "--yes")
     with ctx.cluster() as cluster:
         view = wait_for_leader(ctx, cluster)
+        view = _settled(cluster, view, old, new, address)
         member = existing(view, new, address)
-        leaver = _leaver(cluster, view, old, member)
+        leaver = _leaver(ctx, cluster, view, old, member)
+        replaced = None if leaver is None else {"id": leaver.id, "name": leaver.name}
         if member is None:
             check_newcomer(view, new, address, ctx.trust)
         yes = yes or leaver is None
@@ -91,7 +111,7 @@ def replace(
         asked = exchange(addition) if member is None else swap(member)
         who = "" if leaver is None else f"{leaver.name} (id {leaver.id}, {leaver.role})"
         question = f"replace {who} of cluster {view.name} with {new}"
-        if not asked.is_wanted(question, yes=yes, dry_run=dry_run):
+        if not asked.is_wanted(question, yes=yes, dry_run=dry_run, replaced=replaced):
             if dry_run and leaver is not None:
                 ctx.note(f"it would {question} at {address}")
             return
@@ -114,7 +134,6 @@ def replace(
         if wait:
             view = last.wait_everywhere()
     text = f"{new} at {member.address} is a voter" + (f" in place of {leaver.name}" if leaver is not None else "")
-    replaced = None if leaver is None else {"id": leaver.id, "name": leaver.name}
     last.emit(changed or added, text, id=member.id, address=member.address, replaced=replaced, done=True)
     say_if_access_differs(ctx, view)
     if leaver is not None:
@@ -134,16 +153,76 @@ def _emit_begun(
     ctx.note(FOLLOW + "; continue when its lag is small: " + again)
 
 
-def _leaver(cluster: Cluster, view: View, old: str, present: Member | None) -> Member | None:
-    """Return the voter to remove, or the learner that waits for its vote; None if the exchange was already made."""
-    if present is not None and not find_member(view.members, old):
+def _candidates(view: View, old: str, present: Member) -> list[Member]:
+    """Return the members that OLD may name. The new member may have the old one's IP address."""
+    return [m for m in view.members if m.id != present.id or not is_ip_address(old)]
+
+
+def _settled(cluster: Cluster, view: View, old: str, new: str, address: str) -> View:
+    """Return the leader's view. If OLD is missing, wait until its removal would have an event, or is rolled back."""
+    while True:
+        present = existing(view, new, address)
+        if present is None or find_member(_candidates(view, old, present), old):
+            return view
+        assert view.leader is not None, "the view is the leader's"
+        if view.leader.applied_index >= view.leader.configuration_index:
+            return view
+        if not cluster.deadline.pause(POLL_S):
+            raise NoLeaderError(
+                f"cannot check whether {old!r} was removed",
+                "the last change of the members is not committed yet",
+                advise("check which nodes are up", "status") + "; then repeat the command",
+            )
+        view = as_leader_sees(cluster)
+
+
+def _check_removed(cluster: Cluster, view: View, old: str, present: Member) -> str:
+    """Return the warning for an OLD that is not a member. Raises NotFound unless it counts as already removed."""
+    removals = read_removals(cluster, view, present)
+    nodes = removals.nodes
+    if is_ip_address(old):
+        nodes = [node for node in nodes if not _is_earlier_join(node, present)]
+    hint = host_hint(view.members, old)
+    if removed := find_member(nodes, old):
+        reasons = [f"{removed[0].name} (id {removed[0].id}) was already removed", hint]
+    elif present.kind == "voter" and not removals.is_complete:
+        reasons = [
+            f"there is no member {old!r}, and it cannot check whether there was one",
+            f"no readable events cover the time since {present.name} got its vote",
+            *removals.unread,
+            no_member(view.members, old, "").why,
+        ]
+    else:
+        next_step = advise("correct OLD; see", "member list")
+        if present.kind == "learner":
+            addition = ("member add", present.name, "--address", present.address)
+            next_step += advise("; only if the old member is already gone, add a voter instead", *addition)
+        remarks = ["no event that could be read records its removal", *removals.unread]
+        if find_member([present], old):
+            remarks.insert(0, f"an IP address never names the new member, {present.name}")
+        raise no_member(view.members, old, next_step, "; ".join(remarks))
+    return printable("warning: this command removes no member: " + "; ".join(filter(None, reasons)))
+
+
+def _is_earlier_join(node: RemovedNode, present: Member) -> bool:
+    """Return whether this was the new member itself, before it joined again under a new id."""
+    return node.name == present.name and node.kind in ("learner", "observer")
+
+
+def _leaver(ctx: CommandContext, cluster: Cluster, view: View, old: str, present: Member | None) -> Member | None:
+    """Return the voter to remove, or the learner that waits for its vote. If it is gone, warn and return None."""
+    if present is None:
+        leaver = find_one_member(view, old, suggest=False)
+    elif (found := only_member(_candidates(view, old, present), old)) is not None:
+        leaver = found
+    else:
+        ctx.output.warn(_check_removed(cluster, view, old, present))
         return None
-    leaver = find_one_member(view, old, suggest=False)
     if present is not None and present.id == leaver.id:
         raise UsageError(
             f"{leaver.name} cannot replace itself",
             "OLD and NEW are the same member",
-            "choose another name and address for NEW",
+            "choose another name and address for NEW; or, if OLD is a removed member, give its id",
         )
     if leaver.kind not in ("voter", "outgoing") and not _awaits_vote(cluster, leaver):
         raise RefusedError(

@@ -52,6 +52,8 @@ def test_a_repeated_replacement_is_changed_false(cluster: FakeCluster, cli: Cli)
     """The old one is gone and the new one is there."""
     cli(REPLACE)
     again = cli(REPLACE + " -o json").json
+    (warning,) = again.pop("warnings")
+    assert "removes no member" in warning
     assert again == {
         "schema": "raftctl.member.replace/1",
         "member": "n4",

@@ -4,6 +4,9 @@ import json
 import shlex
 from pathlib import Path
 
+import pytest
+
+from tests.raftctl.conftest import Cli, Outcome
 from tests.support.processes import running_cluster
 
 
@@ -43,3 +46,31 @@ def test_a_replacement_in_steps_waits_for_nobody(tmp_path: Path) -> None:
         ended = json.loads(cluster.raftctl(*words).stdout)
         assert (ended["changed"], ended["done"], ended["replaced"]["name"]) == (True, True, old)
         assert json.loads(cluster.raftctl(*words).stdout)["changed"] is False
+
+
+@pytest.mark.parametrize("is_removed_first", [False, True])
+def test_only_a_removal_in_the_events_excuses_an_unknown_member(tmp_path: Path, cli: Cli, is_removed_first) -> None:
+    """n3 is dead, and n4 has joined. The events are those of real nodes."""
+    with running_cluster(tmp_path) as cluster:
+        cluster.wait_started()
+        cluster.stop("n3")
+        cluster.wait_leader(but=["n3"])
+        endpoints = ",".join(cluster.addresses[name] for name in ("n1", "n2"))
+
+        def replace(old: str, new: str = "n4") -> Outcome:
+            return cli("member replace --yes -o json -e", endpoints, old, new, "--address", cluster.addresses[new])
+
+        assert replace("node3", "n2").code == 3
+        cluster.join("n4")
+        cluster.start("n4")
+        if is_removed_first:
+            assert cli("member remove n3 --yes -e", endpoints).code == 0
+        assert [replace("node3").code, replace("").code] == [3, 2]
+        first = replace("n3").json
+        assert (first["changed"], "warnings" in first) == (True, is_removed_first)
+        for old in ("n3", "3", cluster.addresses["n3"]):
+            again = replace(old).json
+            assert (again["changed"], "n3 (id 3) was already removed" in again["warnings"][0]) == (False, True)
+        assert replace("node3").code == 3
+        members = cli("member list -o json -e", endpoints).json["members"]
+        assert [(m["name"], m["kind"]) for m in members] == [("n1", "voter"), ("n2", "voter"), ("n4", "voter")]

@@ -71,6 +71,9 @@ def test_a_missed_member_is_an_error_that_lists_the_members(hosts, cli: Cli, lin
     before = list(hosts.members)
     for which in ("node3", "''", "127.0.0.4", "localhost", "n4", "4", "127.0.0.1"):
         got = cli(line.format(which))
+        if which == "''" and line.startswith("member replace"):
+            assert got.error == "E_USAGE"
+            continue
         is_ambiguous = which == "127.0.0.1"
         assert (got.code, got.out) == (2 if is_ambiguous else 3, ""), (which, got.err)
         for member in before[:2] if is_ambiguous else before:

@@ -1,0 +1,115 @@
+"""Finds out from the members' events which nodes were removed, and whether the events would show a removal."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import ROUND_S, fetch_view
+from raftctl.cluster.view import REJECTED, Member, View
+from raftctl.events.fields import text_of
+from raftctl.events.stream import GRACE_S, PAGE
+from raftnode.wire.client import EventRecord, GetEvents
+
+
+class RemovedNode(NamedTuple):
+    """A node at the moment of its removal. Every release records these fields."""
+
+    id: int
+    name: str
+    address: str
+    kind: str
+
+
+@dataclass
+class Removals:
+    """What the members' events show."""
+
+    nodes: list[RemovedNode] = field(default_factory=list)
+    """Each removed node once, with the highest id first."""
+    is_complete: bool = False
+    """Whether `nodes` has every removal since the successor got its vote."""
+    unread: list[str] = field(default_factory=list)
+    """A sentence for each member whose events could not be read to their end."""
+
+
+@dataclass
+class _History:
+    """The events of one member so far. None stands for lost events."""
+
+    member: Member
+    events: list[EventRecord | None] = field(default_factory=list)
+    cursor: str = ""
+    failure: str = ""
+
+
+def read_removals(cluster: Cluster, view: View, successor: Member) -> Removals:
+    """Ask the members for their events. `view` is that of a leader which has applied its last change of the members."""
+    assert view.leader is not None, "the view is the leader's"
+    found = Removals()
+    removed: dict[int, RemovedNode] = {}
+    for history in _read_histories(cluster):
+        removed.update((node.id, node) for node in _removed_nodes(history.events))
+        member = history.member
+        if history.failure:
+            found.unread.append(f"cannot read the events of {member.name}: {history.failure}")
+        elif member.status is not None and member.status.applied_index >= view.leader.configuration_index:
+            found.is_complete |= _is_unbroken_since_vote(history, successor)
+    found.nodes = sorted(removed.values(), reverse=True)
+    return found
+
+
+def _read_histories(cluster: Cluster) -> list[_History]:
+    """Read all events of each member. Unlike `EventStream`, keep the places of gaps, and go on after a refusal."""
+    histories = [_History(member) for member in fetch_view(cluster, ROUND_S).members]
+    reading: dict[str, _History] = {}
+    for history in histories:
+        if history.member.status is None or history.member.state == REJECTED:
+            history.failure = f"it is {history.member.condition}"
+        else:
+            reading[history.member.route] = history
+
+    def next_page(route: str) -> GetEvents:
+        return GetEvents(0, reading[route].cursor, limit=PAGE)
+
+    while reading:
+        asked = cluster.ask(list(reading), next_page, cluster.deadline.for_one_try(GRACE_S))
+        for route, history in list(reading.items()):
+            page = asked.answers.get(route)
+            if page is None:
+                refusal = asked.failed.get(route)
+                history.failure = refusal.message if refusal else asked.reasons.get(route, "no answer in time")
+                del reading[route]
+                continue
+            if page.lost:
+                history.events.append(None)
+            history.events += page.events
+            history.cursor = page.cursor
+            if not page.events:
+                del reading[route]
+    return histories
+
+
+def _removed_nodes(events: Sequence[EventRecord | None]) -> Iterator[RemovedNode]:
+    for event in events:
+        if event is not None and event.type == "member.removed" and isinstance(node := event.data.get("id"), int):
+            yield RemovedNode(node, text_of(event, "member"), text_of(event, "address"), text_of(event, "kind"))
+
+
+def _is_unbroken_since_vote(history: _History, voter: Member) -> bool:
+    """Return whether a member has recorded each change of the members since `voter` got its vote."""
+    is_unbroken = False
+    for event in history.events:
+        if event is None or event.type == "snapshot.installed":
+            # The changes in a snapshot leave no events.
+            is_unbroken = False
+        elif event.type == "node.started" and event.data.get("after") == "first":
+            # The first voters have no promotion. In a restored cluster, they may have had one before the backup.
+            is_unbroken = event.data.get("snapshot_index") == 0
+        elif event.type in ("member.added", "member.promoted"):
+            if event.data.get("id") == voter.id and event.data.get("kind") == "voter":
+                is_unbroken = True
+            elif event.type == "member.added" and event.data.get("id") == history.member.id:
+                # A node records no changes from before its own addition.
+                is_unbroken = False
+    return is_unbroken
