@@ -295,6 +295,52 @@ def test_the_operators_scripts_run_a_cluster_from_its_first_day_to_its_restorati
         assert 0 < int(found.value) <= acknowledged[-1]
 
 
+def test_the_scripts_find_members_as_raftctl_does(machines: Machines) -> None:
+    """n3 is alone at its IP address, until its successor starts there."""
+    del machines.document["node"][3:]
+    old, ip = machines.document["node"][2], "127.0.0.3"
+    old["address"] = old["address"].replace("127.0.0.1", ip)
+    machines.write()
+    for running in [machines.start("scripted-bootstrap.sh", name) for name in machines.names]:
+        running.finish()
+
+    def voters() -> list[str]:
+        words = [sys.executable, "-m", "raftctl", "member", "list", "-o", "json"]
+        members = json.loads(subprocess.check_output(words, env=os.environ | machines.environment))["members"]
+        return [member["name"] for member in members if member["kind"] == "voter"]
+
+    for which in ("node3", "", "localhost", "127.0.0.1", "n3 voter"):
+        said = machines.operate("rolling-restart.sh", "--restart", "false", which).finish(2)
+        assert (f"n3 at {old['address']}" in said or which == "127.0.0.1", "restarting" in said) == (True, False)
+    assert "restarting n3" in machines.operate("rolling-restart.sh", "--restart", RESTART, ip).finish()
+
+    for taken, ended in ((ip, "n3"), ("n3", ip), ("n1", "n1")):
+        machines.operate("reboot-in-turn.sh", "--reboot", "true", taken).finish()
+        machines.operate("reboot-in-turn.sh", "--done", ended).finish()
+        with Client(old["address"], credentials=machines.path / "pki" / "admin") as client:
+            assert client.get("ops/reboot") is None
+
+    new = {"id": 4, "name": "n4", "address": f"{ip}:{free_ports(1)[0]}", "data_dir": "data/n4"}
+    machines.document["node"][2] = new
+    machines.write()
+    machines.tls("node", "n4")
+    for which, code in (("", 2), ("node3", 3), ("localhost", 3), ("n3", 2), (ip, 2)):
+        said = machines.start("replace-dead-node.sh", which, "n4").finish(code)
+        assert ("works, and was not replaced" in said) == (which in ("n3", ip))
+        assert voters() == ["n1", "n2", "n3"]
+    machines.stop(["n3"])
+    assert "in place of n3" in machines.start("replace-dead-node.sh", ip, "n4").finish()
+    for which in (ip, "n3"):
+        assert "n3 (id 3) was already removed" in machines.start("replace-dead-node.sh", which, "n4").finish()
+    for option in ("--no-wait", "--no-start"):
+        said = machines.start("scripted-bootstrap.sh", option, "--join", "--replace", "n3", "n4").finish()
+        assert (f"raftctl member replace n3 n4 --address {new['address']}" in said, "member add" in said) == (
+            True,
+            False,
+        )
+    assert voters() == ["n1", "n2", "n4"]
+
+
 def test_a_voter_is_restored_while_a_restored_one_runs(machines: Machines) -> None:
     """The running node refuses a caller without a certificate, so the script's checks must not be such callers."""
     del machines.document["node"][2:]

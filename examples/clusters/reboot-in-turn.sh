@@ -45,17 +45,24 @@ patiently() {
   done
 }
 
+# The key holds the member's name, so that --done may identify the member in another way, such as by its address.
+own_name() { raftctl status "$name" --timeout 10s -o name; }
+
 # The turn may already be ours: the script was interrupted, or an answer was lost.
 take_turn() {
-  [ "$(raftctl kv get "$key" --raw 2>/dev/null)" = "$name" ] || raftctl kv cas "$key" --absent "$name"
+  local holder own
+  holder=$(raftctl kv get "$key" --raw 2>/dev/null) && [ "$holder" = "$name" ] && return
+  own=$(own_name) || return
+  [ "$holder" = "$own" ] || raftctl kv cas "$key" --absent "$own"
 }
 
 # A deletion that has timed out may still arrive. With the revision, it cannot end the next machine's turn.
 end_turn() {
-  local revision holder
+  local revision holder own=$name
   revision=$(raftctl kv get "$key" -o jsonl | sed 's/.*"revision":\([0-9]*\).*/\1/') &&
     holder=$(raftctl kv get "$key" --raw) || return $(($? == 3 ? 0 : $?))
-  [ "$holder" != "$name" ] || raftctl kv delete "$key" --expected-revision "$revision"
+  [ "$holder" = "$own" ] || own=$(own_name) || return
+  [ "$holder" != "$own" ] || raftctl kv delete "$key" --expected-revision "$revision"
 }
 
 if $is_done; then

@@ -14,7 +14,7 @@
 #
 # usage: rolling-restart.sh [OPTION...] [NAME...]
 #
-#   NAME               restart these members only
+#   NAME               restart these members only: names, ids or addresses
 #   --restart COMMAND  how to restart a node, and return when the new process runs: a line for bash, with the node's $NAME,
 #                      $HOST and $ADDRESS (host:port) (default: ssh "$HOST" sudo systemctl restart raftnode, and then
 #                      the same for raftnode-gateway if it runs)
@@ -66,8 +66,10 @@ for m in sorted(status["members"], key=lambda m: (m["name"] == leader, not m["dr
 }
 
 found=$(members)
-for name in "${names[@]}"; do
-  [[ $'\n'$found == *$'\n'"$name "* ]] || fail "$name is no member" "see the members: raftctl member list"
+for i in "${!names[@]}"; do
+  cut -d ' ' -f 1 <<<"$found" | grep -Fx -- "${names[i]}" >/dev/null && continue
+  # raftctl finds the member with this id or address, or says why there is none.
+  names[i]=$(raftctl status --timeout 10s -o name -- "${names[i]}") || exit $(($? == 3 ? 2 : $?))
 done
 
 unfinished=

@@ -62,7 +62,10 @@ while [ $# -gt 0 ]; do
         --cluster-file) cluster_file=$2 ;;
         --credentials) credentials=$2 ;;
         --package) package=$2 ;;
-        --replace) replaced=$2 ;;
+        --replace)
+          [ -n "$2" ] || fail "the member to replace is empty" "a shell variable may be unset; see: raftctl member list"
+          replaced=$2
+          ;;
         --backup) backup=$2 ;;
         --timeout) timeout=$2 is_fixed=yes ;;
         --prefix) prefix=$2 ;;
@@ -231,13 +234,18 @@ else
 fi
 
 # 5. The service.
+replacement="raftctl member replace $(quoted "$replaced") $name --address $address"
 if [ "$goal" = no-start ]; then
   start="$(node_command) run --data-dir $(quoted "$data")"
   if [ $is_packaged = yes ]; then install_service && start="sudo systemctl enable --now raftnode"; fi
   printf '%s is ready in %s. Start it:\n\n  %s\n\n' "$name" "$data" "$start"
   printf 'When most of the voters run, from the machine that has pki/admin:\n\n'
   printf '  %s\n' "export RAFTCTL_ENDPOINTS=$endpoints RAFTCTL_CREDENTIALS=pki/admin" "raftctl status"
-  if [ $join = yes ]; then printf '  %s\n' "raftctl member add $name --address $address"; fi
+  if [ -n "$replaced" ]; then
+    printf '  %s\n' "$replacement"
+  elif [ $join = yes ]; then
+    printf '  %s\n' "raftctl member add $name --address $address"
+  fi
   exit 0
 elif [ $background = yes ]; then
   [ "$data" -ef "$planned" ] ||
@@ -250,7 +258,10 @@ else
   systemctl start raftnode.service || fail "$name did not start" "$(journalctl --unit raftnode.service --lines 8 --output cat --no-pager)"
 fi
 exec 9<&-
-if [ "$goal" = no-wait ]; then exit 0; fi
+if [ "$goal" = no-wait ]; then
+  if [ -n "$replaced" ]; then say "this run removes no member; continue with: $replacement"; fi
+  exit 0
+fi
 
 # 6. The membership. A node's certificate lets it ask the others, and add itself.
 export RAFTCTL_ENDPOINTS=$endpoints RAFTCTL_CREDENTIALS=$data/tls
@@ -266,10 +277,16 @@ patiently() { # the whole command
 say "waiting for the cluster"
 raftctl wait --up "$name" --timeout "${timeout}s" >/dev/null
 if [ -n "$replaced" ]; then
-  if raftctl wait --up "$replaced" --timeout 0 >/dev/null 2>&1; then
-    replace="$(quoted "$python") -P -m raftctl member replace $replaced $name --address $address"
+  # `wait` might take an IP address for the new node, so ask which member would go. If that fails, the replacement
+  # itself says why. A package before 0.12.0 does not report the member, and takes no IP address.
+  leaver=$(raftctl member replace "$replaced" "$name" --address "$address" --dry-run -o json 2>/dev/null | "$python" -P -c '
+import json, sys
+member = json.load(sys.stdin)["replaced"]
+print(member["id"] if member else "")
+' 2>/dev/null) || leaver=$replaced
+  if [ -n "$leaver" ] && raftctl wait --up "$leaver" --timeout 0 >/dev/null 2>&1; then
     fail "$replaced works, and was not replaced" \
-      "if it has to go all the same: $replace -e $endpoints --credentials $(quoted "$data/tls")"
+      "if it has to go all the same: $(quoted "$python") -P -m $replacement -e $endpoints --credentials $(quoted "$data/tls")"
   fi
   patiently raftctl member replace "$replaced" "$name" --address "$address" --yes >&2
 elif [ $join = yes ] && [ "$kind" = voter ]; then
