@@ -54,14 +54,14 @@ def check_file_argument(command: Command, raw: Mapping[str, RawValue]) -> None:
 
 
 def _missing_file_advice(command: Command, path: str) -> str:
-    if command.connects:
+    if command.path not in ("cluster up", "cluster add"):
         return "check the path"
     if names_cluster_file("cluster.toml"):
         return "check the path, or leave it out to use cluster.toml in this directory"
-    advice = advise("check the path and the working directory, or create it", "cluster init", directory_for(path))
+    create = advise("check the path and the working directory, or create it", "cluster init", directory_for(path))
     if command.path == "cluster add":
-        advice += advise("; a node's name follows the cluster's directory", "cluster add DIR NAME")
-    return advice
+        return advise("a node's name follows the cluster's directory", "cluster add DIR NAME") + "; otherwise " + create
+    return create
 
 
 def _place(path: str) -> tuple[str, str]:
