@@ -12,6 +12,7 @@ from raftnode.cli_common.advice import Advice, advise, advise_shell, raftctl
 from raftnode.cli_common.errors import RefusedError
 from raftnode.cli_common.text import path_word
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
+from raftnode.config.data_files import LOCAL_DATA
 from raftnode.config.deployed import deployed_from
 from raftnode.provisioning.peer_records import readable_identity
 from raftnode.wire.address import normal_address
@@ -74,14 +75,18 @@ class AddAdvice:
         """Return a line for each member on this machine that the file lacks. `beside` is from `nodes_beside()`."""
         file = self._file
         removed = non_members(file, beside, roster)
+        with_data = {node.name: node for node in beside if node not in removed}
         # A node may have joined after the roster. Otherwise, the roster has its later kind.
-        members = {node.name: node for node in beside if node not in removed}
-        for member in roster.members if roster else ():
-            if member.address and is_local(file, member.address):
-                members[member.name] = member
+        members = with_data | {member.name: member for member in roster.members} if roster else with_data
         listed = {node.name.casefold() for node in file.nodes}
-        return [
-            f"{name} is a member, but is not in {file.path}; write it there, and start it: " + self.command(member)
-            for name, member in members.items()
-            if name.casefold() not in listed and self.is_possible
-        ]
+        lines = []
+        for name, member in members.items():
+            if name.casefold() in listed or not member.address or not is_local(file, member.address):
+                continue
+            step = "write it there, and start it: "
+            if name not in with_data:
+                place = file.path.parent / LOCAL_DATA / name
+                step = f"if it has a data directory, stop it, and move that to {place}; then " + step
+            if self.is_possible:
+                lines.append(f"{name} is a member, but is not in {file.path}; {step}" + self.command(member))
+        return lines

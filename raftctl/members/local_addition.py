@@ -15,16 +15,20 @@ from raftctl.local.contexts import check_member_address
 from raftctl.local.growth import file_word
 from raftctl.local.newcomer import check_never_had_data, check_no_other_directory, copy_error, find_newcomer, free_name
 from raftctl.local.processes import loading_s, lock_held, raftnode_command, start_node, wait_for_answers
-from raftctl.members.catch_up import change_when_caught_up, check_newcomer, existing
+from raftctl.members.advance import Advance
+from raftctl.members.catch_up import change_when_caught_up, check_newcomer, existing, progress_text
 from raftctl.members.change import say_if_access_differs, wait_everywhere
 from raftctl.members.kinds import final_kind
 from raftctl.members.local_cluster import LocalCluster
 from raftctl.members.operations import change_of
 from raftctl.output.progress import reported
-from raftctl.pki.local_cluster import give_certificate, needs_certificate, turn_off_like_others
+from raftctl.output.text import with_article
+from raftctl.pki.local_cluster import give_certificate, needs_certificate, needs_tls_off, turn_off
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import EXIT_UNKNOWN, CommandError, ConflictError, RefusedError
 from raftnode.cli_common.interrupts import Interrupted, tell_if_interrupted
+from raftnode.config import data_files
+from raftnode.config.settings import NodeSettings
 from raftnode.provisioning.format import check_writable
 from raftnode.provisioning.join import JoinRequest, join
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, MembersChanged, NodeStatus
@@ -67,6 +71,7 @@ class LocalAddition:
             self._check_can_join(view)
 
         is_stopped = not lock_held(node.data_path)
+        self._needs_tls_off = is_stopped and needs_tls_off(file, Path(node.data_path))
         needs = {
             "certificate": is_stopped and needs_certificate(file, node, is_new=not found.has_data),
             "join": not found.has_data,
@@ -97,11 +102,11 @@ class LocalAddition:
     def _check_can_join(self, view: View) -> None:
         file, node = self.local.file, self.node
         table = file.node(node.name)
-        if table is not None and table.kind != "voter" and self._asked == "voter" and not self.is_member:
+        if table is not None and table.kind not in ("voter", self._asked) and not self.is_member:
             raise ConflictError(
                 f"{file.path} has kind = {table.kind!r} for {node.name}",
-                f"without --{table.kind}, the command makes it a voter",
-                "delete that line for a voter; or run: " + self.local.advice.command(table),
+                f"without --{table.kind}, the command makes it {with_article(self._asked)}",
+                "delete that line, or run: " + self.local.advice.command(table),
             )
         check_member_address(node.address)
         if existing(view, node.name, node.address) is None:
@@ -113,6 +118,7 @@ class LocalAddition:
             why = "another program listens there"
             raise ConflictError(f"{node.name} cannot listen at {node.address}", why, advice, code="E_ADDRESS_IN_USE")
         check_writable(Path(node.data_path))
+        NodeSettings.load(Path(node.data_path, data_files.SETTINGS))
 
     def _evaluate(self) -> MembersChanged | None:
         """Let the leader check the whole change and the caller's rights, as if the node had caught up."""
@@ -209,7 +215,8 @@ class LocalAddition:
         local, node = self.local, replace(self.node, address=listening_address(self.node))
         children = []
         if not lock_held(node.data_path):
-            turn_off_like_others(local.file, Path(node.data_path))
+            if self._needs_tls_off:
+                turn_off(Path(node.data_path))
             children.append(
                 start_node(node.name, node.data_path, raftnode_command("run", "--data-dir", node.data_path))
             )
@@ -231,14 +238,20 @@ class LocalAddition:
         raise RefusedError(f"{name} was removed from the cluster", why, stop, code="E_MEMBER_REMOVED")
 
     def _wait_everywhere(self) -> View:
-        """Wait until the members know the node with its kind, and the leader hears from it."""
-        node = self.node
+        """Wait until every member lists the node with its kind, and the node answers the leader.
+
+        A learner must also have caught up, because `member promote` would refuse it before.
+        """
+        node, advance = self.node, Advance(self.local.patience)
 
         def knows(status: NodeStatus) -> bool:
             return any((member.id, member.kind) == (node.id, node.kind) for member in status.members)
 
         def missing(view: View) -> str:
             member = self._member_in(view)
+            advance.observe(view, member)
+            if member.kind == "learner" and not member.promotable:
+                return progress_text(view, member)
             return "" if member.up else f"{member.name} is {member.condition}"
 
         return wait_everywhere(self.local.ctx, self.local.cluster, knows, f"the addition of {node.name}", missing)

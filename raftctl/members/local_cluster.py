@@ -96,7 +96,7 @@ class LocalCluster:
         return stored_roster(self.nodes, self.id)
 
     def used_directories(self) -> list[str]:
-        """Return the directories in which nodes of the cluster run here, and those that the answering nodes know."""
+        """Return the directories of the unlisted nodes that run here, and each member's last reported directory."""
         running = [node.data_path for node in unlisted_nodes(self.file)]
         routes = {m.id: m.route for m in self.view.members if m.status is not None} if self.view else {}
         found, *_ = ask_details(self.cluster, routes.values(), self.patience.capped(ROUND_S))

@@ -73,24 +73,28 @@ def needs_certificate(file: ClusterFile, node: ClusterNode, *, is_new: bool) -> 
     installed = directory / f"{NODE}.crt"
     if exists(installed) and not (is_new and pki.exists and not pki.is_usable(pki.certificates_in(installed)[0])):
         return False
-    if not pki.exists:
+    if pki.exists and _is_issued(pki, node):
+        return True
+    if not pki.exists or not pki.can_sign:
         raise RefusedError(
-            f"{node.name} needs a certificate, and there is no CA in {pki.directory}",
+            f"{node.name} needs a certificate, and {pki.directory} has no CA with its key",
             "the other nodes use TLS",
             f"put its TLS files into {directory}, and repeat the command with its name; "
             + advise("the machine that has the CA makes them", "tls node", node.name),
         )
-    if not _is_issued(pki, node):
-        pki.check_can_sign()
+    pki.check_can_sign()
     return True
 
 
 def _is_issued(pki: "Pki", node: ClusterNode) -> bool:
     """Return whether the CA's directory has a usable certificate for a node. Raises if another holder has its name."""
     current = pki.current.get(node.name)
-    if current is None or current.identity != Identity(pki.cluster, NODE, node.name):
+    if current is None:
         pki.check_name(node.name)
         return False
+    if current.identity != Identity(pki.cluster, NODE, node.name):
+        why = f"{pki.directory / node.name} has the credentials of a {current.identity.kind} with that name"
+        raise RefusedError(f"a node cannot be called {node.name}", why, "choose another name", code="E_EXISTS")
     return pki.is_usable(current)
 
 
@@ -126,11 +130,13 @@ def turn_off(data_dir: Path) -> None:
         write(text.encode())
 
 
-def turn_off_like_others(file: ClusterFile, data_dir: Path) -> None:
-    """Turn TLS off for a node whose settings were never edited, if the file's nodes have. Beyond loopback, it must."""
+def needs_tls_off(file: ClusterFile, data_dir: Path) -> bool:
+    """Return whether the file's nodes have turned TLS off, and this node's settings were never edited.
+
+    Beyond loopback, it could not start without `turn_off()`. Raises SettingsError.
+    """
     is_off = any(is_tls_off(Path(node.data_path)) for node in file.nodes) and not tls_data_dirs(file)
-    if is_off and read_file(data_dir / data_files.SETTINGS, missing_ok=True) in (None, template().encode()):
-        turn_off(data_dir)
+    return is_off and read_file(data_dir / data_files.SETTINGS, missing_ok=True) in (None, template().encode())
 
 
 def save_context(ctx: CommandContext, file: ClusterFile, pki: "Pki") -> None:

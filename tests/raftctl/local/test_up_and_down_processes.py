@@ -94,7 +94,7 @@ def test_a_node_that_is_only_in_the_file_is_first_advised_to_join(cli: Cli, made
     n4 = f'[[node]]\nid = 4\nname = "n4"\naddress = "127.0.0.1:{free_ports(1)[0]}"\ndata_dir = "data/n4"\n'
     made.write_text(made.read_text() + n4)
     said = cli("cluster up", str(made)).err
-    assert said.index("cluster plan") < said.index("delete n4")
+    assert said.index("cluster add") < said.index("delete n4")
 
 
 def test_exit_code_8_means_that_nothing_runs(cli: Cli, made: Path, tmp_path: Path) -> None:

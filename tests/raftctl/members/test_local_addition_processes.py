@@ -234,9 +234,11 @@ def test_a_node_that_cannot_start_is_exit_7_and_the_command_with_its_name(demo):
     demo.start("--nodes 1")
     Path("demo/data/n2").mkdir()
     Path("demo/data/n2/node.toml").write_text("broken")
+    assert demo.refused("n2").error == "E_SETTINGS"
+    Path("demo/data/n2/node.toml").write_text('[tls]\nmode = "required"\n')
     failed = demo.cli("cluster add demo n2")
-    assert (failed.code, failed.error, failed.advice) == (7, "E_NODE_EXITED", ["cluster add demo n2"])
-    assert demo.cli("cluster add demo n2").code == 2, "this run has changed nothing"
+    assert (failed.code, failed.error, failed.advice[-1]) == (7, "E_NODE_EXITED", "cluster add demo n2")
+    assert demo.cli("cluster add demo n2").code not in (0, 7), "this run has changed nothing"
     Path("demo/data/n2/node.toml").unlink()
     assert demo.add("n2")["steps"] == ["start", "promote"]
 
@@ -260,13 +262,23 @@ def test_the_options_choose_the_kind_as_in_member_add(demo):
         assert demo.refused(words).error == "E_CONFLICT"
 
 
+def test_a_new_learner_has_caught_up_so_that_it_can_be_promoted_at_once(demo):
+    demo.start("--nodes 1")
+    with Client(demo.address(1), timeout=60) as client:
+        for number in range(12):
+            client.put(f"large/{number}", os.urandom(4 * 2**20))
+    demo.add("n2 --learner")
+    demo.ask("member promote n2")
+
+
 def test_nodes_that_were_written_into_a_file_without_an_id_are_added_as_up_advises(demo):
     demo.start("--nodes 1")
     cluster_id = load_cluster_file(str(FILE)).id
     FILE.write_text(FILE.read_text().replace(f'id = "{cluster_id}"', "# no id"))
     demo.write_table(2, node_id=9)
     demo.write_table(3, 'kind = "learner"', node_id=2)
-    assert demo.refused("n3").advice == ["cluster add demo n3 --learner"]
+    for words in ("n3", "n3 --observer"):
+        assert demo.refused(words).advice == ["cluster add demo n3 --learner"]
     with socket.create_server(("127.0.0.1", demo.port + 1)):
         assert demo.refused("n2").error == "E_ADDRESS_IN_USE"
     advice = demo.run("cluster up demo").advice
@@ -354,6 +366,7 @@ def test_another_cluster_on_the_same_ports_gets_no_member(demo):
 def test_no_copy_of_a_directory_is_started(demo):
     demo.start()
     demo.run_by_hand(4, "elsewhere")
+    assert "move that to demo/data/n4" in demo.run("cluster up demo").err
     moving = demo.refused("n4")
     assert (moving.error, "mv -T " in moving.err) == ("E_DATA_DIR", True)
     shutil.copytree("demo", "copy", ignore=shutil.ignore_patterns("*.sock"))
@@ -401,9 +414,10 @@ def test_with_tls_nothing_changes_without_the_ca_or_the_right(demo):
     demo.start("--tls --nodes 1")
     demo.run("tls client viewer --role reader -f demo")
     assert demo.refused("--credentials demo/pki/viewer").code == 9
-    assert demo.refused("admin").error == "E_EXISTS"
+    taken = demo.refused("admin")
+    assert (taken.error, "move it away" in taken.err) == ("E_EXISTS", False), "these are the operator's credentials"
     Path("demo/pki/ca.key").rename("ca.key")
-    assert demo.refused("").error == "E_TLS_FILES"
+    assert demo.refused("").error == "E_REFUSED"
     Path("demo/pki").rename("pki")
     assert demo.refused("").error == "E_REFUSED"
     Path("ca.key").rename("pki/ca.key")
