@@ -4,15 +4,18 @@ import shutil
 import socket
 import tomllib
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from raftctl.completion.offer import offer
+from raftctl.local.atomic_write import locked
 from raftctl.local.cluster_edit import text_with_node
 from raftctl.local.cluster_files import cluster_id_here, load_cluster_file
 from raftctl.local.growth import AddAdvice, refusal
 from raftctl.local.newcomer import find_newcomer, free_address, free_name
 from raftctl.local.roster import Roster, nodes_beside
+from raftctl.pki.directory import Pki
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterNode
 from raftnode.storage.data_dir import format_data_dir
@@ -55,6 +58,8 @@ def test_the_first_name_and_port_follow_those_of_the_file(port):
     assert (free_name(demo(), None), free_address(demo(), None)) == ("n4", f"127.0.0.1:{port + 3}")
     FILE.write_text(FILE.read_text().replace('name = "n', 'name = "node'))
     assert free_name(demo(), None) == "n4"
+    FILE.write_text(FILE.read_text().replace("node3", "n8"))
+    assert free_name(demo(), None) == "n9", "a lower name may be that of a removed node"
 
 
 def test_a_name_and_a_port_are_skipped_for_a_member_a_directory_or_a_program(port):
@@ -155,6 +160,27 @@ def test_a_refusal_changes_nothing(cli, port, case, dry_run):
     got = cli(f"cluster add demo {words} {dry_run}")
     assert (got.error, got.out, files()) == (code, "", before), got.err
     assert not advice or any(advice in command for command in got.advice), got.err
+
+
+def test_it_waits_for_another_command_that_has_locked_the_file(cli, monkeypatch):
+    monkeypatch.setattr("raftnode.config.system.LOCK_TIMEOUT_S", 0.0)
+    with locked(str(FILE)):
+        assert "another process has locked" in cli("cluster add demo").err
+        assert cli("cluster add demo --dry-run").error == "E_UNREACHABLE"
+
+
+def test_the_credentials_of_another_cluster_are_ignored_without_tls(cli, monkeypatch):
+    monkeypatch.setenv("RAFTCTL_CREDENTIALS", "missing")
+    assert cli("cluster add demo n1 --dry-run").code == 0
+
+
+def test_a_certificate_is_installed_after_its_key_in_a_private_directory(cli, port, monkeypatch):
+    """The certificate shows that the step is complete."""
+    assert cli(f"cluster init secure --tls --nodes 1 --base-port {port}").code == 0
+    monkeypatch.setattr(Pki, "write", write := Mock())
+    Pki("secure/pki").install("n1", Path("tls"))
+    *others, last = (call.args[0].name for call in write.call_args_list)
+    assert (sorted(others), last, Path("tls").stat().st_mode & 0o777) == (["ca.crt", "node.key"], "node.crt", 0o700)
 
 
 def test_without_a_leader_a_dry_run_shows_the_start_of_a_member(cli, port):

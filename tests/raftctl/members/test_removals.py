@@ -79,7 +79,8 @@ def test_an_ip_address_names_the_old_member_beside_the_new_one(cluster, cli: Cli
 def test_an_ip_address_never_names_the_new_member_or_its_earlier_join(cluster, cli: Cli):
     join(cluster, "learner")
     record(cluster, 1, ("member.removed", {"member": "n4", "id": 9, "kind": "learner", "address": "127.0.0.3:9"}))
-    assert cli(f"member replace 127.0.0.3 {NEW} --yes").code == 3
+    got = cli(f"member replace 127.0.0.3 {NEW} --yes")
+    assert (got.code, "never names the new member" in got.err) == (3, True)
 
 
 @pytest.mark.parametrize("old", ["3", "127.0.0.3"])
