@@ -23,6 +23,7 @@ try:
     from tests.support.idle_time import idle_seconds
     from tests.support.loopback_guard import LoopbackGuard
     from tests.support.parts import PARTS, is_slow, parts_of
+    from tests.support.processes import releasing_ports
     from tests.support.scale import scaled
 except ModuleNotFoundError as error:
     sys.exit(MISSING.format(error.name))
@@ -134,6 +135,19 @@ def _nothing_listens_on_the_default_ports() -> Iterator[None]:
     with reserved_ports(1) as (closed,), pytest.MonkeyPatch.context() as patch:
         for name in ("connect", "connect_ex"):
             patch.setattr(socket.socket, name, redirected(getattr(socket.socket, name)))
+        yield
+
+
+@pytest.fixture(autouse=True, scope="module")
+def _ports_of_the_file() -> Iterator[None]:
+    with releasing_ports():
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _ports_of_the_test(request: pytest.FixtureRequest) -> Iterator[None]:
+    """In the slow files, a test may add a node to a shared cluster, so its ports stay until the file ends."""
+    with nullcontext() if is_slow(request.path) else releasing_ports():
         yield
 
 

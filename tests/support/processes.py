@@ -24,31 +24,42 @@ _reserved: list[socket.socket] = []
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports that the system chose, and that it gives to nobody else while this process lives."""
-    return [_reserve(0) for _ in range(count)]
+    """Return ports that the system chose, and that it gives to nobody else until the test or its fixture ends."""
+    holders = [reserve_port(0) for _ in range(count)]
+    _reserved.extend(holders)
+    return [holder.getsockname()[1] for holder in holders]
 
 
 def neighboring_ports(count: int) -> int:
     """Return the first of `count` ports in a row, which are reserved in the same way."""
     while True:
-        base = _reserve(0)
+        row = [reserve_port(0)]
+        base: int = row[0].getsockname()[1]
         try:
             for port in range(base + 1, base + count):
-                _reserve(port)
+                row.append(reserve_port(port))
         except (OSError, OverflowError):
-            continue
-        return base
+            for holder in row:
+                holder.close()
+        else:
+            _reserved.extend(row)
+            return base
 
 
-def _reserve(port: int) -> int:
-    _reserved.append(reserve_port(port))
-    return int(_reserved[-1].getsockname()[1])
+@contextlib.contextmanager
+def releasing_ports() -> Iterator[None]:
+    """Release the ports that the block reserves. Each is an open file, and select() takes only the first 1,024."""
+    earlier = len(_reserved)
+    try:
+        yield
+    finally:
+        _release_ports(keep=earlier)
 
 
 @atexit.register
-def _release_ports() -> None:
-    for holder in _reserved:
-        holder.close()
+def _release_ports(keep: int = 0) -> None:
+    while len(_reserved) > keep:
+        _reserved.pop().close()
 
 
 def python_module(*arguments: str) -> list[str]:
