@@ -126,9 +126,11 @@ def test_a_watch_stays_at_a_node_that_keeps_up_with_a_busy_cluster(nodes: FakeCl
 
 
 def test_a_stale_node_is_reported_if_there_is_no_better_one(
-    nodes: FakeCluster, caplog: pytest.LogCaptureFixture
+    nodes: FakeCluster, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """By the mirror's failure, an error of the watch, and one warning. Both go on when the node has recovered."""
+    # If the watch had the short poll when it raised, the mirror makes the next check only after its long poll.
+    monkeypatch.setattr("raftnode.client.watches.lag.LONG_POLL_S", 1.0)
     with Client(nodes.nodes[1].address, timeout=0.2) as client:
         client.get("k", consistency="local", timeout=5.0)
         with client.mirror(timeout=5.0) as copy:
