@@ -222,6 +222,9 @@ _NEEDS_ONE_OF: Final = {
 _OVERVIEWS: Final = ("doctor", "top", "cluster health", "member list", "log info")
 """The commands that always show all members. `status MEMBER` shows one."""
 
+_FILE_NAMES: Final = ("-f=*", "--cluster-file=*")
+"""The option that names a cluster file."""
+
 _MEMBER_NAMES: Final = ("--node=*", "--member=*")
 """Options that users try in place of the argument MEMBER."""
 
@@ -294,7 +297,7 @@ def _take_cluster_file(path: str, given: list[str]) -> str:
     """Remove an existing cluster file from a command's words, with any -f before it. Return it, or "" without one."""
     command = registry.load(path)
     rest = list(given)
-    if (file := _take_option(("-f=*", "--cluster-file=*"), rest)) and names_cluster_file(file):
+    if (file := _take_option(_FILE_NAMES, rest)) and names_cluster_file(file):
         given[:] = rest
         return file
     for at, word in enumerate(given):
@@ -350,7 +353,7 @@ def _create_snapshot(given: list[str], literal: Sequence[str]) -> str:
 
 def _restart_member(given: list[str], literal: Sequence[str]) -> str:
     """Return the advice for `member restart`. The program that has started a node must restart it."""
-    file = _take_option(("-f=*", "--cluster-file=*"), given)
+    file = _take_option(_FILE_NAMES, given)
     arguments = _valid_arguments("member can-stop", [*given, *literal], ())
     if arguments is None:
         arguments = _valid_arguments("member can-stop", ["MEMBER", *given], literal)
@@ -380,7 +383,7 @@ def _step_down(given: list[str], literal: Sequence[str]) -> str:
 def _scale_cluster(given: list[str], _literal: Sequence[str]) -> str:
     """Return the advice for `cluster scale`, and for a number of nodes that another command does not take."""
     size = _take_option(_SIZE_NAMES, given) or next(filter(str.isdecimal, given), "")
-    named = _take_option(("-f=*", "--cluster-file=*"), given)
+    named = _take_option(_FILE_NAMES, given)
     words = [word for word in given if not word.startswith("-") and not word.isdecimal()]
     file = named or next(filter(names_cluster_file, words), "") or next(iter(words), ".")
     exists = names_cluster_file(file)
@@ -541,7 +544,7 @@ def _translate_options(command: Command, given: Sequence[str], literal: Sequence
         # Only an existing file takes this place. Other words may be nodes.
         arguments.sort(key=names_cluster_file, reverse=True)
         if arguments and not any(map(names_cluster_file, arguments)):
-            file = _take_option(("-f=*", "--cluster-file=*"), options if len(places) > 1 else list(options))
+            file = _take_option(_FILE_NAMES, options if len(places) > 1 else list(options))
             if len(places) > 1:
                 arguments.insert(0, file or ".")
             elif file or _may_be_nodes(arguments):

@@ -16,6 +16,7 @@ from raftctl.output.progress import reported
 from raftnode.cli_common.advice import advise, join
 from raftnode.cli_common.errors import CommandError, NoLeaderError, NotFound, Unreachable, UsageError
 from raftnode.client.dispatch.dispatcher import EXPLAIN_S
+from raftnode.client.dispatch.leader_search import settled_leader
 from raftnode.client.errors import WrongCluster
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.storage.data_dir import MOUNT
@@ -120,8 +121,7 @@ class LocalCluster:
 
 def _is_settled(view: View) -> bool:
     """Return whether a leader has a quorum, and its list of members is committed."""
-    leader = view.leader
-    is_committed = leader is not None and leader.configuration_index <= leader.commit_index
+    is_committed = view.leader is not None and settled_leader([view.leader], view.cluster_id) is not None
     return is_committed and view.can_commit and not view.joint
 
 

@@ -149,7 +149,7 @@ def rescue_steps(
     if best.state == DAMAGED:
         save += " --accept-damage"
     nodes = [
-        ClusterNode(v.id, v.name, v.address or NO_ADDRESS, Path("data", v.name))
+        ClusterNode(v.id, v.name, v.address or NO_ADDRESS, Path(data_files.LOCAL_DATA, v.name))
         for v in voters_of(best.members)
         if v.id in best.members.voters
     ]

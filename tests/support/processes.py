@@ -24,7 +24,7 @@ _reserved: list[socket.socket] = []
 
 
 def free_ports(count: int) -> list[int]:
-    """Return ports that the system chose, and that it gives to nobody else until the test or its fixture ends."""
+    """Return ports that the system chose. They stay reserved until the test or its fixture ends."""
     holders = [reserve_port(0) for _ in range(count)]
     _reserved.extend(holders)
     return [holder.getsockname()[1] for holder in holders]
