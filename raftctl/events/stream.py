@@ -2,6 +2,9 @@
 
 Nodes are identified by id, not by address: a new node may use the address of a removed member, and its events start
 again. If a member joins or answers again, the stream continues after its last event, or from its first one.
+
+A removed node that still runs lists itself as a member, and a resumed stream drops it from the cursor. So if the cursor
+lacks a node, a resumed stream reads that node only after a leader has shown that it is a member.
 """
 
 import os
@@ -26,6 +29,7 @@ from raftctl.output.output import note
 from raftctl.output.text import human_duration, shown_time
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import Unreachable, UsageError
+from raftnode.client.connections.membership import hears_leader
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionFailed, failed_error
@@ -166,6 +170,10 @@ GRACE_S: Final = 2.0
 """How long a node may take to answer, in addition to the time that it was asked to wait for new events."""
 
 
+def _doubt(member: Member) -> str:
+    return f"{member.name} may have been removed, and is not in the cursor"
+
+
 class EventStream:
     """Reads the events in `range` of the member `node`, or of all. `say` is called with messages for the user."""
 
@@ -197,6 +205,14 @@ class EventStream:
         self._silent: set[int] = set()
         self._asked = set(range.cursor) if node is None else set()
         """The nodes of the cursor, until the members are known."""
+        self._listed = set(self._asked)
+        """The members in the last view; at first, the nodes of the cursor."""
+        self._dropped: dict[int, int] = {}
+        """The last event that was read, for each node that was dropped from the cursor."""
+        self._confirmed: set[int] = set()
+        """The nodes that were members according to a leader, and were not dropped since."""
+        self._doubted: set[int] = set()
+        """The nodes that answer, but that are not read because they may have been removed."""
         self._gaps: list[LostEvents] = []
         self._events: dict[int, list[EventRecord]] = {}
         self._omitted_until: dict[int, int] = {}
@@ -219,19 +235,47 @@ class EventStream:
     def find_members(self, view: View | None = None) -> None:
         """Find the members that answer now, or take them from `view`.
 
-        Raises Unreachable if no wanted member answers, or NotFound.
+        Raises Unreachable if no wanted member can be read, NotFound, or UsageError for a cursor without members.
         """
         view = view or fetch_view(self._cluster, ROUND_S)
         members = view.members if self._node is None else [find_one_member(view, self._node)]
-        self._sources = {m.route: m for m in members if m.status is not None}
+        self._confirmed.update(m.id for m in view.members if view.can_commit or (m.status and hears_leader(m.status)))
+        silent = [m for m in members if m.status is None]
+        doubted = [m for m in members if m.status is not None and self._may_repeat(m.id)]
+        self._sources = {m.route: m for m in members if m.status is not None and m not in doubted}
+        if not self._sources and not silent:
+            raise Unreachable(_doubt(doubted[0]), "no leader lists it as a member", "use a time in --since instead")
+        for member in doubted:
+            if member.id not in self._doubted:
+                self._say(f"{_doubt(member)}: its events are missing until a leader lists it as a member")
+        self._doubted = {member.id for member in doubted}
         if not self._sources:
-            raise members[0].unreachable(members[0].reason or "its events are read from the node itself")
-        for member in members:
-            if member.status is None and member.id not in self._silent:
+            raise silent[0].unreachable(silent[0].reason or "its events are read from the node itself")
+        for member in silent:
+            if member.id not in self._silent:
                 self._say(f"{member.absence}: its events are missing until it answers")
-        self._silent = {member.id for member in members if member.status is None}
-        if view.leader is not None and self._asked:
-            self._check_cursor({member.id for member in view.members})
+        self._silent = {member.id for member in silent}
+        if self._node is None:
+            self._follow_changes(view)
+
+    def _may_repeat(self, node: int) -> bool:
+        """Return whether a node may have been removed after an earlier stream has shown its events."""
+        return bool(self._range.cursor) and node not in self._read and node not in self._confirmed
+
+    def _follow_changes(self, view: View) -> None:
+        """Report the nodes that have left the list of members, and update the cursor. Raises UsageError."""
+        listed = {member.id for member in view.members}
+        for node in self._dropped.keys() & self._confirmed:
+            # Its removal was not committed.
+            self._read[node] = self._passed[node] = self._dropped.pop(node)
+        for node in sorted(self._listed - listed - self._dropped.keys()):
+            if not view.can_commit:
+                self._say(f"no node that answers lists node {node}: its events are missing until one does")
+            elif node not in self._asked:
+                self._say(f"node {node} is no longer a member: its later events are missing")
+        self._listed = listed
+        if view.can_commit and self._asked:
+            self._check_cursor(listed)
 
     def _check_cursor(self, members: set[int]) -> None:
         """Drop the nodes of the cursor that are no longer members. Raises UsageError if none is left."""
@@ -244,7 +288,9 @@ class EventStream:
             )
         for node in gone:
             self._say(f"node {node} is no longer a member: its events after the cursor are missing")
-            del self._read[node], self._passed[node]
+            self._dropped[node] = self._read.pop(node)
+            del self._passed[node]
+        self._confirmed -= gone
 
     def read_all(self) -> list[LostEvents | StreamedEvent]:
         """Return all events that the members have now, even if some have stopped answering.
