@@ -10,6 +10,8 @@ _BUDGET: Final = gateway_budget(memory_limit())
 CONNECTIONS_MAX: Final = 4096
 MANY_SLOTS: Final = 32
 """A host with fewer connections loses none to a new client. A small gateway uses an eighth of its slots instead."""
+SERVICE_PAUSE_S: Final = 60
+"""A connection that was used more than once may be idle this much longer before it yields."""
 LEASE_KEEPS_S: Final = 60
 """A connection that has granted or renewed a lease is in use for that TTL, but for at most this long."""
 STREAMS_MAX: Final = 12_288

@@ -2,21 +2,26 @@
 
 import heapq
 import itertools
+import math
 import random
+from collections import defaultdict
 from types import SimpleNamespace
+from typing import NamedTuple
 from unittest.mock import MagicMock
 
 import pytest
 
 from raftnode.daemon.network.connection_limit import NO_ROOM
 from raftnode.gateway import slots
+from raftnode.gateway.limits import LEASE_KEEPS_S
 
 SLOTS, RESERVED = 512, 16
 NOW = 100.0
 KINDS = {
     "unused": (0, NOW - 3),
     "once": (1, NOW - 10),
-    "reused": (2, NOW - 50),
+    "reused": (2, NOW - 62),
+    "paused": (2, NOW - 61),
     "recent": (1, NOW - 1),
     "busy": (1, None),
     "lease": (1, NOW + 10),
@@ -33,6 +38,7 @@ class Guest:
         self.gateway, self.host, self.kind = gateway, host, kind
         self.uses, self.idle_since = KINDS[kind]
         self.opened_at, self.is_grpc = gateway.now, False
+        self.answered_at = min(gateway.now, self.idle_since or gateway.now)
         gateway.slots.limiter.opened(self)
         gateway.slots.limiter.welcome_client(self)
 
@@ -73,6 +79,11 @@ def expand(groups):
         ("31 a once", ""),
         ("32 a once", "1 a once"),
         ("40 a reused", "9 a reused"),
+        ("40 a paused", ""),
+        ("256 a paused", ""),
+        ("258 a paused", "2 a paused"),
+        ("40 a paused, 1 a reused, 1 a once", "1 a once, 1 a reused"),
+        ("40 a paused, 39 b once", ""),
         ("40 a busy", ""),
         ("40 a lease", ""),
         ("40 a recent", ""),
@@ -103,6 +114,26 @@ def test_a_connection_that_has_closed_or_become_busy_is_not_displaced(gateway):
     busy.idle_since = None
     assert all(gateway.slots.take(Guest(gateway, "b")) for _ in range(2))
     assert gateway.closed == [idle]
+
+
+def test_services_count_as_such_only_while_they_are_connected_and_call(gateway):
+    services = [Guest(gateway, "a", "paused") for _ in range(100)]
+    leaked = [Guest(gateway, "b", "once") for _ in range(40)]
+    for number in range(SLOTS - 140):
+        Guest(gateway, f"other-{number}", "busy")
+    gateway.now += 60
+    for service in services:
+        service.answered_at = service.idle_since = gateway.now
+    gateway.now += 5
+    assert gateway.slots.take(Guest(gateway, "new", "busy"))
+    assert gateway.closed == leaked[:1]
+    for service in services[:40]:
+        gateway.slots.limiter.closed(service)
+        Guest(gateway, "a", "busy")
+    assert not gateway.slots.limiter.has_room(), "without its services, a has 40 slots, and b has 39"
+    gateway.now += 57
+    assert gateway.slots.take(Guest(gateway, "new", "busy"))
+    assert gateway.closed == [leaked[0], services[40]]
 
 
 def test_a_host_is_forgotten_with_its_last_connection(gateway):
@@ -138,3 +169,157 @@ def test_surplus_idle_clients_back_off(gateway, leaked, hosts):
         gateway.now = NOW + second
         gateway.slots.forget_replaced()
     assert sum(dials[60:]) / 60 < 12, "without backoff, each of the 48 dials at least once a second"
+
+
+TABLE = """
+hosts leak      few   1s    4s    60s   90s   two   200   300   young first idle  pool  watch lease
+
+1     once      k0    k0    k0    k0    k0    k0    k0    r0    k0    k0    k0    k0    k0    k0
+1     twice     k0    k0    k0    k0    k0    k0    k0    f1    k0    k0    k0    k0    k0    k0
+1     twice-5s  k0    k0    k0    k0    k0    k0    k0    f0    k0    k0    k0    k0    k0    k0
+1     lease     k1    k1    k1    k1    k1    k1    k1    f1    k1    k1    k1    k1    k1    k1
+1     watch     k-    k-    k-    k-    k-    k-    k-    f-    k-    k-    k-    k-    k-    k-
+1     polls     k0    k0    k0    k0    k0    k0    k0    f0    k0    k0    k0    k0    k0    k0
+
+4     once      k0    k0    k0    k0    k0    k0    k0    r0    k1    k0    k0    k0    k0    k0
+4     twice     k1    k1    k1    k1    k1    k1    k1    f1    k1    k1    k1    k1    k1    k1
+4     twice-5s  k0    k0    k0    k0    k0    k0    k0    f0    k1    k0    k0    k0    k0    k0
+4     lease     k1    k1    k1    k1    k1    k1    k1    f1    k1    k1    k1    k1    k1    k1
+4     watch     k-    k-    k-    k-    k-    k-    k-    f-    k-    k-    k-    k-    k-    k-
+4     polls     k0    k0    k0    k0    k0    k0    f0    f0    f1    k0    k0    k0    k0    k0
+
+13    once      k0    k-    k0    k0    k0    k0    k-    f-    k-    f1    k-    r0    k-    k-
+13    twice     k1    k-    k1    k1    f1    k1    k-    f-    k-    f1    k-    r1    k-    k-
+13    twice-5s  k0    k-    k0    k0    k0    k0    k-    f-    k-    f0    k-    r0    k-    k-
+13    lease     k1    k-    k1    k1    f1    k1    k-    f-    k-    f1    k-    r1    k-    k-
+13    watch     k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
+13    polls     k0    k-    k0    f1    f0    f0    k-    f-    k-    f0    k-    r0    k-    k-
+
+30    once      k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
+30    twice     k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
+30    twice-5s  k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
+30    lease     k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
+30    watch     k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
+30    polls     k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
+
+proxy once      k0    k0    k0    k0    k0    k0    k0    r0    r0    r0    r0    r0    k0    k0
+proxy twice     k0    k0    k0    k0    r1    k0    k0    f0    r0    r0    r0    r0    k0    k0
+proxy twice-5s  k0    k0    k0    k0    k0    k0    k0    r0    f0    r0    r0    r0    k0    k0
+proxy lease     k1    k1    k1    k1    r1    k1    k1    f1    f0    f1    r1    r1    k1    k1
+proxy watch     k-    k-    k-    k-    f1    k-    k-    f-    f0    f-    r-    r-    k-    k-
+proxy polls     k0    k0    k0    k0    r0    k0    k0    f0    f0    r0    r0    r0    k0    k0
+"""
+"""A row has the hosts of the leak, and what its clients do. A column is a key of HONEST. A cell has two outcomes:
+
+the honest clients  k: keep their connections   r: reconnect, and no call fails   f: some calls fail
+a later newcomer    0: is served at once        1: is served within a minute      -: stays out
+
+Every outcome but `k0` is a limit that docs/reference/gateway.md states. A rule that helps in one cell tends to hurt in
+another, so add a new case here before you change the rule.
+"""
+
+LEAK_AT, LEAK_ENDS_AT, NEWCOMER_AT, END_AT = 100, 120, 130, 195
+"""Seconds after the start. The leak fills the gateway at once, and then adds 5 clients a second."""
+
+
+class Habit(NamedTuple):
+    """What a client does after it has connected."""
+
+    calls: float = math.inf
+    pause_s: int = 1
+    holds: str = ""
+
+
+LEAKS = {
+    "once": Habit(1),
+    "twice": Habit(2, 0),
+    "twice-5s": Habit(2, 5),
+    "lease": Habit(2, 0, "lease"),
+    "watch": Habit(1, holds="watch"),
+    "polls": Habit(pause_s=10),
+}
+HONEST = {
+    # Services, which call regularly.
+    "few": (1, 5, 0, Habit(pause_s=4)),
+    "1s": (1, 40, 0, Habit(pause_s=1)),
+    "4s": (1, 40, 0, Habit(pause_s=4)),
+    "60s": (1, 40, 0, Habit(pause_s=60)),
+    "90s": (1, 40, 0, Habit(pause_s=90)),
+    "two": (2, 50, 0, Habit(pause_s=7)),
+    "200": (1, 200, 0, Habit(pause_s=7)),
+    "300": (1, 300, 0, Habit(pause_s=7)),
+    # Services that have called twice, or only once, when the gateway becomes full.
+    "young": (1, 200, LEAK_AT - 8, Habit(pause_s=7)),
+    "first": (1, 40, LEAK_AT - 1, Habit(pause_s=10)),
+    # Other clients.
+    "idle": (100, 2, 0, Habit(1)),
+    "pool": (1, 40, 0, Habit(1)),
+    "watch": (1, 40, 0, Habit(1, holds="watch")),
+    "lease": (1, 40, 0, Habit(pause_s=20, holds="lease")),
+}
+"""The number of hosts, the clients on each, when they connect, and their habit. A proxy is their first host."""
+
+
+class Client:
+    """Keeps its connection between calls, and connects again if a call finds it closed."""
+
+    def __init__(self, gateway, host, habit):
+        self.gateway, self.host, self.habit = gateway, host, habit
+        self.connections, self.calls, self.failures = [], 0, 0
+
+    def call(self):
+        self.calls += 1
+        slots, now = self.gateway.slots, self.gateway.now
+        if not self.connections or not slots.limiter.has_client_slot(self.connections[-1]):
+            self.connections.append(Guest(self.gateway, self.host))
+        guest = self.connections[-1]
+        if not slots.take(guest):
+            self.failures += 1
+            return
+        guest.uses += 1
+        guest.answered_at = now
+        guest.idle_since = {"": now, "lease": now + LEASE_KEEPS_S, "watch": None}[self.habit.holds]
+
+
+def play(gateway, place, leak, honest):
+    """Return the honest clients, and how many seconds a newcomer on another host waits."""
+    due = defaultdict(list)
+    hosts, count, start, habit = HONEST[honest]
+    clients = [Client(gateway, f"honest-{number % hosts}", habit) for number in range(hosts * count)]
+    due[start] += clients
+    starts = [LEAK_AT] * (SLOTS - len(clients)) + list(range(LEAK_AT + 1, LEAK_ENDS_AT)) * 5
+    for number, second in enumerate(sorted(starts)):
+        host = "honest-0" if place == "proxy" else f"leaker-{number % int(place)}"
+        due[second].append(Client(gateway, host, LEAKS[leak]))
+    newcomer = Client(gateway, "newcomer", Habit(1, holds="watch"))
+    for second in range(END_AT):
+        gateway.now = NOW + second
+        if second >= NEWCOMER_AT and newcomer.failures == newcomer.calls:
+            newcomer.call()
+        for client in due[second]:
+            client.call()
+            if client.calls < client.habit.calls:
+                due[second + client.habit.pause_s].append(client)
+    return clients, newcomer.failures
+
+
+def outcome(gateway, clients, wait_s):
+    """Return the cell of the table."""
+    newcomer = "0" if wait_s <= 2 else "1" if wait_s <= 62 else "-"
+    if any(client.failures for client in clients):
+        return "f" + newcomer
+    is_kept = all(gateway.slots.limiter.has_client_slot(client.connections[0]) for client in clients)
+    return ("k" if is_kept else "r") + newcomer
+
+
+def cells():
+    head, *rows = (line.split() for line in TABLE.splitlines() if line)
+    for place, leak, *outcomes in rows:
+        for honest, expected in zip(head[2:], outcomes, strict=True):
+            yield pytest.param(place, leak, honest, expected, id=f"{place}-{leak}-{honest}")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("place", "leak", "honest", "expected"), list(cells()))
+def test_what_a_leak_takes_from_honest_clients(gateway, place, leak, honest, expected):
+    assert outcome(gateway, *play(gateway, place, leak, honest)) == expected

@@ -176,6 +176,22 @@ def test_a_connection_is_idle_only_two_seconds_after_its_call_has_ended(one_slot
     play(story)
 
 
+def test_a_connection_that_was_used_twice_is_kept_a_minute_longer_after_its_last_call(monkeypatch, clock):
+    async def story(rig):
+        await keep_busy(rig, post("kv/put"), **LEAKER)
+        service = await idle_client(rig)
+        clock.now += 100
+        await use(service)
+        assert await status(rig, READY) == 200
+        clock.now += 61
+        assert await status(rig, post("kv/range")) is None
+        clock.now += 1
+        assert await status(rig, post("kv/range")) == 200
+
+    monkeypatch.setattr(slots, "CONNECTIONS_MAX", 2)
+    play(story)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("protocol", ["grpc", "json"])
 @pytest.mark.parametrize("proof", ["none", "certificate", "token"])
