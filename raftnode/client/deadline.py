@@ -6,8 +6,8 @@ A call:
     | permit | dial <= 1 s | try: until ATTEMPT_S of silence | backoff | next try ...  |
 
 Each time a write meets silence, its limit doubles, because every retry adds load. Near the deadline, a try gets half of
-the remaining time. The node's `limits.request_timeout` is independent of these limits: a call that has timed out here
-can still commit.
+the remaining time, but at least a round trip (connections/round_trips.py). The node's `limits.request_timeout` is
+independent of these limits: a call that has timed out here can still commit.
 
 A connection outlasts its try (connections/liveness.py):
 
@@ -86,9 +86,10 @@ class Deadline:
         """Return a deadline in `seconds`, or earlier to leave half of the remaining time for another try."""
         return Deadline(self._share(seconds))
 
-    def idle_limit(self, seconds: float) -> IdleDeadline:
-        """Return the same as `for_one_try`, but count only the time in which the node is silent."""
-        return IdleDeadline(self._share(seconds), self)
+    def idle_limit(self, seconds: float, least_s: float = 0.0) -> IdleDeadline:
+        """Return the same as `for_one_try`, but count only the node's silence, and allow at least `least_s` of it."""
+        share_s = self._share(seconds)
+        return IdleDeadline(share_s if share_s > least_s else least_s, self)
 
     def _share(self, seconds: float) -> float:
         left = self.remaining()

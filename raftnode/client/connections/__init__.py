@@ -8,6 +8,7 @@ sockets.py            socket options, and the reasons why sockets fail
 failure_detector.py   decides when a silent node has failed
 liveness.py           decides whether a silent connection may be used again
 long_poll.py          requests that wait at their node; staleness.py tracks how old their watch may be
+round_trips.py        measures the distance to the nodes, and leaves time for their answers
 guard.py              admits only the nodes of one cluster; membership.py has its members
 member_address.py     an address that admits only one member
 tls.py                the client's credentials, and the nodes that it accepts

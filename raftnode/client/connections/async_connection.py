@@ -170,6 +170,8 @@ class AsyncConnection(asyncio.Protocol):
         """Send a request and return its answer. Raises ConnectionFailed, ClientClosed, Refused."""
         if self._transport is None:
             raise self._protocol.failure("the connection is closed")
+        if poll is not None:
+            request = self._protocol.fitted(request, poll)
         try:
             number = self._protocol.send(request)
         except ConnectionFailed as error:

@@ -249,6 +249,8 @@ class Connection:
         `pipe` has closed it. `on_wake` is called after each wait. Raises ConnectionFailed, Refused.
         """
         self.has_timed_out = False
+        if poll is not None:
+            request = self._protocol.fitted(request, poll)
         number = self.send(request)
         self.flush()
         if poll is not None:

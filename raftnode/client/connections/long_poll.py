@@ -26,6 +26,8 @@ class LongPoll:
     def __init__(self, silence_s: float, staleness: Staleness | None = None) -> None:
         self.staleness = staleness or Staleness()
         self.silence_s = max(silence_s, SILENCE_S_MIN)
+        self.due: Deadline | None = None
+        """When the answer should arrive; None: at any time."""
         self.until: Deadline | None = None
         """When the caller stops waiting; None: never."""
         self.is_stopped = False
@@ -52,7 +54,7 @@ class LongPoll:
 
     @property
     def has_run_out(self) -> bool:
-        """Whether the caller's time has ended at a node that is current. From far away, its answer comes too late."""
+        """Whether the caller's time has ended at a node that is current. Its answer may only be late."""
         return self.until is not None and self.until.passed and time.monotonic() < self.current_at + CURRENT_S
 
     def note_trouble(self, trouble: str) -> None:

@@ -17,13 +17,15 @@ a change unknown. So the client first asks such a node for its status. It sends 
 know only if the status shows a later version.
 """
 
-from typing import Any, Final
+import time
+from typing import Any, Final, TypeVar, cast
 
 import msgspec
 from msgspec.structs import replace
 
 from raftnode import __version__
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.errors import UNREADABLE_ANSWER, ConnectionFailed, HttpEndpoint, Refused
 from raftnode.wire import legacy
 from raftnode.wire.client import (
@@ -39,6 +41,7 @@ from raftnode.wire.client import (
     Read,
     Request,
     StatusResult,
+    Watch,
     decode_answer,
     unknown_request,
 )
@@ -50,6 +53,8 @@ from raftnode.wire.progress import PROGRESS_TAG, Progress, decode_progress, send
 
 LARGE_BYTES: Final = 8 * 1024
 """An incomplete answer counts as a transfer from this size on. A status may arrive in pieces too, but is smaller."""
+
+T = TypeVar("T")
 
 
 class ClientProtocol:
@@ -79,6 +84,8 @@ class ClientProtocol:
         """The id of the status request that shows the node's version; 0: none is in flight."""
         self._in_flight: dict[int, type[Request[Any]]] = {}
         self._forgotten: dict[int, type[Request[Any]]] = {}
+        self._sent_at: dict[int, float] = {}
+        """When each request was sent that measures the round trip, by id."""
         self._last_id = 0
         self._first_bytes = b""
 
@@ -107,6 +114,12 @@ class ClientProtocol:
             return True
         return self.welcome is not None and sends_progress(self.welcome.version) and not self.proofs.has_old_node
 
+    def fitted(self, request: Request[T], poll: LongPoll) -> Request[T]:
+        """Return a poll's request with the wait that its caller has time for. Call this just before `send()`."""
+        if type(request) is not Watch or poll.due is None:
+            return request
+        return cast("Request[T]", self._guard.round_trips.shortened(request, self.node_id, poll.due))
+
     def send(self, request: Request[Any]) -> int:
         """Queue a request and return its id. A request with id 0 gets the next free id.
 
@@ -131,6 +144,8 @@ class ClientProtocol:
         if number > self._last_id:
             self._last_id = number
         self._in_flight[number] = type(request)
+        if self.welcome is not None and _is_answered_at_once(request):
+            self._sent_at[number] = time.monotonic()
         if self._knows_all:
             self._outgoing.append(frame)
         elif is_later(request):
@@ -237,6 +252,8 @@ class ClientProtocol:
                 elif type(answer) is StatusResult:
                     self.news = self.news or answer.status
                     self._guard.learn(answer.status, self.address)
+                if (sent_at := self._sent_at.pop(answer.id, None)) is not None:
+                    self._guard.round_trips.on_answer(self.node_id, time.monotonic() - sent_at)
                 request = self._in_flight.pop(answer.id, None)
                 if request is not None and (type(answer) is ANSWERED_BY[request] or type(answer) is Failed):
                     if answer.id == self._status_id:
@@ -278,6 +295,12 @@ class ClientProtocol:
         """Return the error for a connection that failed for this reason."""
         sent = self.welcome is not None
         return ConnectionFailed(self.address, reason, refused=refused, sent=sent, unreached=unreached)
+
+
+def _is_answered_at_once(request: Request[Any]) -> bool:
+    if type(request) is GetStatus:
+        return not request.probe and not request.wait_ms
+    return type(request) is Watch and not request.wait_ms and request.hold_ms <= 1
 
 
 def is_for_leader(request: Request[Any]) -> bool:

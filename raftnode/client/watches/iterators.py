@@ -248,7 +248,8 @@ class Watcher(Steps[Change | Gap]):
     def next(self, timeout: Duration | None = None) -> Change | Gap | None:
         """Return the next change or gap, or None if there is none within `timeout` seconds. The watch continues.
 
-        `timeout` must be longer than a round trip to a node.
+        A distant node can delay the return by a few round trips. If `timeout` ends while the client is still
+        connecting, the step sets `failure`, and the next step continues.
         """
         if (event := self._events.take()) is None:
             self._find(None if timeout is None else check_seconds("timeout", timeout))

@@ -11,7 +11,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ClientClosed, NotDone
-from raftnode.client.keys.reading import ANSWER_SLACK_S, ChangeReader, expect
+from raftnode.client.keys.reading import ChangeReader, expect
 from raftnode.client.watches.lag import LagMonitor
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, Read, ReadResult
@@ -33,6 +33,7 @@ class WatchReader(ChangeReader):
         self.behind_s_max = timeout
         """How long the best node may be behind before `next()` raises."""
         self._monitor = monitor
+        self._round_trips = dispatcher.network.guard.round_trips
         self.staleness = Staleness()
         self._node_poll = LongPoll(silence, self.staleness)
         """The poll at the present node. The monitor stops it to move the watch."""
@@ -72,6 +73,8 @@ class WatchReader(ChangeReader):
             self.failure = self._monitor.failure
             if self.failure is not None and behind_s >= self.behind_s_max:
                 raise self.failure.copy()
+        if not result.changes and not result.lost_before:
+            await self._sleep_if_too_near(deadline)
         return result
 
     async def _next_at_best_node(self, after: int, deadline: Deadline | None) -> kv.ChangesResult | None:
@@ -82,7 +85,7 @@ class WatchReader(ChangeReader):
                 raise ClientClosed
             poll = self._node_poll
             try:
-                await self._monitor.check(self._limit(deadline), poll)
+                await self._check(deadline, poll)
                 # The monitor's `is_cut_off` takes over, until the poll's own node says more.
                 poll.note_leader(is_known=True)
                 with self._monitor.waiting(poll) as (wait_s, hold_s):
@@ -91,6 +94,9 @@ class WatchReader(ChangeReader):
                     if not self._was_answered:
                         # The caller shows its last error until a poll has ended.
                         hold_s = wait_s
+                    if deadline is not None and self.failure is not None:
+                        # The route may have become longer. An immediate answer measures it.
+                        hold_s = 0.0
                     self._was_answered = False
                     result = await self._wait(after, deadline, poll, wait_s, min(hold_s, most_s))
                     self._was_answered = True
@@ -98,6 +104,19 @@ class WatchReader(ChangeReader):
             except ClientClosed:
                 if not poll.is_stopped:
                     raise
+
+    async def _check(self, deadline: Deadline | None, poll: LongPoll) -> None:
+        """Let the monitor compare the nodes. It needs two round trips: to the watch's node, and then to the others."""
+        answer_s = self._round_trips.answer_s
+        needed_s = answer_s + self._round_trips.latest_s
+        if deadline is not None and deadline.elapsed > answer_s and deadline.remaining() < needed_s:
+            # The next step begins with it.
+            return
+        limit = self._limit(deadline, needed_s)
+        await self._monitor.check(limit, poll)
+        if deadline is not None and not self._dispatcher.node:
+            # The node did not answer.
+            self._silent_s += limit.elapsed
 
     async def close_gap(self, after: int, gap: kv.ChangesResult, deadline: Deadline | None = None) -> kv.ChangesResult:
         """Return the changes after `after` from the node that has lost the fewest. `gap` is one node's answer.
@@ -121,6 +140,14 @@ class WatchReader(ChangeReader):
         status = await self._dispatcher.status_of(address, self._limit(deadline)) if address else None
         return status is not None and status.leader_address != ""
 
-    def _limit(self, deadline: Deadline | None) -> Deadline:
+    def _limit(self, deadline: Deadline | None, least_s: float = 0.0) -> Deadline:
         """Return the deadline for questions to other nodes. It also passes when the reader is stopped."""
-        return self._poll.deadline(math.inf if deadline is None else deadline.remaining() + ANSWER_SLACK_S)
+        return self._poll.deadline(math.inf if deadline is None else max(self._limit_s(deadline), least_s))
+
+    def _limit_s(self, deadline: Deadline) -> float:
+        return self._round_trips.limit_s(deadline, has_failed=self.failure is not None)
+
+    async def _sleep_if_too_near(self, deadline: Deadline | None) -> None:
+        """Let the last moment pass after an answer. Another request would only make the caller late."""
+        while deadline is not None and not deadline.passed and self._round_trips.is_too_near(deadline):
+            await self._dispatcher.network.sleep(deadline.remaining())

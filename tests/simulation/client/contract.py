@@ -5,6 +5,7 @@ timeout  A call ends within 50 ms after its timeout.
 return   A caller succeeds within 5 s of availability. Many short calls get as far as one long call.
 lock     A lock with the default TTL survives an outage of 13 s.
 mirror   While its `failure` is None, a mirror is at most 8 s old ("stale"). It is current within 8 s of availability.
+watch    In a healthy cluster, a watch with a timeout has no failure. It ends within 50 ms and a round trip after it.
 load     An idle client, and a client in a long outage, ask and dial rarely. test_pacing.py and test_reports.py have
          the tighter counts of particular stories.
 close    After `close()`, no connection or thread remains, and no exception is unhandled. `World` checks this.
@@ -17,7 +18,7 @@ from collections import Counter, defaultdict
 
 from raftnode.client import OutcomeUnknown
 
-LIMITS = {"once": 0, "timeout": 0.05, "return": 5.0, "lock": 0, "stale": 8.0, "mirror": 8.0, "load": 0}
+LIMITS = {"once": 0, "timeout": 0.05, "return": 5.0, "lock": 0, "stale": 8.0, "mirror": 8.0, "watch": 0, "load": 0}
 """The highest figure that each rule allows. For "load", it counts what exceeds the rates below."""
 
 LOCK_OUTAGE_S = 13.0
@@ -114,6 +115,11 @@ class Contract:
             self._increments["acknowledged"] += is_increment
         elif isinstance(error, OutcomeUnknown):
             self._increments["unknown"] += is_increment
+
+    def on_timed_watch(self, late_s, failure):
+        self._world.log(f"the watch returns {late_s:.3f} s late:", failure or "ok")
+        round_trip_s = max(map(self._world.route.round_trip_to, self._world.cluster.nodes))
+        self._record("watch", failure is not None or not 0 <= round(late_s, 6) <= LIMITS["timeout"] + round_trip_s)
 
     def on_lost_lock(self, error):
         self._world.log("the lock is lost:", error)

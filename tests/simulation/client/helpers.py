@@ -1,6 +1,7 @@
 """What the named stories share: a typical program, the end of an outage, counts of traffic, and a false status."""
 
 from collections import Counter
+from collections.abc import AsyncIterable
 from unittest.mock import patch
 
 import msgspec
@@ -43,6 +44,11 @@ def write(world, key):
     """Put a key as another program would."""
     writer = world.cluster.client()
     assert isinstance(writer.ask(world.cluster.leader(), put(writer, key)), Written)
+
+
+async def read_to_end(watch):
+    """Return all changes of a watch of either kind."""
+    return [change async for change in watch] if isinstance(watch, AsyncIterable) else list(watch)
 
 
 def received(world, request_type, *nodes):

@@ -8,6 +8,7 @@ from raftnode.client.deadline import TIMEOUT_S
 from raftnode.wire import kv
 from raftnode.wire.client import Watch, Written
 from tests.simulation.client.contract import Contract
+from tests.simulation.client.helpers import read_to_end
 from tests.simulation.client.story import OUTAGES
 from tests.simulation.client.world import World
 from tests.support.replicas import local_value, put
@@ -55,6 +56,8 @@ class Run:
     def _play(self):
         story, world, contract = self.story, self.world, self.contract
         client = self._begin_program()
+        if story.timed_watch:
+            self._read_timed_watch()
         began_at = world.clock.now
         world.run_for(story.idle_s)
         if story.idle_s > 5:
@@ -96,6 +99,19 @@ class Run:
         contract.on_fault()
         self._look()
         return caller
+
+    def _read_timed_watch(self):
+        world, client = self.world, self.world.client()
+        watch = world.enter(client.watch, "idle", after=0)
+        for _ in range(6):
+            began_at = world.clock.now
+            if self.story.timed_watch == "next":
+                timeout, call = 1, world.start(watch.next, timeout=1)
+            else:
+                watch = world.call(client.watch, "idle", after=0, timeout=3)
+                timeout, call = 3, world.start(read_to_end, watch)
+            world.run_until(call.done)
+            self.contract.on_timed_watch(world.clock.now - began_at - timeout, call.exception() or watch.failure)
 
     def _end_program(self):
         world, self._is_over = self.world, True

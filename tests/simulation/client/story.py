@@ -34,6 +34,8 @@ class Story:
     operation: str = "incr"
     mirrors: int = 3
     """The first one's key keeps changing. The others are idle, except for one change during the fault."""
+    timed_watch: str = ""
+    """Before the fault, the program reads an idle watch: "next" with `next(timeout=1)`, "all" with `timeout=3`."""
     lock: bool = True
     order: str = "123"
     own: str = "drop"
@@ -44,7 +46,7 @@ class Story:
     jitter: int = 0
 
     def __str__(self):
-        return f"{self.kind}-{self.route}-{self.fault}-{self.timeout}"
+        return f"{self.kind}-{self.route}-{self.fault}-{self.timed_watch or self.timeout}"
 
     @property
     def command(self):
@@ -54,11 +56,13 @@ class Story:
 
 
 def table(kind):
-    """Yield a story for each route, fault and timeout."""
+    """Yield a story for each route, fault and timeout, and for each way to read a watch with a timeout."""
     for route, fault in product(TABLE_ROUTES, FAULTS):
         story = Story(kind, route, fault, lasts_s=10.0 if fault in OUTAGES else Story.lasts_s)
         yield story
         yield replace(story, timeout=0.1, idle_s=1.0, lock=False, mid_call=False)
+    for route, call in product(ROUTES, ("next", "all")):
+        yield Story(kind, route, timed_watch=call, round_trip_s=0.08, idle_s=0.0, callers=0, mirrors=0, lock=False)
 
 
 def random_story(seed):
