@@ -89,6 +89,6 @@ def forgotten(what: str, key: bytes, found: History) -> NotFound:
 
 
 def in_the_log(key: bytes) -> str:
-    """Return the advice to look for a key's older values in the log."""
+    """Return the advice to look for a key's older changes in the log."""
     word = escape_key(key) if b"\0" in key else key.decode("utf-8", "surrogateescape")
-    return advise("the log may have older ones", "log tail --key", word, "--raw")
+    return advise("the log may have older ones", "log tail --key", word)

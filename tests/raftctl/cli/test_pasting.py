@@ -104,7 +104,7 @@ def test_a_key_that_looks_like_a_time_stays_on_a_terminal(
     monkeypatch.setattr("_pytest.capture.CaptureIO.isatty", lambda _: True, raising=False)
     key, history = "2026-01-02T03:04:05.000Z", registry.load("kv history")
     CommandContext(history, history.bind({"key": key})).note(in_the_log(key.encode()))
-    assert f"--key {key} " in capsys.readouterr().err
+    assert f"--key {key}\n" in capsys.readouterr().err
 
 
 def test_lines_stay_whole_where_there_is_no_terminal() -> None:

@@ -40,7 +40,7 @@ def test_what_is_forgotten_may_be_in_the_log(cluster: FakeCluster, cli: Cli) -> 
     for got in (cli("kv get k --revision 1"), cli("kv history never")):
         assert (got.code, got.error, got.advice[0].startswith("log tail --key ")) == (3, "E_COMPACTED", True)
     partial = cli("kv history k")
-    assert (partial.code, partial.advice) == (0, ["log tail --key k --raw"])
+    assert (partial.code, partial.advice) == (0, ["log tail --key k"])
     assert cli("kv history k -o json").json["lost_before"] == 3
 
 
