@@ -6,8 +6,9 @@
 #   15 3 * * *  RAFTCTL_CONTEXT=prod /usr/local/lib/raftctl/backup-cron.sh /srv/backups --keep 14 >/dev/null
 #
 # The proof is a throw-away cluster on this machine, which is made from the file, read, and compared with the live one; it
-# needs as much room in TMPDIR as the backup. A file that fails the test is renamed to FILE.failed, so that it never
-# displaces a good one. Choose a machine that is no node, and copy common.bash along with this script.
+# needs as much room in TMPDIR as the backup. A file that fails the test is renamed to FILE.failed. Older backups are
+# removed only after a new one has passed, so DIR grows while tests fail. Choose a machine that is no node, and copy
+# common.bash along with this script.
 #
 # Where the nodes speak TLS, a certificate for this needs two roles:
 #
@@ -49,6 +50,8 @@ while [ $# -gt 0 ]; do
   esac
   shift
 done
+[[ $keep =~ ^0*([1-9][0-9]{0,8})$ ]] || fail "--keep cannot be $keep" "give a number from 1 on"
+keep=${BASH_REMATCH[1]}
 [ -n "$directory" ] || fail "where are the backups to go?" "name a directory: $script /srv/backups"
 [ -d "$directory" ] || fail "there is no directory $directory" "mount its disk, or make it if it is on none"
 [ -w "$directory" ] || fail "$(id -un) cannot write to $directory" "run this as its owner"
@@ -62,7 +65,16 @@ if ! raftctl wait --leader --timeout 20s >/dev/null; then
   say "warning: found no leader; trying to save a member's copy, which may lack the last writes"
   compare=--no-compare
 fi
-file=$(raftctl snapshot save --to "$directory" --keep "$keep" -o name)
+file=$(raftctl snapshot save --to "$directory" -o name)
+
+# Ask what saving the same snapshot again would remove. That copy would take one more place.
+backups=("$directory"/*.snap)
+plan=
+unrotated=
+if [ "${#backups[@]}" -gt "$keep" ]; then
+  plan=$(raftctl snapshot save --to "$directory" --existing --keep $((keep + 1)) --dry-run -o jsonl) || unrotated=yes
+fi
+
 status=0
 said=$(raftctl snapshot rehearse "$file" "$compare" 2>&1) || status=$?
 if [ "$status" -ne 0 ]; then
@@ -74,9 +86,16 @@ if [ "$status" -ne 0 ]; then
   fi
   exit "$status"
 fi
+
+for old in "${backups[@]}"; do
+  if [[ $plan == *'"would_remove":'*"/${old##*/}\""* && ! $old -ef $file ]]; then rm -f -- "$old" || unrotated=yes; fi
+done
+if [[ $plan =~ \"warnings\":\[(.*)\] ]]; then say "warning: ${BASH_REMATCH[1]}"; fi
+
 if [ -n "$remote" ]; then
   # This also copies the backups that an earlier run could not. In a relative path, a colon would mean a remote.
   rclone copy --quiet --immutable --include '/*.snap' -- "$(realpath "$directory")" "$remote" ||
     fail "$file is a good backup, but was not copied to $remote" "check the remote: rclone lsl $(quoted "$remote")"
 fi
+[ -z "$unrotated" ] || fail "$file is a good backup, but older ones were not removed" "the next run tries again"
 printf '%s\n' "$file"
