@@ -362,3 +362,11 @@ def test_only_some_pages_name_releases() -> None:
     release = re.compile(rf"(?<![\d.])(?:{'|'.join(map(re.escape, releases))})(?!\.?\d)")
     naming = {page.name for page in pages.all_pages() if release.search(page.read_text())}
     assert naming == {"CHANGELOG.md", "upgrade.md", "upgrade-older.md", "protocol.md", "files.md"}
+
+
+def test_every_job_of_prometheus_reads_its_targets_again_soon() -> None:
+    """`install` leaves a copy unreadable for a moment, and by default the next read is five minutes later."""
+    lines = [line for page in DOCUMENTS for line in (ROOT / page).read_text().splitlines()]
+    jobs = [line for line in lines if "file_sd_configs:" in line]
+    assert jobs
+    assert [job for job in jobs if "refresh_interval: 10s" not in job] == []

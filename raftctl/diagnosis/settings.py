@@ -9,7 +9,8 @@ from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.nodes import find_slow_links
 from raftctl.diagnosis.remedies import Step
 from raftctl.members.plan import plan_steps
-from raftnode.cli_common.advice import raftctl
+from raftctl.output.text import escape_text
+from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.text import quote
 from raftnode.config.settings import SETTINGS, TIMES_MAX
@@ -169,7 +170,11 @@ def find_ending_clients(facts: Facts) -> Iterator[Finding]:
     """Clients whose access ends soon, such as the nightly backup."""
     statuses = (m.status for m in facts.view.members if m.status is not None)
     for problem in client_problems(statuses, facts.now, (end for each in facts.gateways for end in each.ending)):
-        yield Finding(Severity.WARNING, problem.code, problem.subject, problem.fact, problem.command)
+        reason = f"if {escape_text(problem.subject)} is gone for good, revoke it instead, which ends the alert"
+        revoke = advise(reason, "tls revoke", problem.subject, "--install")
+        yield Finding(
+            Severity.WARNING, problem.code, problem.subject, problem.fact, problem.command, evidence=(revoke,)
+        )
 
 
 def _is_loopback(address: str) -> bool:

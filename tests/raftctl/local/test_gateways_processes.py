@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import shlex
 import shutil
 import signal
 import ssl
@@ -17,6 +18,7 @@ from raftnode.client import Client
 from raftnode.wire.gateway import GATEWAY, member_key
 from tests.gateway.processes import wait_until
 from tests.raftctl.conftest import Cli
+from tests.support.printed_commands import commands_in
 from tests.support.processes import free_ports
 
 
@@ -104,6 +106,9 @@ def test_a_client_of_a_gateway_is_reported_before_its_token_expires(cli: Cli, po
     shutil.copy("pki/access.toml", "pki/n1-gateway")
     wait_until(lambda: post(ports[1], "admin", "auth/authenticate", login)[0] == 200)
     assert gateway_findings(cli) == [("client.token-ends", "warning")]
+    (revoke,) = (shown.words for shown in commands_in(cli("doctor").out) if "revoke" in shown.words)
+    assert cli(shlex.join(revoke)).code == 0
+    wait_until(lambda: gateway_findings(cli) == [])
 
 
 @pytest.mark.parametrize("old_copy", ["# from an older image\n", None])
