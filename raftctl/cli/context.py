@@ -180,7 +180,7 @@ class CommandContext:
             return
         from raftctl.cluster.fetch import former_members
 
-        former, members = former_members(self.target.endpoints, self._cluster.asked)
+        former, members = former_members(self.target.origin.read().endpoints, self._cluster.asked)
         if former:
             reason = f"context {name} still names {', '.join(former)}, and no member is there; update it"
             self.note(advise(reason, "context set", name, "-e", ",".join(members)))

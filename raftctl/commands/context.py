@@ -16,6 +16,7 @@ from raftctl.local.contexts import (
     load_contexts,
     parse_endpoints,
 )
+from raftctl.local.overrides import check_choice, override_warning
 from raftctl.local.target import Flags, Origin, Target, endpoint_origins, find_target
 from raftctl.output.report import Column, Json, Report, list_report
 from raftctl.output.text import escape_text
@@ -43,6 +44,8 @@ def list_contexts(ctx: CommandContext) -> None:
     """
     ctx.warn_of_contexts()
     contexts = load_contexts(config_path())
+    if contexts.current in contexts.saved:
+        _warn_if_overridden(ctx, contexts.current, contexts.saved[contexts.current])
     found = [
         {
             "name": name,
@@ -99,13 +102,16 @@ def set_(
             before.credentials if credentials is None else credentials,
             before.token_file if token_file is None else token_file,
         )
-        current = name if use_ or not contexts.saved else contexts.current
+        is_chosen = use_ or not contexts.saved
+        current = name if is_chosen else contexts.current
         changed = (before, contexts.current) != (saved, current)
         contexts.saved[name] = saved
         contexts.current = current
     is_same_cluster = bool(cluster_id) and cluster_id == before.cluster_id
     if addresses and set(addresses).isdisjoint(before.endpoints) and not is_same_cluster:
         _say_what_is_kept(ctx, before, saved)
+    if is_chosen:
+        _warn_if_overridden(ctx, name, saved)
     _emit(ctx, "context.set", name, changes=changed)
 
 
@@ -113,13 +119,18 @@ def set_(
 def use(ctx: CommandContext, name: Annotated[str, NAME], *, dry_run: Annotated[bool, DRY_RUN] = False) -> None:
     """Make a saved context the current one.
 
+    It warns if a variable such as RAFTCTL_ENDPOINTS overrides the context. Under lock, elect or kv watch, it fails if
+    later commands would still go to another cluster.
+
     Example: raftctl context use prod
     """
     path = config_path()
     with changing_contexts(path, dry_run=dry_run) as contexts:
-        find_context(contexts, name, path)
+        saved = find_context(contexts, name, path)
+        check_choice(name, saved)
         changed = contexts.current != name
         contexts.current = name
+    _warn_if_overridden(ctx, name, saved)
     _emit(ctx, "context.use", name, changes=changed)
 
 
@@ -168,6 +179,8 @@ def show(
     if not chosen:
         raise NotFound("no context is selected", f"{path} names none", advise("choose one", "context use NAME"))
     saved = find_context(contexts, chosen, path)
+    if chosen == contexts.current:
+        _warn_if_overridden(ctx, chosen, saved)
     ctx.output.emit(
         Report(
             "context.show",
@@ -184,6 +197,11 @@ def show(
             names=[chosen],
         )
     )
+
+
+def _warn_if_overridden(ctx: CommandContext, name: str, saved: EndpointSource) -> None:
+    if warning := override_warning(name, saved):
+        ctx.output.warn(warning)
 
 
 def _say_what_is_kept(ctx: CommandContext, before: EndpointSource, saved: EndpointSource) -> None:

@@ -14,6 +14,8 @@ from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_edit import unique_ids, write_ids
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
 from raftctl.local.credentials import load_credentials
+from raftctl.local.overrides import override_warning
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.address import parse_address, same_address
@@ -22,8 +24,8 @@ from raftnode.wire.files import expand_home
 TARGETS: Final = "targets.json"
 GATEWAY_PORT: Final = 2379
 
-OnSwitch = Callable[[str], None] | None
-"""Called with the name of the context that was current, after the cluster's own has taken its place."""
+OnSwitch = Callable[[list[str]], None] | None
+"""Called with the warnings for the operator, after the cluster's own context has become current."""
 
 
 def update_records(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) -> tuple[str, ...]:
@@ -94,8 +96,14 @@ def update_contexts(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) 
             contexts.current = file.name
         if is_own_context(own, file) or own.cluster_id == facts.cluster_id:
             contexts.saved[file.name] = own._replace(endpoints=_endpoints(own, facts), cluster_id=facts.cluster_id)
-    if on_switch and former in before and former != contexts.current:
-        on_switch(former)
+    if on_switch and former != contexts.current:
+        warnings: list[str] = []
+        if former in before:
+            reason = f"warning: the current context is now {file.name}, not {former}; to switch back"
+            warnings.append(advise(reason, "context use", former))
+        if overridden := override_warning(file.name, contexts.saved[file.name]):
+            warnings.append(overridden)
+        on_switch(warnings)
     return contexts.saved != before
 
 

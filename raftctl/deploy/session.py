@@ -69,8 +69,8 @@ class DeploySession:
         self._locks = locks
         self._failed: dict[str, str] = {}
         self._printing = threading.Lock()
-        self._former_context = ""
-        """The context that was current until this run selected its own."""
+        self._context_warnings: list[str] = []
+        """Not empty only if this run has made its context current."""
 
     def plan(self) -> tuple[Facts, Plan]:
         """Survey the machines, and plan the next steps."""
@@ -238,10 +238,7 @@ class DeploySession:
             notes += [undo_advice(site, path) for path in saved if path.exists()][:1]
             if state.source == self._backup.sha256:
                 notes += gateway_advice(site, self._backup.record, self._wishes)
-        if former := self._former_context:
-            reason = f"warning: the current context is now {site.file.name}, not {former}; to switch back"
-            notes.append(advise(reason, "context use", former))
-        return notes + self.targets_advice
+        return notes + self._context_warnings + self.targets_advice
 
     def _compare_survivors(self, facts: Facts) -> tuple[Facts, list[str]]:
         """Return the facts with the voters that the survivors know, and what a recovery may lose."""
@@ -320,7 +317,7 @@ class DeploySession:
             self._ctx.note("preparing the package")
         packages = {w: site.packages.get(w.platform, origin, site.machines) for w, origin in origins.items() if origin}
         backup = self._backup.path if self._backup else site.rescue_file
-        runner = Runner(site, facts, self._wishes, backup, packages, self._say, self._note_switch)
+        runner = Runner(site, facts, self._wishes, backup, packages, self._say, self._context_warnings.extend)
         publisher = Publisher(site, facts, self._wishes, plan.places(Do.SEND_CERTIFICATE))
         # A mere refresh must not make the colleagues' directories stale.
         publishes = not self._wishes.adopt or bool(plan.places(Do.SEND_CERTIFICATE))
@@ -361,9 +358,6 @@ class DeploySession:
         finally:
             if not is_first_deployment and not self.targets_advice:
                 self.targets_advice = targets_advice(path, before)
-
-    def _note_switch(self, former_context: str) -> None:
-        self._former_context = former_context
 
     def _say(self, text: str) -> None:
         with self._printing:

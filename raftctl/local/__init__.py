@@ -1,6 +1,7 @@
 """The files and processes on this machine. Begin with target.py and processes.py.
 
 target.py          chooses a command's endpoints, cluster id and credentials
+overrides.py       finds the variables that beat the current context
 contexts.py        reads and changes the saved contexts
 credentials.py     loads the certificates and the token
 node.py            finds the installed node, for commands that name no cluster

@@ -27,6 +27,11 @@ DEFAULT_ENDPOINT: Final = "127.0.0.1:7001"
 PINNED: Final = "RAFTCTL_PINNED"
 """A command passes its cluster id to its program in this variable, as "ID ENDPOINTS". Other endpoints ignore it."""
 
+MEMBERS: Final = "RAFTCTL_MEMBERS"
+"""A command names new members to its program in this variable, as "ENDPOINTS ALL": the endpoints of its origin, and the
+same with the new members. It only extends an origin that has these endpoints, so it never beats the program's choice.
+"""
+
 
 class Flags(NamedTuple):
     """The options that choose a cluster. None means that an option is not given."""
@@ -63,6 +68,10 @@ class Origin(NamedTuple):
     """The data directory of the local node; "" for other places."""
     file: str = ""
     """The path of the cluster file; "" for other places."""
+    variable: str = ""
+    """The variable that has the endpoints or the context's name; "" for other places."""
+    is_list: bool = False
+    """Whether the user listed the endpoints, in --endpoint or RAFTCTL_ENDPOINTS."""
 
 
 DEFAULT: Final = Origin("default", lambda: EndpointSource((DEFAULT_ENDPOINT,)))
@@ -101,12 +110,15 @@ def find_target(flags: Flags, file: NamedFile | None = None) -> Target:
     credentials, credentials_origin = _first("credentials", ranked)
     token_file, token_origin = _first("token_file", ranked)
 
-    with_id = [_given("flag --cluster-id", cluster_id=flags.cluster_id or ""), named, origin, _pinned(endpoints)]
+    pinned = _given(f"environment {PINNED}", cluster_id=pinned_id(endpoints))
+    with_id = [_given("flag --cluster-id", cluster_id=flags.cluster_id or ""), named, origin, pinned]
     if fallback in (credentials_origin, token_origin):
         # The user has not chosen these credentials, so only their own cluster may get them.
         with_id.append(fallback)
     cluster_id, id_origin = _first("cluster_id", with_id)
 
+    if not origin.is_list and (members := _inherited_members(endpoints)):
+        endpoints = members
     credentials, token_file = expand_home(credentials), expand_home(token_file)
     return Target(endpoints, origin, cluster_id, id_origin, credentials, credentials_origin, token_file, token_origin)
 
@@ -117,13 +129,10 @@ def endpoint_origins(flags: Flags, file: NamedFile | None = None) -> Iterator[Or
     An origin is read only when it is needed, so that a broken one affects only commands that depend on it.
     """
     if flags.endpoint:
-        yield Origin("flag --endpoint", lambda: EndpointSource(parse_endpoints(flags.endpoint)))
+        yield Origin("flag --endpoint", lambda: EndpointSource(parse_endpoints(flags.endpoint)), is_list=True)
     if flags.context:
         yield _named_context(flags)
-    if listed := os.environ.get("RAFTCTL_ENDPOINTS"):
-        yield Origin("environment RAFTCTL_ENDPOINTS", lambda: EndpointSource(parse_endpoints([listed])))
-    if name := os.environ.get("RAFTCTL_CONTEXT"):
-        yield _context(f"environment RAFTCTL_CONTEXT {name}", name)
+    yield from variable_origins()
 
     path = config_path()
     try:
@@ -143,6 +152,19 @@ def endpoint_origins(flags: Flags, file: NamedFile | None = None) -> Iterator[Or
     yield DEFAULT
 
 
+def variable_origins() -> Iterator[Origin]:
+    """Yield the origins of endpoints that the environment has, in order of precedence."""
+    if listed := os.environ.get("RAFTCTL_ENDPOINTS"):
+        yield Origin(
+            "environment RAFTCTL_ENDPOINTS",
+            lambda: EndpointSource(parse_endpoints([listed])),
+            variable="RAFTCTL_ENDPOINTS",
+            is_list=True,
+        )
+    if name := os.environ.get("RAFTCTL_CONTEXT"):
+        yield _context(f"environment RAFTCTL_CONTEXT {name}", name)._replace(variable="RAFTCTL_CONTEXT")
+
+
 def _credentials_fallback(flags: Flags, origin: Origin) -> Origin:
     """Return the current context for --endpoint, or the local node for a cluster file, if it has an endpoint."""
     source = origin.read()
@@ -159,9 +181,15 @@ def _credentials_fallback(flags: Flags, origin: Origin) -> Origin:
     return ABSENT
 
 
-def _pinned(endpoints: Sequence[str]) -> Origin:
+def pinned_id(endpoints: Sequence[str]) -> str:
+    """Return the cluster id that a program has inherited for these endpoints, or ""."""
     cluster_id, _, listed = os.environ.get(PINNED, "").rpartition(" ")
-    return _given(f"environment {PINNED}", cluster_id=cluster_id) if listed == ",".join(endpoints) else ABSENT
+    return cluster_id if listed == ",".join(endpoints) else ""
+
+
+def _inherited_members(endpoints: Sequence[str]) -> tuple[str, ...]:
+    listed, _, members = os.environ.get(MEMBERS, "").partition(" ")
+    return parse_endpoints([members]) if listed == ",".join(endpoints) else ()
 
 
 def _first(field: str, origins: Sequence[Origin]) -> tuple[str, Origin]:

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from typing import Final, TypeVar
 
 from raftctl.cli.context import CommandContext
-from raftctl.local.target import PINNED
+from raftctl.local.target import MEMBERS, PINNED
 from raftctl.locks.advice import about_key
 from raftctl.output.text import escape_key
 from raftctl.store.requests import read, write
@@ -40,15 +40,18 @@ def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, st
         found["RAFTCTL_CONTEXT"] = current
     if ctx.flags.endpoint or ctx.flags.context or ctx.flags.credentials:
         found |= _credential_variables(ctx)
-    return found | _id_variable(ctx, ctx.target.endpoints) | member_variables(ctx)
+    return found | _id_variable(ctx, ctx.target.origin.read().endpoints) | member_variables(ctx)
 
 
 def member_variables(ctx: CommandContext) -> dict[str, str]:
     """Return the variables that name new members to a program, because all of this command's endpoints may be gone."""
-    endpoints = ctx.current_endpoints
+    origin, endpoints = ctx.target.origin, ctx.current_endpoints
     if set(endpoints) <= set(ctx.target.endpoints):
         return {}
-    return {"RAFTCTL_ENDPOINTS": ",".join(endpoints), **_id_variable(ctx, endpoints), **_credential_variables(ctx)}
+    if origin.is_list:
+        return {"RAFTCTL_ENDPOINTS": ",".join(endpoints), **_id_variable(ctx, endpoints)}
+    # RAFTCTL_ENDPOINTS would beat a context that the program chooses.
+    return {MEMBERS: f"{','.join(origin.read().endpoints)} {','.join(endpoints)}"}
 
 
 def _id_variable(ctx: CommandContext, endpoints: Sequence[str]) -> dict[str, str]:

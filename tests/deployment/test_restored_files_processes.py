@@ -60,3 +60,10 @@ def test_a_drill_that_becomes_the_current_context_ends_with_the_way_back(site: L
     site.follow(warning)
     assert "context use" not in str(site.deploy(directory="drill")["notes"])
     assert load_contexts(config_path()).current == "prod"
+
+
+def test_a_new_context_that_a_variable_overrides_says_so(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("RAFTCTL_ENDPOINTS", "127.0.0.1:1")
+    site.write_file(1)
+    notes = site.deploy(f"--package {FIRST}")["notes"]
+    assert notes[-1].startswith("warning: context prod is overridden by RAFTCTL_ENDPOINTS=127.0.0.1:1; ")

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import signal
 import socket
 import subprocess
@@ -117,3 +118,9 @@ def test_the_command_keeps_the_cluster_if_another_context_becomes_current(
 def test_a_program_in_place_of_the_prefix_is_pointed_out(cli: Cli) -> None:
     """`kv watch $PREFIX -- sync` with an empty variable would wait for ever, and say nothing."""
     assert "put PREFIX before --" in cli("kv watch --once -- sync").err
+
+
+def test_the_command_cannot_switch_to_the_context_of_another_cluster(cluster: FakeCluster, cli: Cli) -> None:
+    cli("context set stage -e 127.0.0.1:1")
+    apply(cluster, kv.Put(b"a/1", b""))
+    assert run(shlex.join(python_module("raftctl", "context", "use", "stage"))) == (2, [], 0)

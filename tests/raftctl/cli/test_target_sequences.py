@@ -1,0 +1,216 @@
+"""A shell or a program inherits the cluster a, and then makes a choice. test_target.py has the single commands."""
+
+import os
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+
+from raftctl.cli import registry
+from raftctl.cli.context import CommandContext
+from raftctl.local.contexts import config_path, load_contexts
+from raftctl.local.target import DEFAULT_ENDPOINT, Flags, find_target
+from raftctl.locks.environment import environment_for
+from tests.raftctl.conftest import Cli
+
+A, B, TUNNEL, NEW, NEWER = DEFAULT_ENDPOINT, "127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4", "127.0.0.1:5"
+ENDPOINTS, CONTEXT = "RAFTCTL_ENDPOINTS", "RAFTCTL_CONTEXT"
+
+SHELLS = {
+    "current": ({}, []),
+    "endpoints": ({ENDPOINTS: A}, [ENDPOINTS]),
+    "context": ({CONTEXT: "a"}, [CONTEXT]),
+    "both": ({ENDPOINTS: A, CONTEXT: "a"}, [ENDPOINTS, CONTEXT]),
+    "cluster up": ({ENDPOINTS: A, "RAFTCTL_CREDENTIALS": "/a"}, [ENDPOINTS, "RAFTCTL_CREDENTIALS"]),
+}
+"""The variables of a shell, and those of them that override the context b."""
+
+PROGRAMS = {
+    "current": ({}, {}, CONTEXT),
+    "default": ({}, {}, None),
+    "--context": ({ENDPOINTS: B}, {"context": "a"}, CONTEXT),
+    CONTEXT: ({CONTEXT: "a"}, {}, CONTEXT),
+    ENDPOINTS: ({ENDPOINTS: A}, {}, ENDPOINTS),
+    "-e": ({}, {"endpoint": [A]}, ENDPOINTS),
+    "tunnel": ({}, {"endpoint": [TUNNEL], "context": "a"}, ENDPOINTS),
+}
+"""The variables and options of a lock, and the variable that then names the cluster to its program."""
+
+
+@pytest.fixture(autouse=True)
+def contexts(cli: Cli, clean_environment: None) -> Iterator[None]:
+    for name, address in ("a", A), ("b", B):
+        assert cli(f"context set {name} -e {address} --cluster-id {name} --credentials /{name}").code == 0
+    with patch.dict(os.environ):
+        yield
+
+
+def run_program(*added: str, **options: object) -> None:
+    """Take the environment of a program under a lock, whose cluster has gained these members."""
+    lock = registry.load("lock")
+    ctx = CommandContext(lock, lock.bind({"key": "k", **options}))
+    with patch.object(CommandContext, "current_endpoints", (*ctx.target.endpoints, *added)):
+        environment = environment_for(ctx, b"k", 1)
+    os.environ.clear()
+    os.environ.update(environment)
+
+
+@pytest.fixture(params=[(), (NEW,)], ids=["same members", "new member"])
+def added(request) -> tuple[str, ...]:
+    return request.param
+
+
+@pytest.fixture(params=PROGRAMS)
+def variable(request, added) -> str | None:
+    """Run the test as each of the programs."""
+    variables, options, variable = PROGRAMS[request.param]
+    if request.param == "default":
+        path = Path(config_path())
+        path.write_text(path.read_text().replace('current = "a"', ""))
+    os.environ.update(variables)
+    run_program(*added, **options)
+    return variable
+
+
+def target(**flags) -> tuple[tuple[str, ...], str]:
+    found = find_target(Flags(**flags))
+    return found.endpoints, found.cluster_id
+
+
+def current() -> str:
+    return load_contexts(config_path()).current
+
+
+@pytest.mark.parametrize("choice", ["context use b", "context set b --use"])
+@pytest.mark.parametrize("shell", SHELLS)
+def test_a_shell_gets_its_choice_or_a_warning_whose_advice_leads_there(cli: Cli, shell: str, choice: str) -> None:
+    variables, overriding = SHELLS[shell]
+    os.environ.update(variables)
+    for line in f"{choice} --dry-run", choice, "context show", "context show b", "context list":
+        got = cli(line)
+        assert (got.code, got.err.partition(" unset ")[2].split()) == (0, overriding), line
+        assert len(cli(f"{line} -o json").json.get("warnings", ())) == bool(overriding), line
+    assert (current(), target()[0]) == ("b", (A,) if overriding else (B,))
+    for name in overriding:
+        del os.environ[name]
+    assert (target(), find_target(Flags()).credentials, cli("context show").err) == (((B,), "b"), "/b", "")
+
+
+@pytest.mark.parametrize("shell", SHELLS)
+def test_a_shell_gets_no_warning_without_a_choice_of_another_cluster(cli: Cli, shell: str) -> None:
+    os.environ.update(SHELLS[shell][0])
+    for line in "context use a", "context set a --use", "context show", "context show b", "context set b":
+        assert (cli(line).code, cli(line).err) == (0, ""), line
+
+
+def test_the_first_saved_context_is_a_choice_too(cli: Cli) -> None:
+    os.remove(config_path())
+    os.environ[ENDPOINTS] = A
+    assert cli(f"context set b -e {B}").err.endswith(f" unset {ENDPOINTS}\n")
+
+
+@pytest.mark.parametrize(
+    ("variables", "overriding"),
+    [
+        ({ENDPOINTS: "", CONTEXT: "", "RAFTCTL_CREDENTIALS": ""}, []),
+        ({ENDPOINTS: f"{NEW}, {B}\r"}, []),
+        ({ENDPOINTS: B, CONTEXT: "a"}, []),
+        ({ENDPOINTS: A, CONTEXT: "b"}, [ENDPOINTS]),
+        ({ENDPOINTS: "non sense"}, [ENDPOINTS]),
+        ({CONTEXT: "missing"}, [CONTEXT]),
+        ({"RAFTCTL_CREDENTIALS": "/b/"}, []),
+        ({"RAFTCTL_CREDENTIALS": "/a"}, ["RAFTCTL_CREDENTIALS"]),
+        ({"RAFTCTL_TOKEN_FILE": "/a/token"}, ["RAFTCTL_TOKEN_FILE"]),
+    ],
+)
+def test_only_variables_that_change_the_target_are_named(cli: Cli, variables, overriding) -> None:
+    os.environ.update(variables)
+    got = cli("context set b --use --token-file /b/token")
+    assert (got.code, got.err.partition(" unset ")[2].split()) == (0, overriding)
+
+
+def test_a_variable_may_supply_the_credentials_that_a_context_lacks(cli: Cli) -> None:
+    os.environ["RAFTCTL_CREDENTIALS"] = "/a"
+    assert cli("context set b --use --credentials ''").err == ""
+
+
+def test_a_program_without_a_choice_reaches_the_new_members(variable, added) -> None:
+    endpoints, _ = target()
+    assert (endpoints[0] in (A, TUNNEL), endpoints[1:]) == (True, added)
+    # Its own lock sees one more.
+    run_program(NEWER)
+    assert target()[0] == (*endpoints, NEWER)
+
+
+@pytest.mark.parametrize("options", [{}, {"endpoint": [TUNNEL]}])
+def test_a_program_keeps_the_given_id_under_two_locks(cli: Cli, added, options) -> None:
+    cli("context set a --cluster-id ''")
+    run_program(*added, cluster_id="given", **options)
+    run_program(NEWER)
+    assert target()[1] == "given"
+
+
+def test_the_options_of_a_program_beat_what_it_inherits(variable) -> None:
+    assert target(context="b") == ((B,), "b")
+    assert target(endpoint=[B]) == ((B,), "")
+    assert target(endpoint=[A])[0] == (A,)
+
+
+@pytest.mark.parametrize("address", [A, B])
+def test_the_endpoints_of_a_program_beat_what_it_inherits(variable, address: str) -> None:
+    os.environ[ENDPOINTS] = address
+    assert target()[0] == (address,)
+
+
+def test_the_context_of_a_program_yields_only_to_endpoints_from_the_user(variable) -> None:
+    inherited = target()
+    os.environ[CONTEXT] = "b"
+    assert target() == (inherited if variable == ENDPOINTS else ((B,), "b"))
+
+
+def test_new_members_do_not_send_the_inherited_credentials_to_another_context() -> None:
+    run_program(NEW)
+    os.environ[CONTEXT] = "b"
+    assert find_target(Flags()).credentials == "/b"
+
+
+@pytest.mark.parametrize("option", ["", "--dry-run"])
+def test_context_use_fails_if_the_program_would_stay_with_its_cluster(cli: Cli, variable, option: str) -> None:
+    inherited, before = target(), current()
+    got = cli(f"context use b {option}")
+    if variable is None:
+        assert (got.code, got.err, target()) == (0, "", inherited if option else ((B,), "b"))
+    else:
+        assert (got.code, got.out, current(), target()) == (2, "", before, inherited)
+        assert all(text in got.err for text in (f"{variable}=", "later commands still go to", "--context b"))
+
+
+def test_context_set_saves_in_a_program_and_warns(cli: Cli, variable) -> None:
+    got = cli(f"context set 'c d' --use -e {B}")
+    assert (got.code, current(), "unset" in got.err) == (0, "c d", False)
+    assert (f"--context {shlex.quote('c d')}" in got.err) == (target()[0] != (B,)) == (variable is not None)
+
+
+def test_a_program_may_choose_the_context_of_its_own_cluster(cli: Cli, variable) -> None:
+    got = cli("context use a")
+    assert (got.code, got.err, current()) == (0, "", "a")
+
+
+@pytest.mark.parametrize(
+    ("values", "code"),
+    [
+        (f"-e {A}", 0),
+        (f"-e {TUNNEL} --cluster-id a", 0),
+        (f"-e {TUNNEL}", 2),
+        (f"-e {A} --cluster-id drill", 2),
+    ],
+)
+@pytest.mark.parametrize("options", [{}, {"endpoint": [A], "cluster_id": "a"}])
+def test_ids_tell_clusters_apart_before_addresses_do(cli: Cli, options, values: str, code: int) -> None:
+    """Another context of the same cluster may have other rights, so it gets a warning."""
+    cli(f"context set other --credentials /other {values}")
+    run_program(**options)
+    got = cli("context use other")
+    assert (got.code, "--context other" in got.err) == (code, True)
