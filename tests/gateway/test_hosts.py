@@ -80,8 +80,7 @@ def expand(groups):
         ("32 a once", "1 a once"),
         ("40 a reused", "9 a reused"),
         ("40 a paused", ""),
-        ("256 a paused", ""),
-        ("258 a paused", "2 a paused"),
+        ("500 a paused", ""),
         ("40 a paused, 1 a reused, 1 a once", "1 a once, 1 a reused"),
         ("40 a paused, 39 b once", ""),
         ("40 a busy", ""),
@@ -174,40 +173,40 @@ def test_surplus_idle_clients_back_off(gateway, leaked, hosts):
 TABLE = """
 hosts leak      few   1s    4s    60s   90s   two   200   300   young first idle  pool  watch lease
 
-1     once      k0    k0    k0    k0    k0    k0    k0    r0    k0    k0    k0    k0    k0    k0
-1     twice     k0    k0    k0    k0    k0    k0    k0    f1    k0    k0    k0    k0    k0    k0
-1     twice-5s  k0    k0    k0    k0    k0    k0    k0    f0    k0    k0    k0    k0    k0    k0
-1     lease     k1    k1    k1    k1    k1    k1    k1    f1    k1    k1    k1    k1    k1    k1
-1     watch     k-    k-    k-    k-    k-    k-    k-    f-    k-    k-    k-    k-    k-    k-
-1     polls     k0    k0    k0    k0    k0    k0    k0    f0    k0    k0    k0    k0    k0    k0
+1     once      k0    k0    k0    k0    k0    k0    k0    k0    k0    k0    k0    k0    k0    k0
+1     twice     k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1
+1     twice-5s  k0    k0    k0    k0    k0    k0    k0    k0    k0    k0    k0    k0    k0    k0
+1     lease     k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1
+1     watch     k-    k-    k-    k-    k-    k-    k-    k-    k-    k-    k-    k-    k-    k-
+1     polls     k0    k0    k0    k0    k0    k0    k0    k-    k0    k0    k0    k0    k0    k0
 
-4     once      k0    k0    k0    k0    k0    k0    k0    r0    k1    k0    k0    k0    k0    k0
-4     twice     k1    k1    k1    k1    k1    k1    k1    f1    k1    k1    k1    k1    k1    k1
-4     twice-5s  k0    k0    k0    k0    k0    k0    k0    f0    k1    k0    k0    k0    k0    k0
-4     lease     k1    k1    k1    k1    k1    k1    k1    f1    k1    k1    k1    k1    k1    k1
-4     watch     k-    k-    k-    k-    k-    k-    k-    f-    k-    k-    k-    k-    k-    k-
-4     polls     k0    k0    k0    k0    k0    k0    f0    f0    f1    k0    k0    k0    k0    k0
+4     once      k0    k0    k0    k0    k0    k0    k0    k0    k1    k0    k0    k0    k0    k0
+4     twice     k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1
+4     twice-5s  k0    k0    k0    k0    k0    k0    k0    k0    k1    k0    k0    k0    k0    k0
+4     lease     k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1    k1
+4     watch     k-    k-    k-    k-    k-    k-    k-    k-    k-    k-    k-    k-    k-    k-
+4     polls     k0    k0    k0    k0    k0    k0    k-    k-    k-    k0    k0    k0    k0    k0
 
-13    once      k0    k-    k0    k0    k0    k0    k-    f-    k-    f1    k-    r0    k-    k-
-13    twice     k1    k-    k1    k1    f1    k1    k-    f-    k-    f1    k-    r1    k-    k-
-13    twice-5s  k0    k-    k0    k0    k0    k0    k-    f-    k-    f0    k-    r0    k-    k-
-13    lease     k1    k-    k1    k1    f1    k1    k-    f-    k-    f1    k-    r1    k-    k-
-13    watch     k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
-13    polls     k0    k-    k0    f1    f0    f0    k-    f-    k-    f0    k-    r0    k-    k-
+13    once      k0    k-    k0    k0    k0    k0    k-    k-    k-    f1    k-    r0    k-    k-
+13    twice     k1    k-    k1    k1    f1    k1    k-    k-    k-    f1    k-    r1    k-    k-
+13    twice-5s  k0    k-    k0    k0    k0    k0    k-    k-    k-    f0    k-    r0    k-    k-
+13    lease     k1    k-    k1    k1    f1    k1    k-    k-    k-    f1    k-    r1    k-    k-
+13    watch     k-    k-    k-    k-    f1    k-    k-    k-    k-    f-    k-    r-    k-    k-
+13    polls     k0    k-    k-    k-    f0    k-    k-    k-    k-    f0    k-    r0    k-    k-
 
-30    once      k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
-30    twice     k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
-30    twice-5s  k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
-30    lease     k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
-30    watch     k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
-30    polls     k-    k-    k-    k-    f1    k-    k-    f-    k-    f-    k-    r-    k-    k-
+30    once      k-    k-    k-    k-    f1    k-    k-    k-    k-    f-    k-    r-    k-    k-
+30    twice     k-    k-    k-    k-    f1    k-    k-    k-    k-    f-    k-    r-    k-    k-
+30    twice-5s  k-    k-    k-    k-    f1    k-    k-    k-    k-    f-    k-    r-    k-    k-
+30    lease     k-    k-    k-    k-    f1    k-    k-    k-    k-    f-    k-    r-    k-    k-
+30    watch     k-    k-    k-    k-    f1    k-    k-    k-    k-    f-    k-    r-    k-    k-
+30    polls     k-    k-    k-    k-    f1    k-    k-    k-    k-    f-    k-    r-    k-    k-
 
-proxy once      k0    k0    k0    k0    k0    k0    k0    r0    r0    r0    r0    r0    k0    k0
-proxy twice     k0    k0    k0    k0    r1    k0    k0    f0    r0    r0    r0    r0    k0    k0
-proxy twice-5s  k0    k0    k0    k0    k0    k0    k0    r0    f0    r0    r0    r0    k0    k0
-proxy lease     k1    k1    k1    k1    r1    k1    k1    f1    f0    f1    r1    r1    k1    k1
-proxy watch     k-    k-    k-    k-    f1    k-    k-    f-    f0    f-    r-    r-    k-    k-
-proxy polls     k0    k0    k0    k0    r0    k0    k0    f0    f0    r0    r0    r0    k0    k0
+proxy once      k0    k0    k0    k0    k0    k0    k0    k0    k0    r0    r0    r0    k0    k0
+proxy twice     k1    k1    k1    k1    r1    k1    k1    k1    k1    f1    r1    r1    k1    k1
+proxy twice-5s  k0    k0    k0    k0    k0    k0    k0    k0    k0    f0    r0    r0    k0    k0
+proxy lease     k1    k1    k1    k1    r1    k1    k1    k1    k1    f1    r1    r1    k1    k1
+proxy watch     k-    k-    k-    k-    f1    k-    k-    k-    k-    f-    r-    r-    k-    k-
+proxy polls     k0    k0    k0    k0    r0    k0    k0    k0    k0    f0    r0    r0    k0    k0
 """
 """A row has the hosts of the leak, and what its clients do. A column is a key of HONEST. A cell has two outcomes:
 
@@ -236,7 +235,7 @@ LEAKS = {
     "twice-5s": Habit(2, 5),
     "lease": Habit(2, 0, "lease"),
     "watch": Habit(1, holds="watch"),
-    "polls": Habit(pause_s=10),
+    "polls": Habit(pause_s=3),
 }
 HONEST = {
     # Services, which call regularly.

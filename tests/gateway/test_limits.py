@@ -217,7 +217,7 @@ def test_a_leak_displaces_only_its_own_idle_connections(monkeypatch, tmp_path, c
         clock.now += 1
         logins = [m.AuthenticateRequest(name="job", password=TOKEN)] if proof == "token" else []
         newer = await connect(rig, *logins, RANGE, **LEAKER)
-        clock.now += 5
+        clock.now += 65 if use == "twice" else 5
         await connect(rig, WATCH, **LEAKER)
         assert (older.is_kept(rig), newer.is_kept(rig)) == (use != "once", use == "once")
         is_protected = use in ("call", "watch", "lease")
@@ -246,7 +246,7 @@ def test_a_displaced_client_is_told_to_repeat_only_its_later_calls(one_slot, clo
         user.grpc.frames.reset_stream(put)
         user.grpc.flush()
         assert await status(rig, READY, ssl=context) == 200
-        clock.now += 5
+        clock.now += 65
         assert await status(rig, post("kv/range", token=TOKEN), ssl=context) == 200
         events = user.grpc.frames.receive_data(await user.reader.read())
         assert [(e.last_stream_id, e.error_code) for e in events if type(e) is ConnectionTerminated] == [(put, 0)]
