@@ -171,6 +171,11 @@ class CommandContext:
         """The endpoints, and the members that were added while this command ran."""
         return self.target.endpoints if self._cluster is None else self._cluster.dispatcher().endpoints
 
+    @property
+    def cluster_id(self) -> str:
+        """The id of the target, or else of the cluster that has answered; "" if neither is known."""
+        return self.target.cluster_id or ("" if self._cluster is None else self._cluster.decided_id)
+
     def offer_new_endpoints(self) -> None:
         """Say which endpoints of the context are no longer members, because a context without members is useless."""
         if self._cluster is None or self._cluster.asked is None or self.output.structured:
@@ -257,11 +262,11 @@ class CommandContext:
         # Load the credentials first, so that the nodes get the whole time.
         target, trust = self.target, self.trust
         # A command that connects several times stays with its first cluster.
-        earlier_id = "" if self._cluster is None or endpoints else self._cluster.decided_id
+        cluster_id = target.cluster_id if endpoints else self.cluster_id
         self._cluster = Cluster(
             endpoints or target.endpoints,
             Deadline(self.timeout),
-            target.cluster_id or earlier_id,
+            cluster_id,
             trust,
             warn=self._warn_of_foreign_nodes,
         )

@@ -275,6 +275,13 @@ def share_address(some: Sequence[str], others: Sequence[str]) -> bool:
     return any(same_address(one, other) for one in some for other in others)
 
 
+def is_same_cluster(one: EndpointSource, other: EndpointSource) -> bool:
+    """Return whether two sources are known to name one cluster. Ids decide first, because of tunnels."""
+    if one.cluster_id and other.cluster_id:
+        return one.cluster_id == other.cluster_id
+    return share_address(one.endpoints, other.endpoints)
+
+
 def find_context(contexts: Contexts, name: str, path: str) -> EndpointSource:
     """Return a saved context. Raises NotFound."""
     if name not in contexts.saved:

@@ -14,12 +14,14 @@ from raftctl.local.contexts import (
     config_path,
     current_context,
     find_context,
+    is_same_cluster,
     load_contexts,
     parse_endpoints,
     share_address,
 )
 from raftctl.local.node import local_data_dir
 from raftnode.cli_common.errors import CommandError, UsageError
+from raftnode.wire.address import split_endpoints
 from raftnode.wire.files import expand_home
 
 DEFAULT_ENDPOINT: Final = "127.0.0.1:7001"
@@ -28,9 +30,8 @@ PINNED: Final = "RAFTCTL_PINNED"
 """A command passes its cluster id to its program in this variable, as "ID ENDPOINTS". Other endpoints ignore it."""
 
 MEMBERS: Final = "RAFTCTL_MEMBERS"
-"""A command names new members to its program in this variable, as "ENDPOINTS ALL": the endpoints of its origin, and the
-same with the new members. It only extends an origin that has these endpoints, so it never beats the program's choice.
-"""
+"""A command names new members to its program in this variable, as "ID ENDPOINTS". They only extend an origin of the
+same cluster, so they never beat the program's choice."""
 
 
 class Flags(NamedTuple):
@@ -117,8 +118,9 @@ def find_target(flags: Flags, file: NamedFile | None = None) -> Target:
         with_id.append(fallback)
     cluster_id, id_origin = _first("cluster_id", with_id)
 
-    if not origin.is_list and (members := _inherited_members(endpoints)):
-        endpoints = members
+    members = _inherited(MEMBERS)
+    if not origin.is_list and is_same_cluster(EndpointSource(endpoints, cluster_id), members):
+        endpoints = tuple(dict.fromkeys((*endpoints, *members.endpoints)))
     credentials, token_file = expand_home(credentials), expand_home(token_file)
     return Target(endpoints, origin, cluster_id, id_origin, credentials, credentials_origin, token_file, token_origin)
 
@@ -183,13 +185,13 @@ def _credentials_fallback(flags: Flags, origin: Origin) -> Origin:
 
 def pinned_id(endpoints: Sequence[str]) -> str:
     """Return the cluster id that a program has inherited for these endpoints, or ""."""
-    cluster_id, _, listed = os.environ.get(PINNED, "").rpartition(" ")
-    return cluster_id if listed == ",".join(endpoints) else ""
+    pinned = _inherited(PINNED)
+    return pinned.cluster_id if pinned.endpoints == tuple(endpoints) else ""
 
 
-def _inherited_members(endpoints: Sequence[str]) -> tuple[str, ...]:
-    listed, _, members = os.environ.get(MEMBERS, "").partition(" ")
-    return parse_endpoints([members]) if listed == ",".join(endpoints) else ()
+def _inherited(variable: str) -> EndpointSource:
+    cluster_id, _, listed = os.environ.get(variable, "").rpartition(" ")
+    return EndpointSource(split_endpoints([listed]), cluster_id)
 
 
 def _first(field: str, origins: Sequence[Origin]) -> tuple[str, Origin]:

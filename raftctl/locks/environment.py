@@ -45,13 +45,13 @@ def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, st
 
 def member_variables(ctx: CommandContext) -> dict[str, str]:
     """Return the variables that name new members to a program, because all of this command's endpoints may be gone."""
-    origin, endpoints = ctx.target.origin, ctx.current_endpoints
+    endpoints = ctx.current_endpoints
     if set(endpoints) <= set(ctx.target.endpoints):
         return {}
-    if origin.is_list:
+    if ctx.target.origin.is_list:
         return {"RAFTCTL_ENDPOINTS": ",".join(endpoints), **_id_variable(ctx, endpoints)}
     # RAFTCTL_ENDPOINTS would beat a context that the program chooses.
-    return {MEMBERS: f"{','.join(origin.read().endpoints)} {','.join(endpoints)}"}
+    return {MEMBERS: f"{ctx.cluster_id} {','.join(endpoints)}"}
 
 
 def _id_variable(ctx: CommandContext, endpoints: Sequence[str]) -> dict[str, str]:

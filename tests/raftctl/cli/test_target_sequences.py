@@ -10,10 +10,12 @@ import pytest
 
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
+from raftctl.cluster.fetch import fetch_view
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.local.target import DEFAULT_ENDPOINT, Flags, find_target
 from raftctl.locks.environment import environment_for
 from tests.raftctl.conftest import Cli
+from tests.support.fake_node import CLUSTER_ID, FakeCluster
 
 A, B, TUNNEL, NEW, NEWER = DEFAULT_ENDPOINT, "127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4", "127.0.0.1:5"
 ENDPOINTS, CONTEXT = "RAFTCTL_ENDPOINTS", "RAFTCTL_CONTEXT"
@@ -136,6 +138,16 @@ def test_a_variable_may_supply_the_credentials_that_a_context_lacks(cli: Cli) ->
     assert cli("context set b --use --credentials ''").err == ""
 
 
+def test_the_advice_leaves_the_credentials_of_the_other_cluster_behind(cli: Cli) -> None:
+    cli("context set b --credentials ''")
+    os.environ.update({ENDPOINTS: A, "RAFTCTL_CREDENTIALS": "/a"})
+    assert cli("context use b").err.endswith(f" unset {ENDPOINTS} RAFTCTL_CREDENTIALS\n")
+    run_program()
+    assert cli("context use b").err.endswith(" --context b, and an empty RAFTCTL_CREDENTIALS\n")
+    cli("context set b --credentials /b")
+    assert cli("context use b").err.endswith(" --context b\n")
+
+
 def test_a_program_without_a_choice_reaches_the_new_members(variable, added) -> None:
     endpoints, _ = target()
     assert (endpoints[0] in (A, TUNNEL), endpoints[1:]) == (True, added)
@@ -150,6 +162,34 @@ def test_a_program_keeps_the_given_id_under_two_locks(cli: Cli, added, options) 
     run_program(*added, cluster_id="given", **options)
     run_program(NEWER)
     assert target()[1] == "given"
+
+
+@pytest.mark.parametrize(
+    ("edit", "expected"),
+    [
+        (f"-e {NEWER}", (NEWER, A, NEW)),
+        (f"-e {NEWER},{A} --cluster-id ''", (NEWER, A, NEW)),
+        (f"-e {B} --cluster-id ''", (B,)),
+        (f"-e {A} --cluster-id drill", (A,)),
+    ],
+)
+def test_an_edited_context_gets_the_new_members_only_of_its_own_cluster(cli: Cli, edit: str, expected) -> None:
+    run_program(NEW)
+    cli(f"context set a {edit}")
+    assert target()[0] == expected
+
+
+def test_a_context_that_got_its_id_later_gets_the_new_members(cli: Cli, cluster: FakeCluster) -> None:
+    """A change of members saves the id, and advises new endpoints."""
+    del os.environ[ENDPOINTS]
+    cli("context set a --cluster-id '' --credentials '' -e", cluster.endpoints)
+    lock = registry.load("lock")
+    ctx = CommandContext(lock, lock.bind({"key": "k"}))
+    with ctx.cluster() as connection, patch.object(CommandContext, "current_endpoints", (NEW,)):
+        fetch_view(connection, 30)
+        os.environ.update(environment_for(ctx, b"k", 1))
+    cli(f"context set a -e {NEWER} --cluster-id", CLUSTER_ID)
+    assert target()[0] == (NEWER, NEW)
 
 
 def test_the_options_of_a_program_beat_what_it_inherits(variable) -> None:
