@@ -175,6 +175,7 @@ def test_a_gap_is_filled_from_a_node_that_has_the_changes(nodes: FakeCluster) ->
         put(nodes, b"k", b"1")
         lose_changes(nodes, 1, 2)
         assert next(client.watch(after=0)) == Change(1, b"k", b"1")
+        assert client.watch(after=0).next(timeout=30) == Change(1, b"k", b"1")
         lose_changes(nodes, 1, 2, 3)
         assert next(client.watch(after=0)) == Gap(0, 1)
 

@@ -84,6 +84,13 @@ def test_an_answer_may_take_somewhat_longer_than_the_last():
         assert watch.failure is None
 
 
+def test_an_answer_that_is_a_little_early_starts_no_other_request():
+    with World("blocking", round_trip_s=0.3) as world:
+        watch = connected_watch(world)
+        set_distance(world, 0.25)
+        assert 1 - 1e-6 <= seconds_of(world, watch.next, 1) <= 1 + LATE_S
+
+
 def test_a_watch_adapts_to_a_longer_route():
     with World("blocking") as world:
         watch = connected_watch(world)
