@@ -69,12 +69,13 @@ class WatchReader(ChangeReader):
             await self._dispatcher.network.sleep(min(REBOOT_PAUSE_S, self._limit(deadline).remaining()))
             result = kv.ChangesResult([], after)
         self._has_begun = True
-        if not result.changes and not result.lost_before and (behind_s := self._monitor.behind_s):
+        if result.changes or result.lost_before:
+            return result
+        if behind_s := self._monitor.behind_s:
             self.failure = self._monitor.failure
             if self.failure is not None and behind_s >= self.behind_s_max:
                 raise self.failure.copy()
-        if not result.changes and not result.lost_before:
-            await self._sleep_if_too_near(deadline)
+        await self._sleep_if_too_near(deadline)
         return result
 
     async def _next_at_best_node(self, after: int, deadline: Deadline | None) -> kv.ChangesResult | None:
