@@ -42,6 +42,7 @@ from raftnode.wire.identity import Caller
 from raftnode.wire.limits import NODE_LIMITS, Limit
 from raftnode.wire.peer import PeerFrame, PeerRequest, PeerResponse, ReadIndexRequest, ReadIndexResponse
 from raftnode.wire.progress import Progress
+from raftnode.wire.traffic import Traffic, TrafficPage
 
 SLOW_CLIENT_CHECK_SECONDS: Final = 1.0
 """How often the node looks for clients that are too slow. A turn begins at least this often."""
@@ -249,6 +250,12 @@ class Runtime:
     def tls_status(self) -> TlsStatus:
         """Return how this node protects its connections, and how many clients are connected with and without TLS."""
         return self._inbound.status(self.security)
+
+    def clients(self, after: int, asker: Hashable) -> TrafficPage:
+        """Return the page of the clients that follows the row `after`."""
+        # An embedded node's own program asks without a connection.
+        own = asker.traffic if isinstance(asker, InboundConnection) else Traffic()
+        return self._inbound.traffic.page(self._hello.cluster_id, self._node_id, after, own)
 
     def round_trips(self) -> dict[int, int]:
         """Return the known round trips to the other members, by their ids, in microseconds."""

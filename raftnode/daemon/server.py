@@ -9,7 +9,7 @@ import asyncio
 import os
 import random
 import time
-from collections.abc import Awaitable, Callable, Set
+from collections.abc import Awaitable, Callable, Hashable, Set
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
@@ -51,6 +51,7 @@ from raftnode.wire.client import Joining, TlsStatus
 from raftnode.wire.details import NodeDetails
 from raftnode.wire.frame import HELLO_BYTES_MAX
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello
+from raftnode.wire.traffic import TrafficPage
 
 DATA_CHECK_SECONDS: Final = 1.0
 """How often a node checks that its data is still in its data directory."""
@@ -328,3 +329,6 @@ class Server(Process):
 
     def details(self, log_lines: int) -> NodeDetails:
         return self._describe(log_lines)
+
+    def clients(self, after: int, asker: Hashable) -> TrafficPage:
+        return self._runtime.clients(after, asker)

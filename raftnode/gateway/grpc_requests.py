@@ -6,6 +6,7 @@ client, and renewals pass them.
 """
 
 import asyncio
+import time
 import zlib
 from collections.abc import AsyncIterator
 from typing import Final
@@ -15,6 +16,7 @@ from raftnode.gateway.errors import Code, EtcdError, invalid, too_large
 from raftnode.gateway.limits import SMALL_MESSAGE_BYTES
 from raftnode.gateway.messages import Message
 from raftnode.gateway.multiplexer import Multiplexer
+from raftnode.wire.traffic import Traffic
 
 PREFIX_BYTES: Final = 5
 """Each message follows a flag for compression and its length."""
@@ -79,9 +81,11 @@ class Requests:
             self._count()
         return from_protobuf(kind, data)
 
-    async def each(self, kind: type[Message]) -> AsyncIterator[Message]:
-        """Yield all requests. Raises EtcdError."""
+    async def each(self, kind: type[Message], traffic: Traffic) -> AsyncIterator[Message]:
+        """Yield all requests, and count them in `traffic`. Raises EtcdError."""
         while (request := await self.next(kind)) is not None:
+            traffic.requests += 1
+            traffic.seen_at = time.monotonic()
             yield request
 
     async def _wait_for(self, size: int) -> None:

@@ -1,6 +1,7 @@
 """JSON over HTTP/1.1, as etcd's own JSON gateway serves it, and the probes such as /health."""
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import aclosing, suppress
 from functools import lru_cache, partial
@@ -10,6 +11,7 @@ from typing import Final
 import h11
 import msgspec
 
+from raftnode.daemon.tls.security import REQUIRED
 from raftnode.gateway.as_json import from_json, json_pieces, to_json
 from raftnode.gateway.calls import CALLS, Call, Calls
 from raftnode.gateway.connection import Connection
@@ -19,6 +21,8 @@ from raftnode.gateway.memory import Reservation
 from raftnode.gateway.messages import Message
 from raftnode.gateway.refusals import refusal
 from raftnode.gateway.sizes import PIECE_BYTES
+from raftnode.wire.identity import Right
+from raftnode.wire.traffic import CLIENTS_PATH, encode_page
 
 LINGER_S: Final = 2.0
 """How long to discard the rest of a refused request. Closing at once would reset the connection and lose the answer."""
@@ -81,19 +85,19 @@ class Http1:
         token = str(headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
         self._is_head = request.method == b"HEAD"
         self._needs_leader = headers.get(b"grpc-metadata-hasleader") == b"true"
-        self._connection.begin_call()
+        traffic = self._connection.begin_call(token, headers.get(b"user-agent", b""))
         try:
             # h11 limits only a head that arrives in several reads.
             head_bytes = len(request.target) + sum(len(name) + len(value) for name, value in lines)
             if head_bytes > HEADER_BYTES_MAX or int(headers.get(b"content-length", 0)) > bytes_max:
                 raise too_large()
-            self._connection.admit(token)
             while isinstance(event := await self._next_event(), h11.Data):
                 if len(body) + len(event.data) > bytes_max:
                     raise too_large()
+                traffic.bytes_in += len(event.data)
                 self._connection.hold(len(event.data))
                 body += event.data
-            await self._route(request.method, str(request.target, "latin-1").partition("?")[0], token, bytes(body))
+            await self._route(request.method, str(request.target, "latin-1"), token, bytes(body))
         except EtcdError as error:
             self._fail(error)
         finally:
@@ -101,10 +105,13 @@ class Http1:
             self._connection.release(len(body))
             self._reservation.release()
 
-    async def _route(self, method: bytes, path: str, token: str, body: bytes) -> None:
+    async def _route(self, method: bytes, target: str, token: str, body: bytes) -> None:
+        path, _, query = target.partition("?")
         call = _CALLS.get(path)
         if method == b"CONNECT" or (call is not None and method != b"POST"):
             self._reply(HTTPStatus.METHOD_NOT_ALLOWED, b"Method Not Allowed\n", _TEXT)
+        elif call is None and path == CLIENTS_PATH:
+            self._list_clients(token, query)
         elif call is None:
             self._probe(path)
         elif call.is_stream:
@@ -162,6 +169,17 @@ class Http1:
         else:
             self._reply(HTTPStatus.NOT_FOUND, b"Not Found\n", _TEXT)
 
+    def _list_clients(self, token: str, query: str) -> None:
+        connection, store = self._connection, self._calls.service.store
+        caller = connection.caller(token)
+        caller.require(Right.STATUS)
+        if not caller.name and store.status.tls is not None and store.status.tls.mode == REQUIRED:
+            caller.deny("the nodes require TLS to list clients, and this gateway serves without it")
+        if not (after := re.fullmatch(r"after=([0-9]{1,18})", query or "after=0")):
+            raise invalid("the only parameter is after=NUMBER")
+        page = connection.table.page(store.status.cluster_id, store.member, int(after[1]), connection.traffic)
+        self._reply(HTTPStatus.OK, encode_page(page))
+
     async def _until_closed(self, respond: Coroutine[None, None, None]) -> None:
         """Respond, and meanwhile read: otherwise an idle watch, or the wait for a lock, would outlive its client."""
         responding = asyncio.create_task(respond)
@@ -210,7 +228,9 @@ class Http1:
         self._is_head = False
 
     def _send(self, *events: h11.Event) -> None:
-        self._connection.write(b"".join(self._http.send(event) or b"" for event in events))
+        data = b"".join(self._http.send(event) or b"" for event in events)
+        self._connection.traffic.bytes_out += len(data)
+        self._connection.write(data)
 
 
 @lru_cache(maxsize=1024)

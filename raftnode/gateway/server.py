@@ -17,6 +17,7 @@ from raftnode.daemon.network.connection_limit import IDLE
 from raftnode.daemon.network.listener import Listener
 from raftnode.daemon.refusal_counter import RefusalCounter
 from raftnode.daemon.tls.security import Security
+from raftnode.daemon.traffic_table import TrafficTable
 from raftnode.gateway.calls import Calls
 from raftnode.gateway.connection import Connection, Failure
 from raftnode.gateway.http1 import Http1
@@ -60,6 +61,7 @@ class Server:
         self._refused = 0
         self._refusals = RefusalCounter(GATEWAY_LIMITS, self._holders, log, time.monotonic)
         self._slots = Slots(self._refusals)
+        self._traffic = TrafficTable(time.monotonic)
 
     def protocol(self) -> asyncio.Protocol:
         """Return the protocol for a new connection."""
@@ -95,7 +97,7 @@ class Server:
                 connection.count_refusal(Limit.CALLS)
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        connection = Connection(reader, writer, self._tls, self._memory, self._slots, self._log)
+        connection = Connection(reader, writer, self._tls, self._memory, self._slots, self._traffic, self._log)
         accepted = writer.get_extra_info("socket")
         accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_S)
@@ -113,6 +115,7 @@ class Server:
             self._log_failure(connection, connection.failure)
         connection.close()
         self._slots.limiter.closed(connection)
+        self._traffic.leave(connection.traffic)
         del self._connections[connection]
 
     def _log_failure(self, connection: Connection, failure: Failure) -> None:
@@ -155,6 +158,8 @@ class Server:
             await refuse_calls(connection, received)
         elif self._slots.accept_grpc(connection):
             connection.is_grpc = True
+            # It is listed before its first call, because gRPC clients connect in advance.
+            connection.admit("", b"")
             await Http2(connection, self._calls).serve(received)
 
     def _log_closed(self, connection: Connection, cause: str, reason: str) -> None:

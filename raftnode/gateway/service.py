@@ -14,6 +14,7 @@ from raftnode.gateway.store import TIMEOUT_S, Store
 from raftnode.wire.client import GetStatus
 from raftnode.wire.gateway import member_key
 from raftnode.wire.tls import CredentialsError
+from raftnode.wire.traffic import GATEWAY_PROGRAM
 
 CHECK_S: Final = 1.0
 URL_CHECK_S: Final = 10.0
@@ -56,8 +57,10 @@ class Service:
         """
         async with AsyncExitStack() as cleanup:
             client = await cleanup.enter_async_context(self._connect())
+            guard = client._store.dispatcher.network.guard
+            guard.program = GATEWAY_PROGRAM
             # One gateway serves many clients, and each pause would delay them all.
-            client._store.dispatcher.network.guard.outage.slows_retries = False
+            guard.outage.slows_retries = False
             status = (await client.call(GetStatus(0), timeout=TIMEOUT_S)).status
             if status.cluster_id == unless:
                 return False

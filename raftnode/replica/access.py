@@ -30,7 +30,7 @@ SHOWN_MAX: Final = 3
 
 _ACTIONS: Final = {
     Right.CONNECT: "connect",
-    Right.STATUS: "see events and snapshots",
+    Right.STATUS: "see events, snapshots and clients",
     Right.READ: "read keys",
     Right.WRITE: "write keys",
     Right.OPERATE: "operate the cluster",

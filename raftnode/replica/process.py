@@ -1,9 +1,10 @@
 """What a replica knows about the process that it runs in. A replica cannot find this out, because it does no I/O."""
 
-from collections.abc import Set
+from collections.abc import Hashable, Set
 
 from raftnode.wire.client import Joining, TlsStatus
 from raftnode.wire.details import NodeDetails
+from raftnode.wire.traffic import TrafficPage
 
 
 class Process:
@@ -47,3 +48,7 @@ class Process:
     def details(self, log_lines: int) -> NodeDetails:
         """Describe the process and its machine, with at most this many lines of its log."""
         return NodeDetails()
+
+    def clients(self, after: int, asker: Hashable) -> TrafficPage:
+        """Return the page of the node's clients that answers a `GetClients`."""
+        return TrafficPage()

@@ -2,6 +2,7 @@
 
 between clients and nodes   client.py; details.py, limits.py, past.py and digests.py have answers for operators
 to clients that watch       progress.py
+who is connected            traffic.py, for nodes and gateways
 the store's commands        kv.py, txn.py and leases.py; calls.py has those of an embedded machine
 the store's other queries   usage.py measures keys; replay.py copies the store for a gateway
 between nodes               peer.py

@@ -29,7 +29,7 @@ class Right(enum.Flag):
     CONNECT = enum.auto()
     """Ask for one's own identity, and for a node's status, which clients need to find the leader. Every role has it."""
     STATUS = enum.auto()
-    """Ask for events, and for the list of snapshots."""
+    """Ask for events, and for the lists of snapshots and clients."""
     READ = enum.auto()
     """Read keys, within the caller's prefixes."""
     WRITE = enum.auto()
@@ -424,6 +424,15 @@ class GetKeysDigest(Request["KeysDigest"], frozen=True, array_like=True, gc=Fals
     index: Number
 
 
+class GetClients(Request["ClientsResult"], frozen=True, array_like=True, gc=False, tag=37):
+    """Ask for a page of the node's clients: those whose rows have a number above `after`. Any node since 0.12.0."""
+
+    right: ClassVar = Right.STATUS
+    is_later: ClassVar = True
+
+    after: Number = 0
+
+
 class MemberAction(enum.Enum):
     """What a membership change does to a member."""
 
@@ -556,6 +565,7 @@ AnyRequest = (
     | GetDetails
     | GetLogDigest
     | GetKeysDigest
+    | GetClients
     | ChangeMembers
     | TransferLeadership
     | TriggerSnapshot
@@ -926,6 +936,13 @@ class DetailsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
     details: bytes
 
 
+class ClientsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=80):
+    """`page` is an encoded `TrafficPage`: see `raftnode.wire.traffic`."""
+
+    id: int
+    page: bytes
+
+
 class LogDigest(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=73):
     """`sha256` is that of `raftnode.wire.digests.log_digest_input()` for all the entries."""
 
@@ -1057,6 +1074,7 @@ Answer = (
     | SnapshotPiece
     | CallerResult
     | DetailsResult
+    | ClientsResult
     | LogDigest
     | KeysDigest
     | KeptAlive

@@ -21,9 +21,9 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
 
     A client has `node_id` 0 and may leave `cluster_id` empty to accept any cluster. A peer gives its node id,
     the random instance id of its data directory, and in `target_id` the node that it means to dial. `token` is the
-    secret of a client without a certificate of its own; it is sent inside TLS only. `version` is a node's, such as
-    "0.2.0"; one of 0.1.0 gives none. `data_dir` is where a node keeps its data. The others show it when it is down.
-    They log the version if they cannot decode a message.
+    secret of a client without a certificate of its own; it is sent inside TLS only. `version` is the sender's, such as
+    "0.2.0"; a node of 0.1.0 and a client before 0.12.0 give none. It is logged if a message cannot be decoded.
+    `data_dir` is where a node keeps its data. The others show it when it is down.
     """
 
     protocol_version: int
@@ -46,6 +46,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
     """The directory from which a node reads its TLS files; empty: unknown."""
     cluster_name: str = ""
     """For a node without data, which knows its cluster only by name; empty: a client, or a node before 0.8.0."""
+    program: bytes = b""
+    """The base name of a client's program. Not a string, because a name that is not UTF-8 must not be refused."""
 
 
 class Welcome(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):

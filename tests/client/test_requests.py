@@ -13,6 +13,7 @@ from raftnode.wire.client import (
     ErrorCode,
     EvaluateWrite,
     GetCaller,
+    GetClients,
     GetDetails,
     GetEvents,
     GetKeysDigest,
@@ -73,6 +74,7 @@ FIXED: list[tuple[Request[Any], str]] = [
     (GetCaller(7), "922107"),
     (GetDetails(7), "93220700"),
     (GetDetails(7, 200), "932207ccc8"),
+    (GetClients(7, 9), "93250709"),
     (GetLogDigest(7, 1, 9), "952307010900"),
     (GetKeysDigest(7, 9), "93240709"),
 ]

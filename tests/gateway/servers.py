@@ -21,6 +21,7 @@ from raftnode.gateway.memory import Memory
 from raftnode.gateway.mirror import Mirror
 from raftnode.gateway.watches import Watches
 from tests.gateway.frames import Frames, prefixed
+from tests.support.fake_node import make_status
 
 
 class Rig:
@@ -40,6 +41,7 @@ class Rig:
         self.puts = self.lease_count = 0
         self.mirror = Mirror([], 0)
         self.watches = Watches(self.mirror, self.header)
+        self.member, self.status = 1, make_status(1, [])
         self.is_refused = self.is_removed = False
         self._stack = stack
 

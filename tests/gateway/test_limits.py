@@ -259,7 +259,12 @@ def test_a_put_that_was_received_before_the_goaway_does_not_begin_after_it(one_s
         user = User(*await rig.connect(), "grpc")
         assert await user.ask(RANGE)
         ((displaced, task),) = rig.server._connections.items()
-        displaced.begin_call = lambda: displaced.fail(connection_limit.IDLE, "displaced")
+
+        def displace(token, agent):
+            displaced.fail(connection_limit.IDLE, "displaced")
+            return displaced.traffic
+
+        displaced.begin_call = displace
         put = user.send(m.PutRequest())
         *_, goaway = user.grpc.frames.receive_data(await user.reader.read())
         await task

@@ -30,6 +30,7 @@ ALLOWED: dict[type[AnyRequest], set[str]] = {
     wire.GetStatus: ALL,
     wire.GetCaller: ALL,
     wire.GetDetails: OPERATORS | {"monitor", "backup"},
+    wire.GetClients: OPERATORS | {"monitor", "backup"},
     wire.GetLog: {"backup", "admin"},
     wire.GetLogDigest: {"backup", "admin"},
     wire.GetKeysDigest: KEYS | {"reader", "backup"},

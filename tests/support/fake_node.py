@@ -8,6 +8,7 @@ import contextlib
 import socket
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from hashlib import sha256
 from pathlib import Path
@@ -20,6 +21,7 @@ from msgspec.structs import astuple
 from raftnode import __version__
 from raftnode.client.deadline import Deadline
 from raftnode.core.types import EntryKind, LogEntry
+from raftnode.daemon.traffic_table import TrafficTable
 from raftnode.machine.kv.slots import Slots
 from raftnode.machine.kv.usage import describe_leases
 from raftnode.wire import client as wire
@@ -42,6 +44,7 @@ from raftnode.wire.hello import (
 from raftnode.wire.leases import NEEDS_LOG, lease_named
 from raftnode.wire.limits import LimitRefusals
 from raftnode.wire.tls import HANDSHAKE_BYTE, Credentials, TlsError, TlsStream
+from raftnode.wire.traffic import Traffic, encode_page
 from tests.support.shared_machine import SharedMachine
 
 CLUSTER_ID: Final = "c0ffee"
@@ -286,6 +289,8 @@ class FakeCluster:
         self.log: list[wire.LogEntryView] = []
         self.first_log_index = 1
         self.details: dict[int, NodeDetails] = {}
+        self.traffic: dict[int, TrafficTable] = defaultdict(lambda: TrafficTable(time.monotonic))
+        """Only a test adds rows."""
         self.has_clocks = False
         """Whether the details have the time of the answer. A fixed time would be a wrong clock a second later."""
         self.events: list[wire.EventRecord] = []
@@ -423,6 +428,9 @@ class FakeCluster:
                 return self.caller
             case wire.GetDetails():
                 return wire.DetailsResult(0, encode_details(self._details(node_id)))
+            case wire.GetClients():
+                page = self.traffic[node_id].page(self.cluster_id, node_id, request.after, Traffic())
+                return wire.ClientsResult(0, encode_page(page))
             case wire.GetLog():
                 return long_poll(request, lambda: self._read_log(request), lambda found: not found.entries)
             case wire.GetLogDigest():

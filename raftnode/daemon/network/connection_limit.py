@@ -18,6 +18,7 @@ from typing import Final, Generic, Protocol, TypeVar
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.network.inbound import InboundConnection
 from raftnode.daemon.tls.security import Security
+from raftnode.daemon.traffic_table import TrafficTable
 from raftnode.storage.filesystem import SPARE
 from raftnode.wire.client import AnyRequest, TlsStatus
 from raftnode.wire.limits import Holder, Limit
@@ -178,6 +179,7 @@ class InboundConnections:
         self._clients = {True: 0, False: 0}
         """How many clients are connected with and without TLS. Counted, because each new client asks for the status."""
         self.limiter: ConnectionLimiter[LimitedConnection] = ConnectionLimiter(clock, settings.connections_max)
+        self.traffic = TrafficTable(clock)
 
     def __len__(self) -> int:
         return len(self._open)
@@ -209,6 +211,8 @@ class InboundConnections:
         """Note that a client was admitted."""
         self.limiter.welcome_client(connection)
         self._clients[connection.caller is not None] += 1
+        hello = connection.hello
+        connection.traffic = self.traffic.join(connection.name, hello.program, hello.version.encode(), connection.host)
 
     def welcome_peer(self, peer: int, connection: InboundConnection) -> None:
         """Note that `peer` was admitted. Its former connection is closed."""
@@ -230,6 +234,7 @@ class InboundConnections:
         self.limiter.closed(connection)
         if connection.peer == 0:
             self._clients[connection.caller is not None] -= 1
+            self.traffic.leave(connection.traffic)
         elif connection.peer and self.peers.get(connection.peer) is connection:
             del self.peers[connection.peer]
 
@@ -237,8 +242,7 @@ class InboundConnections:
         """Give each client connection's share of a limit."""
         for connection in self._open:
             if connection.peer == 0:
-                caller = str(connection.caller.identity) if connection.caller else ""
-                yield Holder(caller, connection.remote, connection.share_of(limit))
+                yield Holder(connection.name, connection.remote, connection.share_of(limit))
 
     def status(self, security: Security) -> TlsStatus:
         """Return how the node protects its connections, and how many clients are connected with and without TLS."""

@@ -40,6 +40,7 @@ from raftnode.wire.client import (
     ErrorCode,
     Failed,
     UnknownRequest,
+    Watch,
     Written,
     unknown_request,
 )
@@ -58,6 +59,7 @@ from raftnode.wire.identity import Caller
 from raftnode.wire.limits import Limit
 from raftnode.wire.peer import ReadIndexRequest, decode_peer_frame
 from raftnode.wire.tls import GREETING_BYTES_MAX, HANDSHAKE_BYTE, TlsError, TlsStream
+from raftnode.wire.traffic import Traffic
 
 WRITE_TIMEOUT: Final = 30.0
 """A connection is closed if data waits for the other side, but it reads nothing for this long."""
@@ -132,7 +134,7 @@ class InboundConnection(FramedConnection):
 
     __slots__ = (
         "_asked_at", "_flow", "_handshake_data", "_inflight_limiter", "_loop", "_node_name", "_phase", "_report_at",
-        "_stall_check", "_trust", "caller", "hello", "is_expected", "is_member", "peer",
+        "_stall_check", "_trust", "caller", "hello", "is_expected", "is_member", "peer", "traffic",
     )  # fmt: skip
 
     handler: InboundHandler
@@ -150,6 +152,8 @@ class InboundConnection(FramedConnection):
         """The caller's proven identity; None without TLS, and before the Hello."""
         self.hello = _NO_HELLO
         """The other side's first frame, without its token."""
+        self.traffic = Traffic()
+        """A client's row in the node's table, from its Hello on."""
         self._loop = loop
         self._phase = Phase.NEW
         self._handshake_data = b""
@@ -163,6 +167,11 @@ class InboundConnection(FramedConnection):
         self._report_at: float | None = None
         """When to send the next `Receiving`; None: its last frame is complete."""
         self._stall_check: asyncio.TimerHandle | None = None
+
+    @property
+    def name(self) -> str:
+        """The name that the caller has proved; empty without TLS."""
+        return str(self.caller.identity) if self.caller else ""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -319,9 +328,13 @@ class InboundConnection(FramedConnection):
         if self.peer:
             self._take_peer(self.peer, bodies)
         else:
+            size, traffic = sum(map(len, bodies)), self.traffic
+            traffic.requests += len(bodies)
+            traffic.bytes_in += size
+            traffic.seen_at = self._asked_at = self._loop.time()
             self._take_requests(bodies)
             if len(bodies[0]) >= LARGE_REQUEST_BYTES:
-                self.handler.large_requests_arrived(sum(map(len, bodies)))
+                self.handler.large_requests_arrived(size)
 
     def _take_hello(self, body: bytes) -> None:
         hello = decode_hello(body)
@@ -354,12 +367,13 @@ class InboundConnection(FramedConnection):
 
     def _take_requests(self, bodies: list[bytes]) -> None:
         """Pass on the requests that the limits allow. The others wait, undecoded, and reading pauses."""
-        if bodies:
-            self._asked_at = self._loop.time()
         requests_max, is_paused = self.handler.requests_in_flight_max, self._is_behind()
         if requests := self._inflight_limiter.take(
             bodies, requests_max, is_paused=is_paused, on_unknown=self._answer_unknown
         ):
+            # Clients keep separate connections for watches, so the first request stands for its batch.
+            if type(requests[0]) is Watch:
+                self.traffic.polls += len(requests)
             self.handler.client_requests(self, requests)
         if self._inflight_limiter.is_full or self._flow.pauses:
             self._flow.set_paused(Pause.UNANSWERED_REQUESTS, self._inflight_limiter.is_full)
@@ -415,6 +429,7 @@ class InboundConnection(FramedConnection):
 
     def flush(self) -> None:
         """Write the waiting frames together, and go on with work that waited for this."""
+        self.traffic.bytes_out += self._frames_bytes
         self._write_frames()
         if self._bytes_given and self.is_open:
             if self._flow.is_write_buffer_full and not self.is_member:

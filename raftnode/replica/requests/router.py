@@ -42,6 +42,7 @@ from raftnode.wire import client as wire
 from raftnode.wire.client import AnyRequest, CallerResult, Consistency
 from raftnode.wire.details import encode_details
 from raftnode.wire.identity import Caller
+from raftnode.wire.traffic import encode_page
 
 _LINEARIZABLE: Final = Consistency.LINEARIZABLE
 
@@ -164,6 +165,7 @@ class Router(Component):
             wire.GetEvents: self.polls.events,
             wire.GetCaller: self._get_caller,
             wire.GetDetails: self._get_details,
+            wire.GetClients: self._get_clients,
             wire.GetLogDigest: self.digests.of_log,
             wire.GetKeysDigest: self.digests.of_keys,
             wire.ChangeMembers: self.members.change,
@@ -315,6 +317,12 @@ class Router(Component):
     def _get_details(self, client: Hashable, request: wire.GetDetails) -> None:
         found = encode_details(self._process.details(request.log_lines))
         self.replies.answer(client, wire.DetailsResult(request.id, found))
+
+    def _get_clients(self, client: Hashable, request: wire.GetClients) -> None:
+        def make() -> wire.ClientsResult:
+            return wire.ClientsResult(request.id, encode_page(self._process.clients(request.after, client)))
+
+        self.replies.answer_when_writable(client, request.id, make)
 
     def _write(self, client: Hashable, request: wire.Write, by: str) -> None:
         if not by or self._access.allows_session(client, request, by):

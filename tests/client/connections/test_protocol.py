@@ -2,7 +2,8 @@
 
 import pytest
 
-from raftnode.client.connections.guard import ClusterGuard
+from raftnode import __version__
+from raftnode.client.connections.guard import ClusterGuard, program_name
 from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.errors import ConnectionFailed, Refused
 from raftnode.wire.client import (
@@ -42,7 +43,9 @@ def test_the_first_bytes_are_a_hello_and_requests_wait_for_the_welcome() -> None
     protocol = ClientProtocol(ClusterGuard("c1"), "n1:7001")
     protocol.send(GetStatus(0))
     (hello,) = FrameDecoder().feed(protocol.data_to_send())
-    assert decode_hello(hello) == Hello(PROTOCOL_VERSION, "c1", wants_receiving=True)
+    assert decode_hello(hello) == Hello(
+        PROTOCOL_VERSION, "c1", version=__version__, wants_receiving=True, program=program_name().encode()
+    )
     assert protocol.data_to_send() == b""
     protocol.receive_data(WELCOME)
     assert protocol.welcome is not None

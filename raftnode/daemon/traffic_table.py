@@ -1,0 +1,92 @@
+"""Who is or was connected to a node or a gateway, for `raftctl clients`.
+
+A connection counts straight into its row, so no report has to visit the connections.
+"""
+
+import os
+from bisect import bisect_left, bisect_right
+from collections import OrderedDict
+from collections.abc import Callable
+from operator import attrgetter
+from typing import Final, TypeAlias
+
+from raftnode.wire.traffic import TEXT_LENGTH_MAX, Traffic, TrafficPage
+
+CLOSED_ROWS_MAX: Final = 1000
+"""How many rows without a connection are kept. The limit on connections bounds the others."""
+
+ROWS_AT_ONCE: Final = 1000
+
+_Key: TypeAlias = tuple[str, str, str]
+_key: Final[Callable[[Traffic], _Key]] = attrgetter("client", "program", "host")
+_number: Final[Callable[[Traffic], int]] = attrgetter("number")
+
+
+class TrafficTable:
+    """One row for each name, program and host."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._run = os.urandom(8).hex()
+        self._started_at = self._complete_since = clock()
+        self._last_number = self._dropped = 0
+        self._rows: dict[_Key, Traffic] = {}
+        self._by_number: list[Traffic] = []
+        self._closed: OrderedDict[_Key, Traffic] = OrderedDict()
+        """The rows without a connection, in the order in which they lost their last one."""
+
+    def join(self, client: str, program: bytes, version: bytes, host: str, *, is_new: bool = True) -> Traffic:
+        """Return the row into which a connection counts until `leave()`. `is_new`: the client has just opened it."""
+        key = (client, _text(program), host.strip("[]"))
+        row = self._rows.get(key)
+        if row is None:
+            self._last_number += 1
+            row = self._rows[key] = Traffic(self._last_number, *key)
+            self._by_number.append(row)
+        self._closed.pop(key, None)
+        row.version, row.seen_at = _text(version), self._clock()
+        row.connections += 1
+        row.opened += is_new
+        return row
+
+    def leave(self, row: Traffic) -> None:
+        """Take a connection out of its row. A row that is in no table is ignored."""
+        if not row.number:
+            return
+        row.connections -= 1
+        row.seen_at = self._clock()
+        if row.connections:
+            return
+        if not row.requests:
+            self._remove(row)
+            return
+        self._closed[_key(row)] = row
+        if len(self._closed) > CLOSED_ROWS_MAX:
+            _, oldest = self._closed.popitem(last=False)
+            self._remove(oldest)
+            self._dropped += 1
+            self._complete_since = oldest.seen_at
+
+    def _remove(self, row: Traffic) -> None:
+        del self._rows[_key(row)]
+        del self._by_number[bisect_left(self._by_number, row.number, key=_number)]
+
+    def page(self, cluster_id: str, node_id: int, after: int, asker: Traffic) -> TrafficPage:
+        """Return the rows with a number above `after`. The asker's own row is left out, because a long list is load."""
+        begin = bisect_right(self._by_number, after, key=_number)
+        rows = self._by_number[begin : begin + ROWS_AT_ONCE]
+        return TrafficPage(
+            cluster_id=cluster_id,
+            node_id=node_id,
+            run=self._run,
+            now=self._clock(),
+            started_at=self._started_at,
+            complete_since=self._complete_since,
+            dropped=self._dropped,
+            rows=[row for row in rows if row is not asker],
+            following=rows[-1].number if begin + ROWS_AT_ONCE < len(self._by_number) else 0,
+        )
+
+
+def _text(chosen: bytes) -> str:
+    return chosen.decode(errors="replace")[:TEXT_LENGTH_MAX]
