@@ -39,6 +39,12 @@ OTHER_NAMES: Final = {
     "status *": ("describe|show members|nodes|node *",),
     "status --output wide": ("describe members|nodes|node|cluster",),
     "top": ("top nodes|node", "cluster top"),
+    "clients": (
+        "connections|connection|conns|sessions|session",
+        "client|clients|connection|connections|session|sessions list|ls",
+        "get|list|ls|show|top clients|connections|sessions",
+        "cluster clients|connections|sessions",
+    ),
     "wait --leader": ("leader wait",),
     "whoami": ("auth whoami",),
     "doctor": ("alarm list", "cluster doctor"),

@@ -1,11 +1,13 @@
 """Options that several groups of commands share."""
 
 import os
+import re
 import sys
 from collections.abc import Mapping
 from typing import Final
 
 from raftctl.cli.command import Arg, Command, Opt, RawValue
+from raftctl.output.text import positive_duration
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.interrupts import Interrupted
@@ -82,6 +84,16 @@ FILE_ARGUMENT: Final = Arg("FILE", CLUSTER_FILE.help, convert=cluster_file_at)
 FILE_OPTION: Final = CLUSTER_FILE._replace(help="The same as the argument FILE.")
 ONLY_NODES: Final = Opt("--node", "Only this node; may be repeated.", "NODE")
 DATA_DIR: Final = Opt("--data-dir", "Read this data directory instead of asking a node; it may be in use.", "DIR")
+WATCH: Final = Opt(
+    "--watch", "Refresh every 2s, or as often as given.", "DURATION", bare="2s", convert=positive_duration
+)
+
+
+def refuse_duration_as_member(path: str, member: str | None, watch: float | None) -> None:
+    """Raise UsageError if the value of --watch has taken the place of MEMBER."""
+    if watch is not None and member is not None and re.fullmatch(r"[\d.]+(ms|s|m|h)", member):
+        advice = advise("join it to its option", path, f"--watch={member}")
+        raise UsageError(f"{member} is a duration, not a member", "the value of --watch is optional", advice)
 
 
 def require_yes(yes: bool, what: str, what_next: str) -> None:

@@ -19,6 +19,7 @@ class Entry(NamedTuple):
 COMMANDS: Final = {
     "status": Entry("monitor.status:status", "Show the cluster's health, its leader, and each member's lag"),
     "top": Entry("monitor.top:top", "Show members, throughput and recent events live"),
+    "clients": Entry("monitor.clients:clients", "Show who is connected, and who causes the load"),
     "wait": Entry("wait:wait", "Wait until all given conditions are true"),
     "whoami": Entry("whoami:whoami", "Show your identity and permissions in the cluster"),
     "deploy": Entry("deploy:deploy", "Form, change, upgrade or restore a cluster over ssh"),
@@ -121,7 +122,7 @@ GROUPS: Final = {
     "config": "Show effective settings and their sources",
 }
 
-LISTED_FIRST: Final = ("status", "top", "doctor", "member", "log", "snapshot", "events", "cluster")
+LISTED_FIRST: Final = ("status", "top", "clients", "doctor", "member", "log", "snapshot", "events", "cluster")
 """The commands and groups with which `raftctl --help` begins, because they inspect and manage a cluster."""
 
 BRIEFLY_LISTED: Final = ("whoami", "elect", "metrics", "completion", "version", "bundle", "lease", "context", "config")

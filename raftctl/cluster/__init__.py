@@ -6,6 +6,8 @@ Asking the nodes:
     errors.py            turns the client library's errors into errors for the user
     fetch.py             asks all nodes for their status
     gateways.py          asks the store and the gateways about the gateways
+    gateway_request.py   sends a gateway a request with the caller's credentials
+    traffic.py           asks the nodes and the gateways for their clients
     health.py            judges the answers, and returns the `View` of view.py
     member_state.py      decides the state of each member for that
     patience.py          decides how long to wait for work that advances
@@ -17,6 +19,7 @@ Showing the view:
     status_report.py     the report of `status`
     top_report.py        the report of `top`
     gateway_summary.py   the gateways in both reports
+    clients_report.py    the report of `clients`
 
 problems.py, split.py, waiting.py, certificates.py, quota.py and gateway_health.py find the problems that `status` and
 `doctor` both report.

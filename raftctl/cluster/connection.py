@@ -53,7 +53,7 @@ class Cluster:
     ) -> None:
         self.deadline = deadline
         self.uses_tls = trust is not None
-        self._trust = trust
+        self.trust = trust
         self._endpoints = endpoints
         self._recording = recording
         self._network = recording or BlockingNetwork(ClusterGuard(cluster_id, trust=trust))
@@ -80,7 +80,7 @@ class Cluster:
     @property
     def authorities(self) -> str | None:
         """The file with the CAs that the caller trusts; None without TLS."""
-        return None if self._trust is None else f"{self._trust.credentials.directory}/ca.crt"
+        return None if self.trust is None else f"{self.trust.credentials.directory}/ca.crt"
 
     @property
     def is_recorded(self) -> bool:
@@ -101,6 +101,10 @@ class Cluster:
     def pool(self) -> ConnectionPool:
         """The kept connections, for a caller that sends several requests at once."""
         return self._network.scope().pool
+
+    def introduce_as(self, program: str) -> None:
+        """Name this program to the nodes, instead of the one that runs. Call it before the first request."""
+        self._network.guard.program = program
 
     def end_with(self, pipe: int | None) -> None:
         """End every wait with BrokenPipeError when the reader of `pipe` closes it. For commands that only print."""

@@ -26,6 +26,7 @@ UNHEALTHY: Final = "unhealthy"
 UNREACHABLE: Final = "unreachable"
 UNKNOWN: Final = "unknown"
 REMOVED: Final = "gateway.removed"
+ONLY_LOCAL: Final = "it serves only its own machine"
 
 
 class Gateway(NamedTuple):
@@ -77,11 +78,10 @@ def ask_gateways(
         for node, url in sorted(urls.items())
         if node in members or former.get(url) == node
     }
-    is_local = all(_is_loopback(f"//{m.address}") for m in view.members)
 
     def ask(node: int) -> None:
-        if not is_local and _is_loopback(urls[node]):
-            found[node] = found[node]._replace(state=UNKNOWN, reason="it serves only its own machine")
+        if serves_only_its_machine(view, urls[node]):
+            found[node] = found[node]._replace(state=UNKNOWN, reason=ONLY_LOCAL)
         else:
             found[node] = _ask(found[node], authorities, view.leader.level if view.leader else 1)
 
@@ -107,6 +107,11 @@ def ask_gateways(
         elif gateway.member or gateway.answers:
             gateways.append(gateway)
     return gateways
+
+
+def serves_only_its_machine(view: View, url: str) -> bool:
+    """Return whether a gateway's URL is on loopback, although the members are on other machines."""
+    return _is_loopback(url) and not all(_is_loopback(f"//{m.address}") for m in view.members)
 
 
 def _start(task: Callable[[int], None], node: int) -> threading.Thread:

@@ -66,6 +66,9 @@ def doctor(
     Without findings, it says so on a terminal, and prints nothing elsewhere, so cron sends no mail. For scripts, see
     FINDING CODES in raftctl(1).
 
+    If a member is behind or a disk is slow, it measures the clients' load for a second. From 100 requests or 1 MiB a
+    second on, the next step is `raftctl clients`.
+
     With --data-dir, it checks the local node's data, settings, certificate, disk and connections, and asks no other
     machine. For a stopped node, it says why it exited and what prevents a restart. It leaves a retained past of more
     than 16 MiB to `log verify`.

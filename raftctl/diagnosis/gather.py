@@ -2,19 +2,24 @@
 
 import os
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from itertools import chain
 from typing import Final, NamedTuple
 
+from raftctl.cluster.clients_report import Rates, clients_of
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
 from raftctl.cluster.gateway_health import ask_gateways
 from raftctl.cluster.health import view_of
+from raftctl.cluster.traffic import read_nodes
 from raftctl.cluster.view import Member, View
 from raftctl.diagnosis.event_checks import REFUSED_S
 from raftctl.diagnosis.event_reader import EventReader
 from raftctl.diagnosis.findings import UNKNOWN_TIME, Facts, usual_clock
+from raftctl.diagnosis.members import BEHIND
 from raftctl.diagnosis.node_directory import NodeProcess, find_process
+from raftctl.diagnosis.nodes import find_slow_disks
 from raftctl.diagnosis.remedies import find_remedies, nodes_with_credentials
 from raftctl.events.clocks import clock_offsets, median_ahead, with_right_times, without_future
 from raftctl.events.ordering import in_order
@@ -30,6 +35,7 @@ from raftnode.wire.hello import REJECT_REMOVED, REJECT_TLS_EXPIRED, REJECT_TLS_N
 
 DETAILS_S: Final = 2.0
 REMOVED_S: Final = 1.0
+TRAFFIC_S: Final = 1.0
 
 DATES: Final = (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET)
 """The codes for refusing a certificate because of its dates."""
@@ -94,7 +100,7 @@ def gather(
     for node in nodes.values():
         old_addresses.update(node.details.unstopped)
     replaced = _ask_replaced(cluster, view, old_addresses)
-    return Facts(
+    facts = Facts(
         now=cluster.now + ahead,
         asked_at=answered_at + ahead,
         view=view._replace(problems=tuple(map(remedies.adapt, view.problems))),
@@ -122,6 +128,20 @@ def gather(
         replaced=replaced.running,
         replaced_unchecked=replaced.unchecked,
     )
+    may_be_load = any(member.state in BEHIND for member in view.members) or any(find_slow_disks(facts))
+    if may_be_load and denial is None and not cluster.is_recorded:
+        return replace(facts, traffic=_measure_traffic(cluster, view))
+    return facts
+
+
+def _measure_traffic(cluster: Cluster, view: View) -> list[Rates]:
+    """Return the rates of the nodes' clients. The gateways are not asked, because they are clients of the nodes."""
+    before = read_nodes(cluster, view.members, DETAILS_S)
+    members = [listing.member for listing in before if not listing.missing]
+    if not members:
+        return []
+    cluster.pause(TRAFFIC_S)
+    return [client.rates for client in clients_of(before, read_nodes(cluster, members, DETAILS_S)) if client.rates]
 
 
 class _Replaced(NamedTuple):

@@ -67,6 +67,9 @@ SEEN_MS_MAX: Final = 10**12
 PASSING: Final = ("starting", "catching-up", "lagging", "electing")
 """States that usually end without help."""
 
+BEHIND: Final = ("catching-up", "lagging")
+"""States that load can cause."""
+
 _WAIT_FOR_HEALTH: Final = Step(raftctl("wait --health healthy --timeout 1m"))
 
 
@@ -646,6 +649,10 @@ def _wait(facts: Facts, member: Member) -> Step:
     return _WAIT_FOR_HEALTH
 
 
+def _wait_for_progress(facts: Facts, member: Member) -> Step:
+    return facts.after_load(_WAIT_FOR_HEALTH, "then wait until the members are up to date: " + _WAIT_FOR_HEALTH.command)
+
+
 def _look_at_events(facts: Facts, member: Member) -> Step:
     node = () if member.status is None else ("--node", member.name)
     return Step(raftctl("events explain --since 10m", *node))
@@ -663,8 +670,8 @@ _WAYS: Final[Mapping[str, Callable[[Facts, Member], Step]]] = {
     "down": _start,
     "isolated": _try_from_leader,
     "unreachable": _ask_who_is_there,
-    "catching-up": _wait,
+    "catching-up": _wait_for_progress,
     "starting": _wait,
-    "lagging": _wait,
+    "lagging": _wait_for_progress,
 }
 """The function that finds the next step for each state, by the last word of its code."""

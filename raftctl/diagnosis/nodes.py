@@ -141,12 +141,17 @@ def find_slow_disks(facts: Facts) -> Iterator[Finding]:
     if len(voters) > 1 and len(voters) >= facts.view.quorum:
         text = f"the disks of {', '.join(sorted(found))} are slow, and every write waits for them"
         evidence = [f"{name}: {syncs}" for name, syncs in found.items()]
-        step = _on_host(facts, voters[0], FIND_WRITERS)
+        step = _find_writers(facts, voters[0])
         yield Finding(_urgency(facts, found), "disk.slow", "", text, evidence=tuple(evidence)).with_step(step)
         return
     for name, syncs in found.items():
         finding = Finding(_urgency(facts, [name]), "disk.slow", name, f"the disk of {name} is slow: {syncs}")
-        yield finding.with_step(_on_host(facts, name, FIND_WRITERS)).shared("the disks of {} are slow", syncs)
+        yield finding.with_step(_find_writers(facts, name)).shared("the disks of {} are slow", syncs)
+
+
+def _find_writers(facts: Facts, name: str) -> Step:
+    step = _on_host(facts, name, FIND_WRITERS)
+    return facts.after_load(step, step.advice(f"if no client explains it, find what else writes to the disk of {name}"))
 
 
 def _on_host(facts: Facts, name: str, command: str, *instructions: str) -> Step:

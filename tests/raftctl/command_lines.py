@@ -36,6 +36,7 @@ COMMANDS = (
 
 ARGUMENTS = {
     "status": "",
+    "clients": "",
     "top": "--count 1 --every 10ms",
     "tls status": "",
     "tls init": "--rotate trust --pki PKI",

@@ -3,13 +3,12 @@
 Once the leader and a majority have answered, the command waits only briefly for silent nodes.
 """
 
-import re
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Annotated
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import names_cluster_file
+from raftctl.cli.options import WATCH, names_cluster_file, refuse_duration_as_member
 from raftctl.cli.reconnect import repeat
 from raftctl.cluster.certificates import client_problems, inherited_problem, present_access
 from raftctl.cluster.gateway_summary import access_problems, gateways_of, with_gateways
@@ -22,9 +21,8 @@ from raftctl.cluster.view import DOWN, HEALTHY, View
 from raftctl.cluster.waiting import outsider_problems
 from raftctl.output.output import note
 from raftctl.output.report import Report
-from raftctl.output.text import positive_duration
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import CommandError, UsageError
+from raftnode.cli_common.errors import CommandError
 
 if TYPE_CHECKING:
     from raftctl.cluster.gateway_health import Gateway
@@ -35,16 +33,7 @@ def status(
     ctx: CommandContext,
     member: Annotated[str | None, Arg("MEMBER", "Show only this member, in detail: its name, id or address.")] = None,
     *,
-    watch: Annotated[
-        float | None,
-        Opt(
-            "--watch",
-            "Refresh every 2s, or as often as given.",
-            "DURATION",
-            bare="2s",
-            convert=positive_duration,
-        ),
-    ] = None,
+    watch: Annotated[float | None, WATCH] = None,
 ) -> None:
     """Show the cluster's health, its leader, and each member's lag.
 
@@ -106,9 +95,7 @@ def status(
     Example: raftctl status n2
       raftctl status --watch=5s
     """
-    if watch is not None and member is not None and re.fullmatch(r"[\d.]+(ms|s|m|h)", member):
-        advice = advise("join it to its option", "status", f"--watch={member}")
-        raise UsageError(f"{member} is a duration, not a member", "the value of --watch is optional", advice)
+    refuse_duration_as_member("status", member, watch)
     for_file = _file_advice(ctx, member)
     if for_file and watch is not None:
         # A watch waits for silent nodes, so it may never fail.

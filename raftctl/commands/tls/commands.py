@@ -148,7 +148,7 @@ def client(
 
     Nothing has to be copied to the nodes. The roles are:
 
-    - monitor: Read the status and the events.
+    - monitor: Read the status, the events and the list of clients.
     - reader: Read keys.
     - writer: Read and write keys.
     - operator: Read the status, change members and take snapshots, but see no data.

@@ -55,7 +55,7 @@ def test_a_list_of_commands_fits_on_one_screen(group: str, capsys: pytest.Captur
     """Each command's summary takes one line."""
     assert run([*group.split(), "--help"]) == 0
     shown = capsys.readouterr().out
-    assert len(shown.splitlines()) <= (23 if group else 27)
+    assert len(shown.splitlines()) <= (23 if group else 28)
     # Scripts find the options and the commands by these lines.
     assert "\n  -h, --help  " in shown.partition("\nCommands:\n")[0]
     assert "\nCommands:\n" in shown
@@ -87,7 +87,7 @@ def test_the_help_of_log_range_names_the_method_of_the_core_and_explains_where()
 
 def test_the_first_help_begins_with_the_commands_that_inspect_a_cluster() -> None:
     names = [line.split()[0] for line in help_screen.group_help("").partition("Commands:\n")[2].splitlines()]
-    assert names[:8] == ["status", "top", "doctor", "member", "log", "snapshot", "events", "cluster"]
+    assert names[:9] == ["status", "top", "clients", "doctor", "member", "log", "snapshot", "events", "cluster"]
     assert sorted(names) == sorted({path.split()[0] for path in registry.COMMANDS})
 
 

@@ -15,6 +15,7 @@ from tests.support.fake_node import HANG_UP, FakeCluster, Reply
 READS = {
     "status",
     "top",
+    "clients",
     "doctor",
     "wait",
     "whoami",

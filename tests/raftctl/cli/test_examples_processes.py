@@ -30,6 +30,7 @@ ORDER = (
     "cluster apply",
     "doctor",
     "top",
+    "clients",
     "kv put",
     "kv get",
     "kv history",
@@ -106,6 +107,7 @@ ORDER = (
 STREAMS = (
     "raftctl status --watch",
     "raftctl top --every",
+    "raftctl clients --watch",
     "raftctl log tail -f",
     "raftctl kv watch",
     "raftctl elect",

@@ -95,7 +95,7 @@ def overviews(operator: Operator) -> None:
     assert each(operator.json("tls status")["nodes"], "mode") == ["required" if has_tls else "off"] * 3
 
 
-@checks("doctor", "bundle create", "metrics", "config effective")
+@checks("doctor", "bundle create", "clients", "metrics", "config effective")
 def diagnostics(operator: Operator) -> None:
     codes = each(operator.json("doctor")["findings"], "code")
     assert "voters.one-machine" in codes, "this rests on the details of all three nodes"
@@ -103,6 +103,9 @@ def diagnostics(operator: Operator) -> None:
     assert (sorted(bundle["nodes"]), bundle["missing"]) == (NAMES, [])
     assert operator.json("status --bundle fault.zip")["health"] == "healthy"
     assert set(each(operator.json("events list --bundle fault.zip")["events"], "node")) == set(NAMES)
+    assert [(server["via"], server["missing"]) for server in operator.json("clients")["servers"]] == [
+        (n, None) for n in NAMES
+    ]
     assert {sample["labels"]["node"] for sample in operator.json("metrics")["samples"]} == set(NAMES)
     for name in NAMES:
         assert operator.json(f"config effective {name}")["file"] == str(operator.cluster.data_dir(name) / "node.toml")

@@ -1,0 +1,136 @@
+"""raftctl clients: who is connected, and who causes the load."""
+
+import time
+from contextlib import AbstractContextManager
+from typing import TYPE_CHECKING, Annotated, Final
+
+from raftctl.cli.command import Arg, command
+from raftctl.cli.context import CommandContext
+from raftctl.cli.options import WATCH, refuse_duration_as_member
+from raftctl.cli.reconnect import repeat
+from raftctl.cluster.clients_report import IMPORTANCE, clients_report, gaps, last_start
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.fetch import fetch_view
+from raftctl.cluster.traffic import OWN_PROGRAM, Listing, none_read, read_gateways, read_nodes
+from raftctl.cluster.view import find_one_member
+from raftctl.output.report import Report
+from raftnode.cli_common.errors import Unreachable
+from raftnode.client.deadline import Deadline
+
+if TYPE_CHECKING:
+    from raftctl.output.screen import Screen
+
+SAMPLE_S: Final = 2.0
+"""The time between the two samples, in which a client that works once a second must show."""
+
+
+@command("clients", connects=True, timeout=3.0)
+def clients(
+    ctx: CommandContext,
+    member: Annotated[str | None, Arg("MEMBER", "Show only the clients of this member and of its gateway.")] = None,
+    *,
+    watch: Annotated[float | None, WATCH] = None,
+) -> None:
+    """Show who is connected, and who causes the load.
+
+    A row is a name, a program and a host at one node or etcd gateway. The rates come from two samples, 2 seconds apart.
+    The heaviest load is first, by an estimate from requests, bytes and new connections. A gateway's own connections to
+    the nodes are last, and this command is left out.
+
+    - CLIENT: The name in its certificate or token, or `-` without TLS. Only this is verified.
+    - PROGRAM: What the client calls itself, or `-` if it does not say. At a gateway, this is the user agent.
+    - HOST: The address from which it connects. Behind a proxy, that is the proxy's.
+    - VIA: The node or the gateway.
+    - CONNS: Its open connections.
+    - REQ/S, IN/S, OUT/S: Its requests, and the bytes that the server receives and sends.
+    - SEEN: When it last connected, sent a request or disconnected.
+
+    -o wide adds the VERSION that its newest connection has named, and the totals since the server started. OPENED
+    counts connections. -o name prints each CLIENT once, or the HOST if there is no name.
+
+    Each server keeps 1,000 rows without a connection, drops the oldest of them, and forgets all when it restarts. In
+    JSON, each of `servers` has `complete_since`: a client that left before that time may be missing. If a server is
+    silent or too old, the command warns, shows the others, and gives the reason in `missing`. It fails only if no
+    server lists its clients. --timeout applies to each answer.
+
+    It needs the right `status`, as the events do. A gateway gets your credentials only over TLS, and only after it has
+    shown the certificate of that node's gateway. To stop a client, use `raftctl tls revoke`.
+
+    Example: raftctl clients
+      raftctl clients n1 -o wide
+      raftctl clients --watch=5s
+    """
+    refuse_duration_as_member("clients", member, watch)
+    with ctx.cluster() as cluster:
+        cluster.introduce_as(OWN_PROGRAM)
+        cluster.end_with(ctx.output.pipe)
+        sampler = _Sampler(cluster, member, ctx.timeout)
+        if watch is None:
+            sampler.take()
+            cluster.pause(SAMPLE_S)
+            sampler.take()
+            for warning in sampler.warnings:
+                ctx.output.warn(warning)
+            ctx.output.emit(sampler.report())
+            ctx.note(last_start(sampler.now))
+        elif (screen := ctx.output.screen()) is not None:
+            _draw(screen, sampler, watch)
+        else:
+            repeat(ctx, watch, lambda: _print_again(ctx, sampler))
+
+
+class _Sampler:
+    """Asks all servers repeatedly, and keeps their last two answers."""
+
+    def __init__(self, cluster: Cluster, member: str | None, timeout: float) -> None:
+        self._cluster, self._member, self._timeout = cluster, member, timeout
+        self.before: list[Listing] = []
+        self.now: list[Listing] = []
+        self.warnings: list[str] = []
+
+    def take(self) -> None:
+        """Take a sample. Raises CommandError if no server lists its clients."""
+        cluster = self._cluster
+        cluster.deadline = Deadline(self._timeout)
+        view = fetch_view(cluster)
+        members = view.members if self._member is None else (find_one_member(view, self._member),)
+        found = [*read_nodes(cluster, members, self._timeout), *read_gateways(cluster, view, members, self._timeout)]
+        if all(listing.missing for listing in found):
+            raise none_read(found)
+        self.before, self.now, self.warnings = self.now, found, list(gaps(found))
+        view.warn_if_stale(self.warnings.append)
+
+    def report(self) -> Report:
+        return clients_report(self.before, self.now)
+
+
+def _print_again(ctx: CommandContext, sampler: _Sampler) -> None:
+    said = sampler.warnings
+    sampler.take()
+    if not sampler.before:
+        ctx.note(last_start(sampler.now))
+    for warning in sampler.warnings:
+        if warning not in said:
+            ctx.note(warning)
+    if sampler.before:
+        # A sample is one line of JSON.
+        ctx.output.emit_again(sampler.report()._replace(items="", item_schema=""))
+
+
+def _draw(on: "AbstractContextManager[Screen]", sampler: _Sampler, every: float) -> None:
+    """Show each sample on the whole terminal, until the user quits."""
+    from raftctl.output.screen import Page
+
+    with on as screen:
+        while True:
+            try:
+                sampler.take()
+                # Above the table, because a long one leaves no room below.
+                report = sampler.report()._replace(title="\n".join([*sampler.warnings, last_start(sampler.now)]))
+            except Unreachable as error:
+                report = Report("clients", {}, f"{error.what}; still trying")
+            page, shown = Page(report, IMPORTANCE, f"{time.strftime('%H:%M:%S')}  q quit", (), ()), Deadline(every)
+            while not shown.passed:
+                screen.draw(page)
+                if "q" in screen.keys(shown.remaining()):
+                    return

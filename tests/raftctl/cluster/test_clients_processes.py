@@ -1,0 +1,148 @@
+"""raftctl clients on a real node with its gateway, and on a terminal."""
+
+import contextlib
+import json
+import socket
+import ssl
+import subprocess
+import sys
+import threading
+
+import pytest
+
+from raftnode import __version__
+from raftnode.client import Client
+from raftnode.client.connections.tls import TlsConfig
+from raftnode.daemon.traffic_table import CLOSED_ROWS_MAX
+from raftnode.wire.address import parse_address
+from raftnode.wire.client import GetStatus
+from raftnode.wire.frame import encode_frame
+from raftnode.wire.hello import PROTOCOL_VERSION, Hello
+from tests.gateway.processes import running_gateway, wait_until
+from tests.support.certificates import authority
+from tests.support.processes import ProcessCluster
+from tests.support.terminal import Terminal
+
+
+class Site:
+    """A node and its gateway, and with TLS the clients `admin` and `billing`."""
+
+    def __init__(self, stack, path, has_tls):
+        self.path, self.has_tls = path, has_tls
+        self.nodes = ProcessCluster(path, 1)
+        stack.callback(self.nodes.kill)
+        self.billing, self.context, options = None, None, []
+        if has_tls:
+            authority().issue(self.nodes.data_dir("n1") / "tls", "raft://test/node/n1")
+            self.nodes.trust = TlsConfig(authority().issue(path / "admin", "raft://test/client/admin?role=admin"))
+            self.billing = authority().issue(path / "billing", "raft://test/client/billing?role=writer")
+            own = authority().issue(path / "gateway", "raft://test/client/n1-gateway?role=writer")
+            options = ["--credentials", str(own)]
+            self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+            self.context.check_hostname = False
+            self.context.load_verify_locations(own / "ca.crt")
+            self.context.load_cert_chain(self.billing / "client.crt", self.billing / "client.key")
+        self.nodes.start()
+        self.gateway = stack.enter_context(running_gateway(path, self.nodes.endpoints[0], *options))
+
+    def raftctl(self, *words, client="admin", check=True):
+        credentials = ["--credentials", str(self.path / client)] if self.has_tls else []
+        return self.nodes.raftctl(*words, *credentials, check=check)
+
+    def clients(self):
+        return json.loads(self.raftctl("clients", "-o", "json").stdout)
+
+
+@pytest.fixture(params=[False, True], ids=["plain", "tls"])
+def site(request, tmp_path):
+    with contextlib.ExitStack() as stack:
+        yield Site(stack, tmp_path, request.param)
+
+
+@contextlib.contextmanager
+def repeated(call):
+    """Call it again and again in a thread."""
+    is_done = threading.Event()
+
+    def repeat():
+        while not is_done.is_set():
+            call()
+
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield
+    finally:
+        is_done.set()
+        thread.join()
+
+
+@pytest.mark.parametrize("load", ["native", "gateway", "shell"])
+def test_the_culprit_is_in_the_first_row(site, load, monkeypatch):
+    monkeypatch.setattr("sys.argv", ["/srv/worker.py", "secret"])
+    with Client(site.nodes.endpoints, credentials=site.billing, timeout=60) as client:
+        client.put("secret", "secret")
+        call, program, via = {
+            "native": (lambda: client.put("secret", "secret"), "worker.py", "n1"),
+            "gateway": (lambda: site.gateway.post("/v3/kv/put", {"key": "YQ=="}, site.context), None, "n1 gateway"),
+            "shell": (lambda: site.raftctl("kv", "get", "secret", client="billing"), "raftctl", "n1"),
+        }[load]
+        samples = []
+
+        def shows_load():
+            samples.append(site.clients())
+            return samples[-1]["clients"][0]["requests_per_second"]
+
+        with repeated(call):
+            wait_until(shows_load)
+    first, *_, last = samples[-1]["clients"]
+    assert (first["client"], first["program"], first["via"]) == ("billing" if site.has_tls else None, program, via)
+    assert (last["program"], last["version"]) == ("raftnode", __version__)
+    assert "secret" not in json.dumps(samples)
+    assert "raftctl clients" not in json.dumps(samples)
+
+
+def test_a_job_that_has_ended_has_a_row_even_if_its_name_is_not_utf_8(site):
+    script = site.path / "caf\udce9.py"
+    credentials = site.billing and str(site.billing)
+    script.write_text(
+        f"from raftnode.client import Client\nClient({site.nodes.endpoints}, credentials={credentials!r}).put('a', '1')"
+    )
+    subprocess.run([sys.executable, script], check=True)
+    (row,) = (row for row in site.clients()["clients"] if row["program"] == "caf?.py")
+    assert (row["connections"], row["version"], row["requests"] > 0, row["seen_ms"] > 0) == (0, __version__, True, True)
+
+
+@pytest.mark.parametrize("site", [True], indirect=True)
+def test_a_writer_may_not_see_the_clients(site):
+    done = site.raftctl("clients", client="billing", check=False)
+    assert (done.returncode, done.stdout) == (9, "")
+
+
+@pytest.mark.parametrize("site", [False], indirect=True)
+def test_ever_new_names_fill_a_bounded_table(site):
+    for number in range(2 * CLOSED_ROWS_MAX):
+        with socket.create_connection(parse_address(site.nodes.endpoints[0])) as connection:
+            hello = Hello(PROTOCOL_VERSION, program=b"job%d" % number)
+            connection.sendall(encode_frame(hello) + encode_frame(GetStatus(1)))
+            assert connection.recv(1)
+    found = site.clients()
+    assert sum(not row["connections"] for row in found["clients"]) == CLOSED_ROWS_MAX
+    assert found["servers"][0]["dropped"] >= CLOSED_ROWS_MAX
+
+
+def test_the_live_screen_fits_and_survives_an_outage(cluster):
+    for number in range(40):
+        cluster.traffic[1].join("billing", b"worker%d.py" % number, b"", "10.0.0.31")
+    cluster.stop(3)
+    with Terminal("clients", "--watch=100ms", columns=80) as terminal:
+        text = terminal.wait_for("0 B")
+        assert "CLIENT   PROGRAM      HOST       VIA  CONNS  REQ/S  IN/S  OUT/S  SEEN" in text
+        assert ("n3 does not answer" in text, "too few lines" in text) == (True, True)
+        cluster.stop(1)
+        cluster.stop(2)
+        terminal.wait_for("still trying")
+        cluster.restart(1)
+        terminal.wait_for("worker")
+        terminal.type("q")
+        assert terminal.end() == 0
