@@ -9,7 +9,8 @@ from raftctl.cluster.connection import Cluster, command_error
 from raftctl.cluster.gateway_health import ONLY_LOCAL, serves_only_its_machine
 from raftctl.cluster.view import Member, View
 from raftnode import __version__
-from raftnode.cli_common.errors import CommandError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import CommandError, Unreachable, UsageError
 from raftnode.client.connections.sockets import os_reason
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import failed_error
@@ -57,10 +58,14 @@ class Listing:
 def none_read(listings: Sequence[Listing]) -> CommandError:
     """Return the error if all listings are missing."""
     refusals = [each.failed for each in listings if each.failed is not None]
-    if refusals:
-        denial = next((failed for failed in refusals if failed.code is ErrorCode.DENIED), refusals[0])
-        return command_error(failed_error(denial))
-    return listings[0].member.unreachable("its clients are read from the node itself")
+    for failed in refusals:
+        if failed.code is ErrorCode.DENIED:
+            return command_error(failed_error(failed))
+    what, why = "cannot list the clients", "; ".join(f"{each.via}: {each.missing}" for each in listings)
+    if any(failed.version for failed in refusals):
+        advice = advise("upgrade the nodes; until then, see the total load", "top")
+        return UsageError(what, why, advice, code="E_VERSION")
+    return Unreachable(what, why, advise("check which nodes are up", "status"))
 
 
 def read_nodes(cluster: Cluster, members: Sequence[Member], timeout: float) -> list[Listing]:

@@ -12,7 +12,7 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
 from raftctl.cluster.gateway_health import ask_gateways
 from raftctl.cluster.health import view_of
-from raftctl.cluster.traffic import read_nodes
+from raftctl.cluster.traffic import OWN_PROGRAM, read_nodes
 from raftctl.cluster.view import Member, View
 from raftctl.diagnosis.event_checks import REFUSED_S
 from raftctl.diagnosis.event_reader import EventReader
@@ -136,12 +136,15 @@ def gather(
 
 def _measure_traffic(cluster: Cluster, view: View) -> list[Rates]:
     """Return the rates of the nodes' clients. The gateways are not asked, because they are clients of the nodes."""
-    before = read_nodes(cluster, view.members, DETAILS_S)
-    members = [listing.member for listing in before if not listing.missing]
-    if not members:
-        return []
-    cluster.pause(TRAFFIC_S)
-    return [client.rates for client in clients_of(before, read_nodes(cluster, members, DETAILS_S)) if client.rates]
+    # New connections, because the nodes leave out the asker's row, and another run of raftctl may cause the load.
+    with Cluster([member.route for member in view.members], cluster.deadline, view.cluster_id, cluster.trust) as own:
+        own.introduce_as(OWN_PROGRAM)
+        before = read_nodes(own, view.members, DETAILS_S)
+        members = [listing.member for listing in before if not listing.missing]
+        if not members:
+            return []
+        own.pause(TRAFFIC_S)
+        return [client.rates for client in clients_of(before, read_nodes(own, members, DETAILS_S)) if client.rates]
 
 
 class _Replaced(NamedTuple):

@@ -281,7 +281,7 @@ def test_without_any_list_the_command_fails(staged, cli):
     staged.replies = {1: TOO_OLD, 2: DENIED, 3: HANG_UP}
     assert (cli("clients").code, cli("clients n3").code, cli("clients n4").code) == (9, 4, 3)
     got = cli("clients n1")
-    assert (got.code != 0, got.out, "0.11.0" in got.err) == (True, "", True)
+    assert (got.error, got.out, "0.11.0" in got.err, got.advice) == ("E_VERSION", "", True, ["top"])
     assert cli("clients --watch 5s").advice == ["clients --watch=5s"]
 
 
@@ -396,3 +396,10 @@ def test_the_doctor_measures_nothing_without_a_trouble_and_survives_old_nodes(st
     staged.lag, staged.replies = 5000, dict.fromkeys((1, 2, 3), TOO_OLD)
     assert "raftctl wait" in json.dumps(cli("doctor -o json").json["findings"])
     assert staged.cluster.count(wire.GetClients) == 3
+
+
+def test_the_doctor_measures_under_a_name_that_no_other_run_of_raftctl_has(staged, cli):
+    """A node leaves out the asker's row, which would also have the load of `cluster bench` on the same host."""
+    staged.lag = 5000
+    cli("doctor")
+    assert staged.cluster.nodes[1].hellos[-1].program == b"raftctl clients"
