@@ -41,7 +41,8 @@ OTHER_NAMES: Final = {
     "top": ("top nodes|node", "cluster top"),
     "clients": (
         "connections|connection|conns|sessions|session",
-        "client|clients|connection|connections|session|sessions list|ls",
+        "client $",
+        "client|connection|connections|session|sessions list|ls",
         "get|list|ls|show|top clients|connections|sessions",
         "cluster clients|connections|sessions",
     ),

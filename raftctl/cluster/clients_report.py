@@ -7,6 +7,7 @@ from typing import Any, Final, NamedTuple
 from raftctl.cluster.top_report import rate
 from raftctl.cluster.traffic import Listing
 from raftctl.output.report import Column, Json, Report, table_rows
+from raftctl.output.table import cell_width, column_widths, fold
 from raftctl.output.text import escape_text, format_bytes, shown_time
 from raftnode.config.values import rfc3339
 from raftnode.wire.counted import counted
@@ -27,10 +28,10 @@ class Rates(NamedTuple):
     def load(self) -> float:
         """A rough cost for the servers, in small requests.
 
-        Written bytes cost more than read ones, because each member stores them. With that, and with the discount for
-        polls, a writer also comes before a client that only watches its writes.
+        Written bytes cost more than read ones, because each member stores them. Polls count only by their bytes, so
+        that a writer comes before the clients that watch its writes.
         """
-        return self.requests - self.polls / 2 + 20 * self.opened + self.bytes_in / 1024 + self.bytes_out / 4096
+        return self.requests - self.polls + 20 * self.opened + self.bytes_in / 1024 + self.bytes_out / 4096
 
 
 class Client(NamedTuple):
@@ -48,15 +49,25 @@ class Client(NamedTuple):
 
 def clients_of(before: Sequence[Listing], now: Sequence[Listing]) -> Iterator[Client]:
     """Yield the rows of the listings `now`, with their rates since the listings `before`."""
-    earlier = {(each.via, each.head.run): each for each in before if not each.missing}
     for listing in now:
         if listing.missing:
             continue
-        former = earlier.get((listing.via, listing.head.run))
+        former = _former(listing, before)
         seconds = listing.head.now - former.head.now if former else 0.0
         totals = {row.number: row for row in former.rows} if former else {}
         for row in listing.rows:
             yield Client(listing, row, _rates(totals.get(row.number, Traffic()), row, seconds))
+
+
+def _former(listing: Listing, before: Sequence[Listing]) -> Listing | None:
+    """Return the earlier listing of the same process."""
+    same = (each for each in before if (each.via, each.head.run) == (listing.via, listing.head.run))
+    return next((each for each in same if not each.missing), None)
+
+
+def without_rates(before: Sequence[Listing], now: Sequence[Listing]) -> list[Listing]:
+    """Return the listings of servers that have missed the earlier sample, or have restarted since."""
+    return [each for each in now if not each.missing and _former(each, before) is None]
 
 
 def _rates(before: Traffic, now: Traffic, seconds: float) -> Rates | None:
@@ -68,22 +79,24 @@ def _rates(before: Traffic, now: Traffic, seconds: float) -> Rates | None:
 def ranked(before: Sequence[Listing], now: Sequence[Listing]) -> list[Client]:
     """Return the clients by their load, and idle ones by their last request.
 
-    A gateway's own connections come last, because they only repeat the load of its clients. If these are missing, a
-    gateway that has a name takes their place.
+    A gateway's own connections follow the other busy clients, because they only repeat the load of its clients. If
+    these are missing, it takes their place. Without TLS, gateways cannot be told apart, so all must be missing.
     """
     listed = {each.member.name + GATEWAY_SUFFIX for each in now if each.url and not each.missing}
 
-    def rank(client: Client) -> tuple[bool, float, bool, float]:
-        row = client.traffic
-        is_gateway = row.client in listed if row.client else row.program == GATEWAY_PROGRAM
-        return is_gateway, -client.rates.load if client.rates else 0.0, not row.connections, client.seen_s
+    def rank(client: Client) -> tuple[bool, bool, float, bool, float]:
+        row, load = client.traffic, client.rates.load if client.rates else 0.0
+        is_gateway = row.client in listed if row.client else bool(listed) and row.program == GATEWAY_PROGRAM
+        return load <= 0, is_gateway, -load, not row.connections, client.seen_s
 
     return sorted(clients_of(before, now), key=rank)
 
 
-def gaps(listings: Sequence[Listing]) -> Iterator[str]:
-    """Yield a warning for each listing that is missing, or has dropped rows."""
-    for each in listings:
+def gaps(before: Sequence[Listing], now: Sequence[Listing]) -> Iterator[str]:
+    """Yield a warning for each listing that is missing, lacks rates, or has dropped rows."""
+    for each in without_rates(before, now) if before else ():
+        yield f"warning: the rates at {each.via} are unknown, so its clients seem idle: it gave only one sample"
+    for each in now:
         if each.missing:
             place = f"{each.via} at {each.url}" if each.url else each.via
             leads = ", the leader," if each.member.role == "leader" and not each.url else ""
@@ -103,7 +116,7 @@ def last_start(listings: Sequence[Listing]) -> str:
 
 def _time_of(listing: Listing, moment: float) -> str:
     """Return a moment of a server by this machine's clock."""
-    return rfc3339(max(0.0, time.time() - (listing.head.now - moment)))
+    return rfc3339(max(0.0, listing.read_at - (listing.head.now - moment)))
 
 
 def _size(count: float | None) -> str | None:
@@ -141,6 +154,22 @@ COLUMNS: Final = (
 
 IMPORTANCE: Final = ("PROGRAM", "CLIENT", "HOST", "REQ/S", "IN/S", "OUT/S", "VIA", "CONNS", "SEEN")
 """The columns of the live screen, in the order in which they are added if there is room."""
+
+
+PROGRAM_WIDTH_MIN: Final = 12
+
+
+def fitted(report: Report, room: int) -> Report:
+    """Return the report with its programs cut to fit a terminal, so that one long name does not break every row."""
+    header = [column.name for column in COLUMNS if not column.wide]
+    widths = column_widths(header, [[cell or "-" for cell in row[: len(header)]] for row in report.rows])
+    del widths[1]
+    width = max(PROGRAM_WIDTH_MIN, room - sum(widths) - len(widths))
+    rows = []
+    for client, program, *rest in report.rows:
+        is_long = program is not None and cell_width(program) > width
+        rows.append([client, fold(program or "", width - 3)[0] + "..." if is_long else program, *rest])
+    return report._replace(rows=rows)
 
 
 def clients_report(before: Sequence[Listing], now: Sequence[Listing]) -> Report:

@@ -1,6 +1,7 @@
 """Reads the tables of clients from nodes and gateways, for `raftctl clients` and `doctor`."""
 
 import threading
+import time
 from collections.abc import Sequence
 from http import HTTPStatus
 from typing import Final
@@ -37,6 +38,8 @@ class Listing:
         self.rows: list[Traffic] = []
         self.head = TrafficPage()
         """The last page."""
+        self.read_at = 0.0
+        """When it arrived, in seconds since 1970 by this machine's clock."""
         self.missing = "no answer in time"
         """Why the rows are not known; empty: all were read."""
         self.failed: Failed | None = None
@@ -48,7 +51,7 @@ class Listing:
             raise ValueError("the gateway of another node answers there")
         if self.head.following and page.run != self.head.run:
             raise ValueError("it has just restarted")
-        self.head = page
+        self.head, self.read_at = page, time.time()
         self.rows += page.rows
         if not page.following:
             self.missing = ""

@@ -66,8 +66,8 @@ def doctor(
     Without findings, it says so on a terminal, and prints nothing elsewhere, so cron sends no mail. For scripts, see
     FINDING CODES in raftctl(1).
 
-    If a member is behind or a disk is slow, it measures the clients' load for a second. From 100 requests or 1 MiB a
-    second on, the next step is `raftctl clients`.
+    If a member is behind, a gateway is unhealthy, or a disk or the writes are slow, it measures the clients' load for a
+    second. From 100 requests or 1 MiB a second on, the next step is `raftctl clients`.
 
     With --data-dir, it checks the local node's data, settings, certificate, disk and connections, and asks no other
     machine. For a stopped node, it says why it exited and what prevents a restart. It leaves a retained past of more

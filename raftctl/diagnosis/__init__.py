@@ -2,6 +2,7 @@
 
     gather.py           collects the facts from the cluster
     event_reader.py     chooses and reads the events that the checks need
+    load.py             measures the clients' load
     findings.py         the types of facts and findings, and their output
     shared.py           joins the findings that several members share, for a terminal
     diagnose.py         runs the checks, and prints the line for --check

@@ -54,6 +54,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     votes.find_twins,
     members.find_moved_members,
     nodes.find_slow_disks,
+    nodes.find_slow_writes,
     nodes.find_wrong_clocks,
     *HEALTH,
     damage.find_recorded_damage,

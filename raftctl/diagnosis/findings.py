@@ -7,7 +7,6 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from raftctl.cluster.clients_report import Rates
 from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
 from raftctl.cluster.status_report import headline, verdict
 from raftctl.cluster.view import Member, View
@@ -16,7 +15,6 @@ from raftctl.diagnosis.remedies import LOST_DIRECTORY, Embedded, Manual, Step, T
 from raftctl.local.cluster_files import data_dir_of
 from raftctl.output.report import Highlight, Report
 from raftctl.output.shell_commands import screen_lines, wrap, wrap_advice, wrap_message
-from raftctl.output.text import format_bytes
 from raftnode.cli_common.advice import Arguments, completed, raftctl, render
 from raftnode.cli_common.text import printable, quote
 from raftnode.config import data_files
@@ -33,10 +31,6 @@ UNKNOWN_TIME: Final = "1970-01-01T00:00:00.000Z"
 
 MANUAL: Final = "man raft-operations"
 """The next step for findings that one command cannot solve."""
-
-BUSY_REQUESTS: Final = 100
-BUSY_BYTES: Final = 1 << 20
-"""From either rate a second on, the clients may be the reason why a member lags or a disk is slow."""
 
 AT_AUTHORITY: Final = "run the next command on the machine that has the CA, next to its pki directory or with --pki DIR"
 """The place where certificates are made, which is seldom a node's machine."""
@@ -130,8 +124,8 @@ class Facts:
     """How the daemons are operated."""
     unread: Mapping[str, str] = field(default_factory=dict)
     """The members that gave their status but not their newest events, with the reason."""
-    traffic: Sequence[Rates] = ()
-    """The rates of the nodes' clients. They are measured only if a member is behind or a disk is slow."""
+    high_load: str = ""
+    """The clients' rates in words, if they are high. They are measured only if a trouble may come from them."""
 
     @property
     def remedies(self) -> Manual:
@@ -150,12 +144,9 @@ class Facts:
 
     def after_load(self, step: Step, as_advice: str) -> Step:
         """Return the step for a trouble that clients can cause. If they are busy, `step` comes second, `as_advice`."""
-        requests = sum(each.requests for each in self.traffic)
-        size = sum(each.bytes_in + each.bytes_out for each in self.traffic)
-        if requests < BUSY_REQUESTS and size < BUSY_BYTES:
+        if not self.high_load:
             return step
-        load = f"{counted(round(requests), 'request')} and {format_bytes(round(size))}"
-        cause = f"the cause may be the clients' load, of {load} a second"
+        cause = f"the cause may be the clients' load of {self.high_load}"
         return Step(raftctl("clients"), instructions=(cause, as_advice, *step.instructions))
 
     def member(self, name: str) -> Member | None:

@@ -2,7 +2,14 @@
 
 from collections.abc import Iterator
 
-from raftctl.cluster.gateway_health import REMOVED, UNKNOWN, UNREACHABLE, gateway_access_problem, gateway_problems
+from raftctl.cluster.gateway_health import (
+    REMOVED,
+    UNHEALTHY,
+    UNKNOWN,
+    UNREACHABLE,
+    gateway_access_problem,
+    gateway_problems,
+)
 from raftctl.cluster.view import DOWN, HEALTHY
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.remedies import Step
@@ -26,6 +33,8 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
         is_down = code == f"gateway.{DOWN}"
         node = facts.target(name)
         step = facts.remedies.start_gateway(node, gateway.url) if is_down else facts.remedies.examine_gateway(node)
+        if gateway.state == UNHEALTHY:
+            step = facts.after_load(step, step.advice("if no client explains it, look at the gateway"))
         evidence = ["if it was retired on purpose: " + problem.command] if problem.command else []
         if is_down and facts.is_on_one_machine:
             evidence += facts.remedies.start_test_gateway(node)

@@ -7,19 +7,16 @@ from datetime import datetime
 from itertools import chain
 from typing import Final, NamedTuple
 
-from raftctl.cluster.clients_report import Rates, clients_of
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
 from raftctl.cluster.gateway_health import ask_gateways
 from raftctl.cluster.health import view_of
-from raftctl.cluster.traffic import OWN_PROGRAM, read_nodes
 from raftctl.cluster.view import Member, View
 from raftctl.diagnosis.event_checks import REFUSED_S
 from raftctl.diagnosis.event_reader import EventReader
 from raftctl.diagnosis.findings import UNKNOWN_TIME, Facts, usual_clock
-from raftctl.diagnosis.members import BEHIND
+from raftctl.diagnosis.load import may_be_load, measure_load
 from raftctl.diagnosis.node_directory import NodeProcess, find_process
-from raftctl.diagnosis.nodes import find_slow_disks
 from raftctl.diagnosis.remedies import find_remedies, nodes_with_credentials
 from raftctl.events.clocks import clock_offsets, median_ahead, with_right_times, without_future
 from raftctl.events.ordering import in_order
@@ -35,7 +32,6 @@ from raftnode.wire.hello import REJECT_REMOVED, REJECT_TLS_EXPIRED, REJECT_TLS_N
 
 DETAILS_S: Final = 2.0
 REMOVED_S: Final = 1.0
-TRAFFIC_S: Final = 1.0
 
 DATES: Final = (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET)
 """The codes for refusing a certificate because of its dates."""
@@ -128,23 +124,9 @@ def gather(
         replaced=replaced.running,
         replaced_unchecked=replaced.unchecked,
     )
-    may_be_load = any(member.state in BEHIND for member in view.members) or any(find_slow_disks(facts))
-    if may_be_load and denial is None and not cluster.is_recorded:
-        return replace(facts, traffic=_measure_traffic(cluster, view))
+    if denial is None and not cluster.is_recorded and may_be_load(facts):
+        return replace(facts, high_load=measure_load(cluster, view))
     return facts
-
-
-def _measure_traffic(cluster: Cluster, view: View) -> list[Rates]:
-    """Return the rates of the nodes' clients. The gateways are not asked, because they are clients of the nodes."""
-    # New connections, because the nodes leave out the asker's row, and another run of raftctl may cause the load.
-    with Cluster([member.route for member in view.members], cluster.deadline, view.cluster_id, cluster.trust) as own:
-        own.introduce_as(OWN_PROGRAM)
-        before = read_nodes(own, view.members, DETAILS_S)
-        members = [listing.member for listing in before if not listing.missing]
-        if not members:
-            return []
-        own.pause(TRAFFIC_S)
-        return [client.rates for client in clients_of(before, read_nodes(own, members, DETAILS_S)) if client.rates]
 
 
 class _Replaced(NamedTuple):

@@ -67,9 +67,6 @@ SEEN_MS_MAX: Final = 10**12
 PASSING: Final = ("starting", "catching-up", "lagging", "electing")
 """States that usually end without help."""
 
-BEHIND: Final = ("catching-up", "lagging")
-"""States that load can cause."""
-
 _WAIT_FOR_HEALTH: Final = Step(raftctl("wait --health healthy --timeout 1m"))
 
 

@@ -149,6 +149,22 @@ def find_slow_disks(facts: Facts) -> Iterator[Finding]:
         yield finding.with_step(_find_writers(facts, name)).shared("the disks of {} are slow", syncs)
 
 
+def find_slow_writes(facts: Facts) -> Iterator[Finding]:
+    """Writes that are slow while the clients' load is high."""
+    if facts.high_load and (writes := slow_writes(facts)):
+        text = f"half of the writes take more than {_typical_ms(writes):.0f} ms, under a load of {facts.high_load}"
+        yield Finding(Severity.NOTE, "writes.slow", "", text, raftctl("clients"))
+
+
+def slow_writes(facts: Facts) -> Durations | None:
+    """Return the leader's recent writes if they are slow, even for the distance between the members; else None."""
+    leader = facts.nodes.get(facts.view.leader.node_name) if facts.view.leader else None
+    if leader is None or (writes := leader.details.recent_writes) is None or writes.sum_us < SLOW_SYNCS_S * 1e6:
+        return None
+    round_trip_ms = max(leader.details.round_trip_us.values(), default=0) / 1000
+    return writes if _typical_ms(writes) >= SLOW_SYNC_MS + 2 * round_trip_ms else None
+
+
 def _find_writers(facts: Facts, name: str) -> Step:
     step = _on_host(facts, name, FIND_WRITERS)
     return facts.after_load(step, step.advice(f"if no client explains it, find what else writes to the disk of {name}"))

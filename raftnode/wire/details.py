@@ -142,6 +142,8 @@ class NodeDetails(msgspec.Struct, frozen=True, array_like=True):
     """The refusals at each of its limits; empty: its version does not count them."""
     previous_end: str = ""
     """How its previous run ended, as in the field `after` of the event node.started."""
+    recent_writes: Durations | None = None
+    """How long a sample of the writes in the last 10 to 20 seconds took from their proposal to their answer."""
 
 
 def encode_details(details: NodeDetails) -> bytes:

@@ -58,6 +58,7 @@ def test_a_node_describes_its_process_its_machine_and_its_settings(tmp_path: Pat
         assert one.snapshot_bytes == 0
         assert one.sync is not None
         assert one.turn is not None
+        assert one.recent_writes is not None
         assert one.sync.count > 0
         assert one.turn.max_us >= one.sync.max_us
         assert any("event=node.starting" in line for line in one.log_lines)

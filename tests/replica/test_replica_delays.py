@@ -106,3 +106,23 @@ def test_a_spare_gets_its_entries_in_time_also_just_after_a_delay_of_the_leader(
     began = cluster.clock.now
     assert isinstance(client.ask(leader, put(client, b"b")), Written)
     assert cluster.clock.now - began < 2 * SPARE_BATCH_DELAY
+
+
+def test_a_leader_times_a_write_although_later_ones_follow(cluster: Cluster) -> None:
+    leader, client = cluster.leader(), cluster.client()
+    followers = [cluster.nodes[node] for node in cluster.followers(leader)]
+    for node in followers:
+        node.paused = True
+    for key in (b"a", b"b"):
+        client.send(leader, put(client, key))
+        cluster.run_for(0.1)
+    for node in followers:
+        node.paused = False
+        node.turn()
+    cluster.run_for(0.2)
+    slow = cluster.replica(leader).requests.writes.recent_times.total()
+    assert (slow.count, 0.19 < slow.max_us / 1e6 < 0.4) == (1, True)
+    for key in (b"c", b"d"):
+        client.ask(leader, put(client, key))
+    later = cluster.replica(leader).requests.writes.recent_times.total()
+    assert (later.count, later.sum_us - slow.sum_us < 50_000) == (3, True)

@@ -8,12 +8,13 @@ from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import WATCH, refuse_duration_as_member
 from raftctl.cli.reconnect import repeat
-from raftctl.cluster.clients_report import IMPORTANCE, clients_report, gaps, last_start
+from raftctl.cluster.clients_report import IMPORTANCE, clients_report, fitted, gaps, last_start, without_rates
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import fetch_view
 from raftctl.cluster.traffic import OWN_PROGRAM, Listing, none_read, read_gateways, read_nodes
 from raftctl.cluster.view import find_one_member
 from raftctl.output.report import Report
+from raftctl.output.table import terminal_columns
 from raftnode.cli_common.errors import Unreachable
 from raftnode.client.deadline import Deadline
 
@@ -24,7 +25,7 @@ SAMPLE_S: Final = 2.0
 """The time between the two samples, in which a client that works once a second must show."""
 
 
-@command("clients", connects=True, timeout=3.0)
+@command("clients", connects=True)
 def clients(
     ctx: CommandContext,
     member: Annotated[str | None, Arg("MEMBER", "Show only the clients of this member and of its gateway.")] = None,
@@ -34,8 +35,9 @@ def clients(
     """Show who is connected, and who causes the load.
 
     A row is a name, a program and a host at one node or etcd gateway. The rates come from two samples, 2 seconds apart.
-    The heaviest load is first, by an estimate from requests, bytes and new connections. A gateway's own connections to
-    the nodes are last, and this command is left out.
+    The heaviest load is first, by an estimate from requests, bytes and new connections. If a gateway's clients are
+    listed, its own connections to the nodes follow the other busy clients. This command is left out, and so are callers
+    without valid credentials.
 
     - CLIENT: The name in its certificate or token, or `-` without TLS. Only this is verified.
     - PROGRAM: What the client calls itself, or `-` if it does not say. At a gateway, this is the user agent.
@@ -45,13 +47,14 @@ def clients(
     - REQ/S, IN/S, OUT/S: Its requests, and the bytes that the server receives and sends.
     - SEEN: When it last connected, sent a request or disconnected.
 
-    -o wide adds the VERSION that its newest connection has named, and the totals since the server started. OPENED
-    counts connections. -o name prints each CLIENT once, or the HOST if there is no name.
+    A terminal may cut a long PROGRAM. -o wide shows all of it, and adds the VERSION that its newest connection has
+    named, and the totals since the server started. OPENED counts connections. -o name prints each CLIENT once, or the
+    HOST if there is no name.
 
-    Each server keeps 1,000 rows without a connection, drops the oldest of them, and forgets all when it restarts. In
-    JSON, each of `servers` has `complete_since`: a client that left before that time may be missing. If a server is
-    silent or too old, the command warns, shows the others, and gives the reason in `missing`. It fails only if no
-    server lists its clients. --timeout applies to each answer.
+    Each server keeps 1,000 rows of clients that have made a request and left, drops the oldest of them, and forgets all
+    when it restarts. In JSON, each of `servers` has `complete_since`: a client that left before that time may be
+    missing. If a server is silent or too old, the command warns, shows the others, and gives the reason in `missing`.
+    It fails only if no server lists its clients. --timeout applies to each answer.
 
     It needs the right `status`, as the events do. A gateway gets your credentials only over TLS, and only after it has
     shown the certificate of that node's gateway. To stop a client, use `raftctl tls revoke`.
@@ -66,13 +69,7 @@ def clients(
         cluster.end_with(ctx.output.pipe)
         sampler = _Sampler(cluster, member, ctx.timeout)
         if watch is None:
-            sampler.take()
-            cluster.pause(SAMPLE_S)
-            sampler.take()
-            for warning in sampler.warnings:
-                ctx.output.warn(warning)
-            ctx.output.emit(sampler.report())
-            ctx.note(last_start(sampler.now))
+            _print_once(ctx, cluster, sampler)
         elif (screen := ctx.output.screen()) is not None:
             _draw(screen, sampler, watch)
         else:
@@ -97,11 +94,27 @@ class _Sampler:
         found = [*read_nodes(cluster, members, self._timeout), *read_gateways(cluster, view, members, self._timeout)]
         if all(listing.missing for listing in found):
             raise none_read(found)
-        self.before, self.now, self.warnings = self.now, found, list(gaps(found))
+        self.before, self.now, self.warnings = self.now, found, list(gaps(self.now, found))
         view.warn_if_stale(self.warnings.append)
 
     def report(self) -> Report:
         return clients_report(self.before, self.now)
+
+
+def _print_once(ctx: CommandContext, cluster: Cluster, sampler: _Sampler) -> None:
+    sampler.take()
+    # An overloaded server is the likeliest to miss a sample, so it gets a third one.
+    for _ in range(2):
+        cluster.pause(SAMPLE_S)
+        sampler.take()
+        if not without_rates(sampler.before, sampler.now):
+            break
+    for warning in sampler.warnings:
+        ctx.output.warn(warning)
+    report = sampler.report()
+    is_narrow = ctx.output.is_terminal_table and ctx.output.format == "table"
+    ctx.output.emit(fitted(report, terminal_columns()) if is_narrow else report)
+    ctx.note(last_start(sampler.now))
 
 
 def _print_again(ctx: CommandContext, sampler: _Sampler) -> None:

@@ -146,7 +146,7 @@ KUBECTL = {
     "sessions": "clients",
     "session list": "clients",
     "client list": "clients",
-    "clients list": "clients",
+    "client": "clients",
     "top clients": "clients",
     "cluster-info": "status",
     "auth whoami": "whoami",

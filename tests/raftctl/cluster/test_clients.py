@@ -6,10 +6,12 @@ import threading
 import time
 from collections import defaultdict
 from contextlib import ExitStack, suppress
+from datetime import datetime
 
 import pytest
 from msgspec.structs import replace
 
+from raftctl.cluster.gateway_health import Gateway
 from raftnode.daemon.traffic_table import CLOSED_ROWS_MAX, ROWS_AT_ONCE, TrafficTable
 from raftnode.wire import client as wire
 from raftnode.wire.details import Durations, NodeDetails
@@ -24,7 +26,7 @@ MIB = 1 << 20
 @pytest.fixture(autouse=True)
 def short_samples(monkeypatch):
     monkeypatch.setattr("raftctl.commands.monitor.clients.SAMPLE_S", 0.01)
-    monkeypatch.setattr("raftctl.diagnosis.gather.TRAFFIC_S", 0.01)
+    monkeypatch.setattr("raftctl.diagnosis.load.SAMPLE_S", 0.01)
 
 
 class Server:
@@ -185,12 +187,14 @@ def test_the_culprit_is_first_and_not_those_who_repeat_its_load(staged, cli, loa
     node, gateway = staged.nodes[1], staged.gateway()
     for number in range(10):
         node.add(f"quiet{number}", requests=10, bytes_in=1000, bytes_out=1000)
+    node.add("idle")
     node.add("raftnode", **{name: 2 * rate for name, rate in load.items()})
     echo = load.get("bytes_in", 0) * 2
-    node.add("watcher", requests=load["requests"] + 1, polls=load["requests"], bytes_out=echo)
+    polls = 5 * load["requests"]
+    node.add("watchers", requests=polls + 1, polls=polls, bytes_out=echo)
     (gateway if via == "gateway" else node).add("culprit", **load)
     found = programs(cli("clients -o json"))
-    assert (found[0], found[-1]) == ("culprit", "raftnode")
+    assert (found[0], found[-2:]) == ("culprit", ["raftnode", "idle"])
 
 
 def test_with_tls_only_its_name_makes_a_gateway_and_a_missing_one_stands_for_its_clients(secured, cli, tmp_path):
@@ -238,7 +242,34 @@ def test_a_node_that_restarts_between_the_samples_has_no_rates(staged, cli):
         return server.page(after)
 
     staged.nodes[1].page = restart
-    assert cli("clients").out.splitlines()[1].split()[5:8] == ["-", "-", "-"]
+    got = cli("clients")
+    assert got.out.splitlines()[1].split()[5:8] == ["-", "-", "-"]
+    assert "the rates at n1 are unknown" in got.err
+
+
+def test_a_node_that_misses_the_first_sample_gets_a_third(staged, cli):
+    node = staged.nodes[2]
+    node.add("culprit", requests=100)
+    staged.nodes[1].add("quiet", requests=1)
+    answers = iter([lambda _: b"", node.page, node.page])
+    node.page = lambda after: next(answers)(after)
+    got = cli("clients -o json")
+    assert (programs(got), "warnings" in got.json) == (["culprit", "quiet"], False)
+
+
+def test_a_silent_gateway_does_not_shift_the_times_of_the_nodes(staged, cli):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        staged.urls = {1: f"http://127.0.0.1:{silent.getsockname()[1]}"}
+        got = cli("clients -o json --timeout 500ms").json
+    age = datetime.fromisoformat(got["ts"]) - datetime.fromisoformat(got["servers"][0]["started_at"])
+    assert age.total_seconds() > 4 + 0.4
+
+
+def test_without_tls_a_gateway_stands_for_its_clients_if_no_gateway_lists_any(staged, cli):
+    staged.gateway(answer=b"")
+    staged.nodes[1].add("quiet", requests=1)
+    staged.nodes[1].add("raftnode", requests=900)
+    assert programs(cli("clients -o json")) == ["raftnode", "quiet"]
 
 
 def test_a_node_that_restarts_between_two_pages_is_missing(staged, cli):
@@ -362,11 +393,11 @@ def test_a_watch_prints_a_line_for_each_sample_and_each_warning_once(staged, cli
     assert [line.split()[0] for line in got.err.splitlines()] == ["note:", "warning:"]
 
 
-def slow_disk():
-    syncs = Durations.none()
-    for _ in range(20):
-        syncs.add(0.2)
-    return NodeDetails(recent_sync=syncs)
+def durations(seconds, count=20):
+    found = Durations.none()
+    for _ in range(count):
+        found.add(seconds)
+    return found
 
 
 @pytest.mark.parametrize(
@@ -382,12 +413,42 @@ def test_the_doctor_advises_it_for_a_trouble_under_load(staged, cli, load, is_bu
     if trouble == "lag":
         staged.lag = 5000
     else:
-        staged.cluster.details = {node + 1: slow_disk() for node in range(trouble)}
+        staged.cluster.details = {node + 1: NodeDetails(recent_sync=durations(0.2)) for node in range(trouble)}
     endpoints = f"-e {staged.cluster.endpoints}"
     step = step.format(endpoints)
     (found,) = (each for each in cli(f"doctor -o json {endpoints}").json["findings"] if each["code"] == code)
     assert found["next"].startswith(f"raftctl {endpoints} clients" if is_busy else step)
     assert any(step in line for line in found["evidence"]) == is_busy
+
+
+@pytest.mark.parametrize(
+    ("writes", "round_trip_ms", "requests", "is_found"),
+    [
+        (durations(0.2), 20, 100, True),
+        (durations(0.2), 20, 99, False),
+        (durations(0.2), 30, 100, False),
+        (durations(0.2, 4), 0, 100, False),
+        (durations(0.06), 0, 100, False),
+        (None, 0, 100, False),
+    ],
+)
+def test_the_doctor_notes_slow_writes_under_load_unless_the_distance_explains_them(
+    staged, cli, writes, round_trip_ms, requests, is_found
+):
+    staged.nodes[2].add("worker.py", requests=requests)
+    staged.cluster.details[1] = NodeDetails(recent_writes=writes, round_trip_us={2: 0, 3: round_trip_ms * 1000})
+    got = cli("doctor -o json")
+    found = [(each["severity"], each["next"]) for each in got.json["findings"] if each["code"] == "writes.slow"]
+    assert (got.code, found) == (0, [("note", "raftctl clients")] * is_found)
+
+
+@pytest.mark.parametrize("requests", [1, 100])
+def test_the_doctor_advises_it_for_an_unhealthy_gateway_under_load(staged, cli, monkeypatch, requests):
+    gateways = [Gateway(1, "n1", "http://127.0.0.1:1", "unhealthy", "it is still copying the store")]
+    monkeypatch.setattr("raftctl.diagnosis.gather.ask_gateways", lambda *_, **__: gateways)
+    staged.nodes[1].add("worker.py", requests=requests)
+    (found,) = (each for each in cli("doctor -o json").json["findings"] if each["code"] == "gateway.unhealthy")
+    assert (found["next"] == "raftctl clients") == (requests == 100)
 
 
 def test_the_doctor_measures_nothing_without_a_trouble_and_survives_old_nodes(staged, cli):

@@ -95,9 +95,9 @@ def test_the_culprit_is_in_the_first_row(site, load, monkeypatch):
 
         with repeated(call):
             wait_until(shows_load)
-    first, *_, last = samples[-1]["clients"]
+    first, *others = samples[-1]["clients"]
     assert (first["client"], first["program"], first["via"]) == ("billing" if site.has_tls else None, program, via)
-    assert (last["program"], last["version"]) == ("raftnode", __version__)
+    assert ("raftnode", __version__) in {(row["program"], row["version"]) for row in others}
     assert "secret" not in json.dumps(samples)
     assert "raftctl clients" not in json.dumps(samples)
 
@@ -129,6 +129,21 @@ def test_ever_new_names_fill_a_bounded_table(site):
     found = site.clients()
     assert sum(not row["connections"] for row in found["clients"]) == CLOSED_ROWS_MAX
     assert found["servers"][0]["dropped"] >= CLOSED_ROWS_MAX
+
+
+@pytest.mark.parametrize(("output", "program"), [("table", "x" * 16 + "... "), ("wide", "x" * 16)])
+def test_a_long_program_does_not_break_the_rows_on_a_terminal(cluster, output, program):
+    cluster.traffic[1].join("n1-gateway", b"x" * 64, b"", "10.0.0.31")
+    cluster.traffic[1].join("", b"", b"", "10.0.0.31")
+    with Terminal("clients", "-o", output, columns=74) as terminal:
+        assert terminal.end() == 0
+    header, *rows = terminal.text.splitlines()
+    assert (header.endswith("SEEN"), program in terminal.text, "..." in terminal.text) == (
+        output == "table",
+        True,
+        output == "table",
+    )
+    assert output == "wide" or [row.endswith(("now", "ago")) for row in rows[:2]] == [True, True]
 
 
 def test_the_live_screen_fits_and_survives_an_outage(cluster):

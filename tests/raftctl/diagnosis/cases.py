@@ -159,6 +159,9 @@ CASES: dict[str, Callable[[], list[Finding]]] = {
     ),
     # Disks, data and backups.
     "disk.slow everywhere": lambda: cluster(nodes={name: NodeReport(describe(name, sync=slow())) for name in NAMES}),
+    "writes.slow": lambda: cluster(
+        nodes={"n1": NodeReport(describe("n1", recent_writes=slow()))}, high_load="900 requests and 1.0 MiB a second"
+    ),
     "storage.damaged": lambda: status(damaged_files={"1.wal": "wrong checksum"}),
     "storage.damaged log": lambda: cluster(events=[event("storage.damaged", 5, **DAMAGE)]),
     "storage.damaged for good": lambda: cluster(events=[event("storage.damaged", 5, kind="log")]),
