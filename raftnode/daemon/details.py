@@ -97,7 +97,7 @@ class SelfDescription:
             cluster_file_problem=printable(self._host.cluster_file_problem()),
             refusals=self._runtime.refusals.report(),
             previous_end=self._replica.events.previous_end,
-            recent_writes=self._replica.requests.writes.recent_times.total(),
+            recent_writes=self._replica.requests.writes.times.recent.total(),
         )
 
     def _file(self) -> tuple[dict[str, str], list[str], str]:

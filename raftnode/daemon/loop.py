@@ -42,7 +42,7 @@ from raftnode.wire.identity import Caller
 from raftnode.wire.limits import NODE_LIMITS, Limit
 from raftnode.wire.peer import PeerFrame, PeerRequest, PeerResponse, ReadIndexRequest, ReadIndexResponse
 from raftnode.wire.progress import Progress
-from raftnode.wire.traffic import Traffic, TrafficPage
+from raftnode.wire.traffic import Traffic
 
 SLOW_CLIENT_CHECK_SECONDS: Final = 1.0
 """How often the node looks for clients that are too slow. A turn begins at least this often."""
@@ -110,6 +110,7 @@ class Runtime:
         self._further: list[Listener] = []
         # Connections note their last request on the clock of the event loop, which stops in suspend.
         self._inbound = InboundConnections(time.monotonic, settings)
+        self.traffic = self._inbound.traffic
         self.refusals = RefusalCounter(NODE_LIMITS, self._inbound.holders, log, clock)
         self.duplicate_nodes = DuplicateNodes(clock)
         self._request_bytes_max = request_bytes = memory_budget(settings, memory_bytes).request_bytes
@@ -251,11 +252,9 @@ class Runtime:
         """Return how this node protects its connections, and how many clients are connected with and without TLS."""
         return self._inbound.status(self.security)
 
-    def clients(self, after: int, asker: Hashable) -> TrafficPage:
-        """Return the page of the clients that follows the row `after`."""
-        # An embedded node's own program asks without a connection.
-        own = asker.traffic if isinstance(asker, InboundConnection) else Traffic()
-        return self._inbound.traffic.page(self._hello.cluster_id, self._node_id, after, own)
+    def traffic_of(self, client: Hashable) -> Traffic:
+        """Return a client's row. An embedded node's own program has no connection, and is not listed."""
+        return client.traffic if isinstance(client, InboundConnection) else Traffic()
 
     def round_trips(self) -> dict[int, int]:
         """Return the known round trips to the other members, by their ids, in microseconds."""

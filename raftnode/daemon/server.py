@@ -330,5 +330,9 @@ class Server(Process):
     def details(self, log_lines: int) -> NodeDetails:
         return self._describe(log_lines)
 
+    def count_poll(self, client: Hashable) -> None:
+        self._runtime.traffic_of(client).polls += 1
+
     def clients(self, after: int, asker: Hashable) -> TrafficPage:
-        return self._runtime.clients(after, asker)
+        identity, own = self._identity, self._runtime.traffic_of(asker)
+        return self._runtime.traffic.page(identity.cluster_id, identity.node_id, after, own)

@@ -49,6 +49,9 @@ class Process:
         """Describe the process and its machine, with at most this many lines of its log."""
         return NodeDetails()
 
+    def count_poll(self, client: Hashable) -> None:
+        """Note that a client's request is a watch."""
+
     def clients(self, after: int, asker: Hashable) -> TrafficPage:
         """Return the page of the node's clients that answers a `GetClients`."""
         return TrafficPage()

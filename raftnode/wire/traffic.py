@@ -1,5 +1,6 @@
 """The traffic of each client, as a node or a gateway reports it to `raftctl clients`. Both send it as JSON."""
 
+from dataclasses import dataclass
 from typing import Annotated, Final
 
 import msgspec
@@ -21,8 +22,12 @@ Moment = Annotated[float, msgspec.Meta(ge=0, le=1e10)]
 """Seconds on the server's monotonic clock. Only the differences within one run have a meaning."""
 
 
-class Traffic(msgspec.Struct, gc=False):
-    """The totals of all connections of one name, program and host. Empty text means unknown."""
+@dataclass(slots=True)
+class Traffic:
+    """The totals of all connections of one name, program and host. Empty text means unknown.
+
+    Not a Struct, because each batch of requests changes it, and Python assigns to a slot faster.
+    """
 
     number: Number = 0
     """Each new row of a table gets a higher number; 0: it is in no table."""

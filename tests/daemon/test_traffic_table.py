@@ -116,27 +116,28 @@ def test_an_invalid_page_is_a_value_error(data):
 
 
 def test_a_node_counts_the_requests_and_bytes_of_a_client(run):
-    requests = [wire.Read(1, b"q" * 100), wire.Read(2, b""), wire.Watch(3, b"", 0), wire.Watch(4, b"", 0)]
+    requests = [wire.Read(1, b"q" * 100), wire.Read(2, b""), wire.GetStatus(3), wire.GetStatus(4)]
+    hello = replace(CLIENT_HELLO, version="9.9", program=b"a\xff.py")
 
     async def main():
         async with running() as node:
             echo(node)
-            connection = await Wire.open(node.address, replace(CLIENT_HELLO, version="9.9", program=b"a\xff.py"))
+            connection = await Wire.open(node.address, hello)
             received = [await connection.body()]
-            (row,) = node.runtime.clients(0, None).rows
+            (own,) = node.runtime._inbound
+            row = node.runtime.traffic_of(own)
             row.seen_at = 0.0
             for batch in (requests[:2], requests[2:]):
                 connection.writer.write(b"".join(map(encode_frame, batch)))
                 received += [await connection.body() for _ in batch]
             assert (row.client, row.program, row.version, row.host) == ("", "a\ufffd.py", "9.9", "127.0.0.1")
-            assert (row.connections, row.requests, row.polls, row.seen_at > 0) == (1, 4, 2, True)
-            assert row.bytes_in == sum(len(encode_frame(request)) - HEADER_BYTES for request in requests)
+            assert (row.connections, row.requests, row.seen_at > 0) == (1, 4, True)
+            assert row.bytes_in == sum(len(encode_frame(each)) for each in (hello, *requests))
             assert row.bytes_out == sum(len(body) + HEADER_BYTES for body in received)
-            (own,) = node.runtime._inbound
-            assert node.runtime.clients(0, own).rows == []
+            assert node.runtime.traffic.page("c0ffee", 1, 0, row).rows == []
             await connection.close()
             await until(lambda: not row.connections)
-            assert node.runtime.clients(0, None).rows == [row]
+            assert page(node.runtime.traffic).rows == [row]
 
     run(main())
 
@@ -150,7 +151,7 @@ def test_a_node_lists_only_admitted_clients_under_their_proven_names(run, files)
             ]
             for each in wires:
                 assert await each.body()
-            assert [(row.client, row.program) for row in node.runtime.clients(0, None).rows] == [("alice", "")]
+            assert [(row.client, row.program) for row in page(node.runtime.traffic).rows] == [("alice", "")]
             for each in wires:
                 await each.close()
 

@@ -211,8 +211,10 @@ class InboundConnections:
         """Note that a client was admitted."""
         self.limiter.welcome_client(connection)
         self._clients[connection.caller is not None] += 1
-        hello = connection.hello
+        hello, received = connection.hello, connection.traffic.bytes_in
         connection.traffic = self.traffic.join(connection.name, hello.program, hello.version.encode(), connection.host)
+        # Its first requests may have arrived with the Hello.
+        connection.traffic.bytes_in += received
 
     def welcome_peer(self, peer: int, connection: InboundConnection) -> None:
         """Note that `peer` was admitted. Its former connection is closed."""

@@ -40,7 +40,6 @@ from raftnode.wire.client import (
     ErrorCode,
     Failed,
     UnknownRequest,
-    Watch,
     Written,
     unknown_request,
 )
@@ -222,8 +221,11 @@ class InboundConnection(FramedConnection):
 
     def _plaintext(self, data: bytes) -> bytes:
         if self.peer is None:
-            return self._plaintext_before_hello(data)
-        return data if self.tls is None else self._unprotect(self.tls, data)
+            data = self._plaintext_before_hello(data)
+        elif self.tls is not None:
+            data = self._unprotect(self.tls, data)
+        self.traffic.bytes_in += len(data)
+        return data
 
     def _plaintext_before_hello(self, data: bytes) -> bytes:
         if self._phase is Phase.NEW and data[0] != HANDSHAKE_BYTE:
@@ -328,13 +330,12 @@ class InboundConnection(FramedConnection):
         if self.peer:
             self._take_peer(self.peer, bodies)
         else:
-            size, traffic = sum(map(len, bodies)), self.traffic
+            traffic = self.traffic
             traffic.requests += len(bodies)
-            traffic.bytes_in += size
             traffic.seen_at = self._asked_at = self._loop.time()
             self._take_requests(bodies)
             if len(bodies[0]) >= LARGE_REQUEST_BYTES:
-                self.handler.large_requests_arrived(size)
+                self.handler.large_requests_arrived(sum(map(len, bodies)))
 
     def _take_hello(self, body: bytes) -> None:
         hello = decode_hello(body)
@@ -368,12 +369,7 @@ class InboundConnection(FramedConnection):
     def _take_requests(self, bodies: list[bytes]) -> None:
         """Pass on the requests that the limits allow. The others wait, undecoded, and reading pauses."""
         requests_max, is_paused = self.handler.requests_in_flight_max, self._is_behind()
-        if requests := self._inflight_limiter.take(
-            bodies, requests_max, is_paused=is_paused, on_unknown=self._answer_unknown
-        ):
-            # Clients keep separate connections for watches, so the first request stands for its batch.
-            if type(requests[0]) is Watch:
-                self.traffic.polls += len(requests)
+        if requests := self._inflight_limiter.take(bodies, requests_max, is_paused, self._answer_unknown):
             self.handler.client_requests(self, requests)
         if self._inflight_limiter.is_full or self._flow.pauses:
             self._flow.set_paused(Pause.UNANSWERED_REQUESTS, self._inflight_limiter.is_full)

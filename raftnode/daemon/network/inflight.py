@@ -28,12 +28,7 @@ class InflightLimiter:
         return self._in_flight + len(self._waiting)
 
     def take(
-        self,
-        arrived: list[bytes],
-        requests_max: int,
-        *,
-        is_paused: bool,
-        on_unknown: Callable[[UnknownRequest], None],
+        self, arrived: list[bytes], requests_max: int, is_paused: bool, on_unknown: Callable[[UnknownRequest], None]
     ) -> list[AnyRequest]:
         """Return the requests that may be executed now; none if `is_paused`. The other frames wait, undecoded.
 

@@ -1,6 +1,7 @@
 """Answers the requests of clients. Begin with router.py, then writes.py and reads.py.
 
 writes.py        proposals, and their flow control with inflight.py
+write_timer.py   times a sample of the writes
 quota.py         refuses writes that add data once the quota is reached
 retries.py       the retry of a write that is not yet committed
 reads.py         linearizable reads with the read index

@@ -158,7 +158,7 @@ class Router(Component):
         """Return the function that answers each type of request, except the frequent types: see `_dispatch()`."""
         return {
             wire.OpenSession: self._open_session,
-            wire.Watch: self.polls.watch,
+            wire.Watch: self._watch,
             wire.AwaitLock: self.locks.wait,
             wire.GetStatus: self.searches.get,
             wire.GetLog: self.polls.log,
@@ -310,6 +310,10 @@ class Router(Component):
 
     def _open_session(self, client: Hashable, request: wire.OpenSession) -> None:
         self.writes.open_session(client, request, self._access.name_of(client))
+
+    def _watch(self, client: Hashable, request: wire.Watch) -> None:
+        self._process.count_poll(client)
+        self.polls.watch(client, request)
 
     def _get_caller(self, client: Hashable, request: wire.GetCaller) -> None:
         self.replies.answer(client, caller_result(request.id, self._caller(client)))

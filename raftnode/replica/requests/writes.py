@@ -34,13 +34,14 @@ from raftnode.machine.sessions.machine import (
     encode_write,
 )
 from raftnode.replica.component import Component, ReplicaContext
-from raftnode.replica.durability import Durability, RecentDurations
+from raftnode.replica.durability import Durability
 from raftnode.replica.levels import Levels
 from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.requests.inflight import Inflight
 from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.replies import Replies, refusal
 from raftnode.replica.requests.retries import WRITE_BYTES_MIN, ProposedWrites, WriteId
+from raftnode.replica.requests.write_timer import WriteTimer
 from raftnode.wire import client as wire
 from raftnode.wire.client import UNKNOWN, ErrorCode, session_full
 from raftnode.wire.codes import Refusal
@@ -155,9 +156,7 @@ class Writes(Component):
         self._replies = replies
         self._timer = context.timers.timer(self.expire)
         self._waiters = PendingProposals()
-        self.recent_times = RecentDurations(context.clock)
-        """How long writes took from their proposal to their answer. One batch is timed at a time."""
-        self._timed_index, self._timed_at = 0, 0.0
+        self.times = WriteTimer(context.clock)
         self._uncommitted_bytes = Inflight()
         self._batch: list[tuple[Hashable, int, bytes]] = []
         self._batch_bytes = 0
@@ -349,10 +348,8 @@ class Writes(Component):
             self._unapplied_result_bytes.add(end - 1, result_bytes)
         if slow:
             self._slow_commands.add(end - 1, slow)
-        now = self._clock()
-        if not node.last_applied < self._timed_index < first:
-            self._timed_index, self._timed_at = end - 1, now
-        term, deadline = node.current_term, now + self._settings.request_timeout
+        self.times.proposed(first, end - 1, node.last_applied)
+        term, deadline = node.current_term, self._clock() + self._settings.request_timeout
         self._timer.set(deadline)
         for replaced in waiters.pop_each(range(first, end)):
             self._fail_replaced(replaced)
@@ -379,8 +376,8 @@ class Writes(Component):
             message = f"entry {waiter.index} of term {waiter.term} was replaced by another leader's"
             self._replies.fail(client, request_id, ErrorCode.OVERWRITTEN, f"{message}: the write did not happen")
             return
-        if entry.index == self._timed_index:
-            self.recent_times.add(self._clock() - self._timed_at)
+        if entry.index == self.times.index:
+            self.times.stop()
         if type(applied) is Result:
             # Nearly all entries have this result, and `match` is slower.
             self._replies.answer(client, wire.Written(request_id, entry.index, applied.result))

@@ -15,9 +15,10 @@ from raftnode.client import Client
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.daemon.traffic_table import CLOSED_ROWS_MAX
 from raftnode.wire.address import parse_address
-from raftnode.wire.client import GetStatus
+from raftnode.wire.client import GetClients, GetStatus
 from raftnode.wire.frame import encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello
+from raftnode.wire.traffic import decode_page
 from tests.gateway.processes import running_gateway, wait_until
 from tests.support.certificates import authority
 from tests.support.processes import ProcessCluster
@@ -100,6 +101,18 @@ def test_the_culprit_is_in_the_first_row(site, load, monkeypatch):
     assert ("raftnode", __version__) in {(row["program"], row["version"]) for row in others}
     assert "secret" not in json.dumps(samples)
     assert "raftctl clients" not in json.dumps(samples)
+
+
+@pytest.mark.parametrize("site", [False], indirect=True)
+def test_a_node_counts_the_watches_of_a_gateway_as_polls(site):
+    with Client(site.nodes.endpoints) as client:
+        client.put("a", "1")
+
+        def polls():
+            return {row.program: row.polls for row in decode_page(client.call(GetClients(0)).page).rows if row.polls}
+
+        wait_until(polls)
+        assert polls().keys() == {"raftnode"}
 
 
 def test_a_job_that_has_ended_has_a_row_even_if_its_name_is_not_utf_8(site):
