@@ -8,6 +8,7 @@ Asking the nodes:
     gateways.py          asks the store and the gateways about the gateways
     gateway_request.py   sends a gateway a request with the caller's credentials
     traffic.py           asks the nodes and the gateways for their clients
+    client_rates.py      ranks these clients by their load
     health.py            judges the answers, and returns the `View` of view.py
     member_state.py      decides the state of each member for that
     patience.py          decides how long to wait for work that advances

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from raftctl.cluster.clients_report import clients_of
+from raftctl.cluster.client_rates import clients_of
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.gateway_health import UNHEALTHY
 from raftctl.cluster.traffic import OWN_PROGRAM, read_nodes

@@ -8,7 +8,8 @@ from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import WATCH, refuse_duration_as_member
 from raftctl.cli.reconnect import repeat
-from raftctl.cluster.clients_report import IMPORTANCE, clients_report, fitted, gaps, last_start, without_rates
+from raftctl.cluster.client_rates import without_rates
+from raftctl.cluster.clients_report import IMPORTANCE, clients_report, fitted, gaps, last_start
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import fetch_view
 from raftctl.cluster.traffic import OWN_PROGRAM, Listing, none_read, read_gateways, read_nodes
@@ -36,8 +37,8 @@ def clients(
 
     A row is a name, a program and a host at one node or etcd gateway. The rates come from two samples, 2 seconds apart.
     The heaviest load is first, by an estimate from requests, bytes and new connections. If a gateway's clients are
-    listed, its own connections to the nodes follow the other busy clients. This command is left out, and so are callers
-    without valid credentials.
+    listed, its own connections to the nodes follow the other busy clients. Callers without valid credentials are left
+    out, and so is this command. Other operators see it as the program `raftctl clients`.
 
     - CLIENT: The name in its certificate or token, or `-` without TLS. Only this is verified.
     - PROGRAM: What the client calls itself, or `-` if it does not say. At a gateway, this is the user agent.
