@@ -20,6 +20,7 @@ from tests.support.fake_node import CLUSTER_ID, FakeCluster
 
 CONNECTING = sorted(path for path in registry.COMMANDS if registry.load(path).connects)
 OWN_TARGETS = {
+    "diagnosis/load.py": "the members that the command has found, under the id of their cluster",
     "cli/context.py": "the target of every other command",
     "log/source.py": "a bundle",
     "commands/cluster/up.py": "the nodes that it starts",
