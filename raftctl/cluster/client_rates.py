@@ -27,7 +27,7 @@ class Rates(NamedTuple):
         return self.requests - self.polls + 20 * self.opened + self.bytes_in / 1024 + self.bytes_out / 4096
 
 
-class Client(NamedTuple):
+class ClientRow(NamedTuple):
     """A row of a listing. `rates` is None without an earlier sample of the same process."""
 
     listing: Listing
@@ -40,7 +40,7 @@ class Client(NamedTuple):
         return max(0.0, self.listing.head.now - self.traffic.seen_at)
 
 
-def clients_of(before: Sequence[Listing], now: Sequence[Listing]) -> Iterator[Client]:
+def clients_of(before: Sequence[Listing], now: Sequence[Listing]) -> Iterator[ClientRow]:
     """Yield the rows of the listings `now`, with their rates since the listings `before`."""
     for listing in now:
         if listing.missing:
@@ -49,7 +49,7 @@ def clients_of(before: Sequence[Listing], now: Sequence[Listing]) -> Iterator[Cl
         seconds = listing.head.now - former.head.now if former else 0.0
         totals = {row.number: row for row in former.rows} if former else {}
         for row in listing.rows:
-            yield Client(listing, row, _rates(totals.get(row.number, Traffic()), row, seconds))
+            yield ClientRow(listing, row, _rates(totals.get(row.number, Traffic()), row, seconds))
 
 
 def _former(listing: Listing, before: Sequence[Listing]) -> Listing | None:
@@ -69,7 +69,7 @@ def _rates(before: Traffic, now: Traffic, seconds: float) -> Rates | None:
     return Rates(*(max(0, getattr(now, name) - getattr(before, name)) / seconds for name in Rates._fields))
 
 
-def ranked(before: Sequence[Listing], now: Sequence[Listing]) -> list[Client]:
+def ranked(before: Sequence[Listing], now: Sequence[Listing]) -> list[ClientRow]:
     """Return the clients by their load, and idle ones by their last request.
 
     A gateway's own connections follow the other busy clients, because they only repeat the load of its clients. If
@@ -77,7 +77,7 @@ def ranked(before: Sequence[Listing], now: Sequence[Listing]) -> list[Client]:
     """
     listed = {each.member.name + GATEWAY_SUFFIX for each in now if each.url and not each.missing}
 
-    def rank(client: Client) -> tuple[bool, bool, float, bool, float]:
+    def rank(client: ClientRow) -> tuple[bool, bool, float, bool, float]:
         row, load = client.traffic, client.rates.load if client.rates else 0.0
         is_gateway = row.client in listed if row.client else bool(listed) and row.program == GATEWAY_PROGRAM
         return load <= 0, is_gateway, -load, not row.connections, client.seen_s

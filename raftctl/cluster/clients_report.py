@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from raftctl.cluster.client_rates import Client, ranked, without_rates
+from raftctl.cluster.client_rates import ClientRow, ranked, without_rates
 from raftctl.cluster.top_report import rate
 from raftctl.cluster.traffic import Listing
 from raftctl.output.report import Column, Json, Report, table_rows
@@ -102,7 +102,7 @@ def clients_report(before: Sequence[Listing], now: Sequence[Listing]) -> Report:
     return Report("clients", data, "", COLUMNS, table_rows(COLUMNS, records), "clients", "clients.client", names)
 
 
-def _record(client: Client) -> dict[str, Any]:
+def _record(client: ClientRow) -> dict[str, Any]:
     row, rates = client.traffic, client.rates
     return {
         "client": row.client or None,
