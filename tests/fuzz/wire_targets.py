@@ -22,6 +22,7 @@ from raftnode.wire.hello import decode_hello, decode_hello_answer
 from raftnode.wire.kv import decode_command, decode_query, decode_result
 from raftnode.wire.peer import decode_member_context, decode_peer_frame, encode_member_context
 from raftnode.wire.progress import Progress, decode_progress
+from raftnode.wire.traffic import Traffic, TrafficPage, decode_page, encode_page
 from tests.fuzz.corpus import corpus
 from tests.fuzz.live import LiveReplica
 from tests.fuzz.target import Target, decoding
@@ -35,6 +36,15 @@ _DETAILS = NodeDetails(
     round_trip_us={2: 150},
     log_lines=["a line"],
 )
+
+
+def _page(data: bytes) -> None:
+    """An invalid page is refused, and a valid one survives another encoding."""
+    try:
+        page = decode_page(data)
+    except ValueError:
+        return
+    assert decode_page(encode_page(page)) == page
 
 
 def wire_targets(live: LiveReplica) -> list[Target]:
@@ -52,6 +62,7 @@ def wire_targets(live: LiveReplica) -> list[Target]:
         Target("hellos", made.hellos, decoding(decode_hello, decode_hello_answer)),
         Target("entries", made.entries + made.requests, _entry),
         Target("a node's details", [encode_details(_DETAILS)], decoding(decode_details)),
+        Target("a page of clients", [encode_page(TrafficPage(rows=[Traffic(1, "billing", "worker.py")]))], _page),
         Target("member contexts", [encode_member_context("n1", "10.0.0.1:7000")], decoding(decode_member_context)),
         Target("HTTP requests", [b"GET /readyz?lag=1 HTTP/1.1\r\nHost: n1\r\nAccept: */*\r\n\r\n" * 2], _http),
         Target("a replica and its peers", made.peers, live.peer_message, live.reset),

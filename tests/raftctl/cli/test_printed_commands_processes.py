@@ -68,11 +68,12 @@ def test_a_revoked_client_is_out_after_the_printed_commands(cluster: Path, cli: 
 def test_what_a_denial_recommends_makes_the_whole_command_work(cluster: Path, cli: Cli) -> None:
     """At once, and without a right over the cluster for a client that works with keys, or the reverse."""
     pki = cluster / "pki"
-    skipped = ("top", "kv watch", "snapshot rehearse", "cluster plan", "cluster apply", "cluster bench")
+    skipped = ("top", "clients", "kv watch", "snapshot rehearse", "cluster plan", "cluster apply", "cluster bench")
     lines = [f"{path} {words}" for path, words in ARGUMENTS.items() if path not in skipped and path[:4] != "tls "]
     for name, roles in (("dev", "--role writer --prefix app/"), ("night", "--role backup")):
         denied = 0
-        for line in [*lines, "snapshot save --to ."]:
+        # In a table of clients, the program "raftctl clients" would look like a command.
+        for line in [*lines, "clients -o name", "snapshot save --to ."]:
             cli(f"tls client {name} --replace {roles} --pki", str(pki))
             first = cli(f"{line} --credentials", str(pki / name))
             if first.code != 9:
