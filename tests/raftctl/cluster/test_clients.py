@@ -464,3 +464,12 @@ def test_the_doctor_measures_under_a_name_that_no_other_run_of_raftctl_has(stage
     staged.lag = 5000
     cli("doctor")
     assert staged.cluster.nodes[1].hellos[-1].program == b"raftctl clients"
+
+
+def test_the_samples_are_apart(cluster, cli, monkeypatch):
+    """Otherwise a client that works once a second would seem idle."""
+    monkeypatch.setattr("raftctl.commands.monitor.clients.SAMPLE_S", 0.2)
+    asked = []
+    cluster.interfere = lambda _, request: asked.append(time.monotonic()) if type(request) is wire.GetClients else None
+    cli("clients n1")
+    assert asked[1] - asked[0] >= 0.19
