@@ -6,6 +6,7 @@ Asking the nodes:
     errors.py            turns the client library's errors into errors for the user
     fetch.py             asks all nodes for their status
     gateways.py          asks the store and the gateways about the gateways
+    gateway_probe.py     asks the gateways for their health
     gateway_request.py   sends a gateway a request with the caller's credentials
     traffic.py           asks the nodes and the gateways for their clients
     client_rates.py      ranks these clients by their load

@@ -21,7 +21,7 @@ def gateways_of(cluster: Cluster, view: View, within_s: float = GATEWAYS_S) -> l
     """Ask the cluster's gateways, if it has any."""
     if not view.gateway_urls or cluster.is_recorded:
         return []
-    from raftctl.cluster.gateway_health import ask_gateways
+    from raftctl.cluster.gateway_probe import ask_gateways
 
     return ask_gateways(view, cluster.authorities, within_s)
 

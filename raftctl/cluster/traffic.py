@@ -7,7 +7,7 @@ from http import HTTPStatus
 from typing import Final
 
 from raftctl.cluster.connection import Cluster, command_error
-from raftctl.cluster.gateway_health import ONLY_LOCAL, serves_only_its_machine
+from raftctl.cluster.gateway_probe import ONLY_LOCAL, serves_only_its_machine
 from raftctl.cluster.view import Member, View
 from raftnode import __version__
 from raftnode.cli_common.advice import advise

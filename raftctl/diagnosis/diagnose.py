@@ -13,8 +13,8 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.named_file import check_answering_cluster
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.errors import rivals_among_endpoints, sides_among_endpoints
-from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR
-from raftctl.cluster.health import build_view
+from raftctl.cluster.fetch import ROUND_S, UNKNOWN_DIR, UNKNOWN_TLS_DIR
+from raftctl.cluster.health import build_view, view_of
 from raftctl.cluster.split import find_sides
 from raftctl.cluster.view import HEALTHY, View
 from raftctl.diagnosis import backups, damage, event_checks, gateways, limits, members, nodes, settings, votes
@@ -202,6 +202,19 @@ def _own_endpoints(endpoints: Sequence[str], cause: BaseException | None) -> tup
             count = sum(map(len, found.values()))
             return next((tuple(theirs) for theirs in found.values() if 2 * len(theirs) > count), ())
     return ()
+
+
+def look(cluster: Cluster) -> Facts:
+    """Return the facts for the checks of HEALTH: only the status of every node. Raises Unreachable if none answers."""
+    statuses, asked = cluster.statuses(ROUND_S)
+    view = view_of(statuses, asked, cluster.now)
+    return Facts(
+        cluster.now,
+        view,
+        failures=asked.reasons,
+        not_listening=asked.not_listening,
+        unreached=asked.unreached,
+    )
 
 
 def run_check(

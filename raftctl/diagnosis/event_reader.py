@@ -11,7 +11,7 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.view import Member, View
 from raftctl.diagnosis.event_checks import FLAPPING_S
 from raftctl.events.fields import seconds_of
-from raftnode.storage.event_index import OTHER_TYPES
+from raftnode.config.event_types import OTHER_TYPES
 from raftnode.wire.client import EventRecord, EventsResult, GetEvents
 
 PAGE_S: Final = 2.0

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
-from raftctl.cluster.gateway_health import ask_gateways
+from raftctl.cluster.gateway_probe import ask_gateways
 from raftctl.cluster.health import view_of
 from raftctl.cluster.view import Member, View
 from raftctl.diagnosis.event_checks import REFUSED_S
@@ -193,19 +193,6 @@ def _is_apart(node: tuple[str, str], process: int, data_dir: str) -> bool:
             # The number belongs to a process list of a container.
             return True
     return False
-
-
-def look(cluster: Cluster) -> Facts:
-    """Ask every node for its status only. Raises Unreachable if none answers."""
-    statuses, asked = cluster.statuses(ROUND_S)
-    view = view_of(statuses, asked, cluster.now)
-    return Facts(
-        cluster.now,
-        view,
-        failures=asked.reasons,
-        not_listening=asked.not_listening,
-        unreached=asked.unreached,
-    )
 
 
 def _refused_as_removed(events: Iterable[EventRecord], begin: str) -> dict[str, str]:

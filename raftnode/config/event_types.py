@@ -2,6 +2,12 @@
 
 from typing import Final
 
+SEQUENCE_MAX: Final = 2**62
+"""The highest sequence of an event, because cursors have a limited length."""
+
+OTHER_TYPES: Final = "*"
+"""In a selection of the newest events, the key whose count applies to each type that has no key."""
+
 EVENT_LEVELS: Final = {
     "node.started": "info",
     "node.stopped": "info",

@@ -10,7 +10,8 @@ import msgspec
 import pytest
 from h2.events import ConnectionTerminated, DataReceived
 
-from raftctl.cluster.gateway_health import Gateway, _ask
+from raftctl.cluster.gateway_health import Gateway
+from raftctl.cluster.gateway_probe import _ask
 from raftnode.daemon.loop import new_event_loop
 from raftnode.daemon.network import connection_limit
 from raftnode.gateway import calls, connection, server, slots, watches

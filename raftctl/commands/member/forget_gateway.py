@@ -5,7 +5,7 @@ from typing import Annotated
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import view_with_leader
-from raftctl.cluster.gateway_health import ask_gateways
+from raftctl.cluster.gateway_probe import ask_gateways
 from raftctl.cluster.view import find_one_member
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text

@@ -4,7 +4,8 @@ import socket
 
 import pytest
 
-from raftctl.cluster.gateway_health import Gateway, ask_gateways
+from raftctl.cluster.gateway_health import Gateway
+from raftctl.cluster.gateway_probe import ask_gateways
 from raftctl.cluster.gateway_summary import with_gateways
 from raftctl.cluster.health import build_view
 from raftctl.cluster.view import View
