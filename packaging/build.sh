@@ -24,6 +24,7 @@ umask 022
 here=$(cd "$(dirname "$0")" && pwd)
 checkout=$(dirname "$here")
 . "$checkout/raftctl/deploy/machine/common.bash"
+require_linux "building a package" "build it on a Linux machine, and pass the result to raftctl deploy with --package"
 
 extras=speed,etcd
 sources=(pyproject.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs examples man packaging raftnode raftctl)

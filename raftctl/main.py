@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from itertools import takewhile
 
 from raftctl.cli import registry
-from raftctl.cli.command import Command, explain_bundle_option
+from raftctl.cli.command import Command, check_system, explain_bundle_option
 from raftctl.cli.context import run_command
 from raftctl.cli.options import check_file_argument
 from raftctl.cli.parser import (
@@ -138,6 +138,7 @@ def dispatch(arguments: Sequence[str]) -> None:
         mistake = _usage_error([*path.split(), *words])
         _explain(command, words, mistake)
         raise mistake
+    check_system(command, raw)
     if command.runs_program:
         check_program_words(command, words)
     try:

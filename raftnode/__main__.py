@@ -16,6 +16,8 @@ def main() -> None:
 
 
 def _start() -> None:
+    if sys.platform != "linux":
+        _refuse_system()
     if sys.argv[1:2] in (["run"], ["gateway"]):
         # Do this first, because loading everything else takes a while.
         from raftnode.daemon.signals import take_signals
@@ -24,6 +26,15 @@ def _start() -> None:
     from raftnode.main import main as start
 
     start()
+
+
+def _refuse_system() -> None:
+    from raftnode.cli_common.errors import linux_error
+
+    why = "nodes and gateways use /proc and other features of Linux"
+    error = linux_error("raftnode", why, "run it on a Linux machine, and operate it from here with raftctl")
+    print(*error.lines(), sep="\n", file=sys.stderr)
+    sys.exit(error.exit_code)
 
 
 if __name__ == "__main__":

@@ -5,6 +5,12 @@
 #   QUICKSTART_BASE_PORT  the first of four ports; without it a free place is looked for
 #   QUICKSTART_PYTHON     a Python in which the programs are installed already: no venv, no pip
 
+if [ "$(uname -s)" != Linux ]; then
+  echo "error: $(basename "$0") needs Linux, because it starts nodes on this machine" >&2
+  echo "Run it in a Linux container. What works on this system: docs/reference/conventions.md#macos" >&2
+  exit 2
+fi
+
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 if [ -z "${QUICKSTART_PYTHON:-}" ] && [ ! -e "$root/pyproject.toml" ]; then
   # These are the copies that were installed together with the programs.

@@ -13,12 +13,13 @@ the same parameters to explain a mistake (typer_app.py).
 """
 
 import re
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from typing import Any, Final, NamedTuple, get_args, get_origin
 
 from raftctl.output.text import duration
-from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.errors import UsageError, linux_error
 from raftnode.config.values import WHOLE_MAX, parse_whole
 from raftnode.wire.files import expand_home
 
@@ -164,7 +165,7 @@ class Command:
     """A command. `path` is its words; `connects`: it talks to a cluster; `timed`: it has --timeout without that.
 
     `timeout` is the default of --timeout, in seconds. `from_bundle`: it can read from a bundle. `from_file`: it finds
-    the nodes in the cluster file if nothing else names any.
+    the nodes in the cluster file if nothing else names any. `runs_nodes`: it starts or stops nodes on this machine.
     """
 
     function: Callable[..., None]
@@ -176,6 +177,7 @@ class Command:
         connects: bool = False,
         from_bundle: bool = False,
         from_file: bool = False,
+        runs_nodes: bool = False,
         timed: bool = False,
         prints: bool = True,
         timeout: float = 5.0,
@@ -184,6 +186,7 @@ class Command:
         self.connects = connects
         self.from_bundle = from_bundle
         self.from_file = from_file
+        self.runs_nodes = runs_nodes
         self.timed = timed
         self.prints = prints
         self.timeout = timeout
@@ -316,6 +319,18 @@ def check_bundle_option(command: Command, values: Mapping[str, Any]) -> None:
             raise UsageError(
                 f"--bundle and {name} cannot be used together", EXCLUDED[param.name], "use only one of them"
             )
+
+
+def check_system(command: Command, raw: Mapping[str, RawValue]) -> None:
+    """Raise UsageError if the command would start or stop processes on a system other than Linux."""
+    if sys.platform == "linux":
+        return
+    advice = "run it on a Linux machine, or in a Linux container"
+    if command.runs_nodes:
+        raise linux_error(command.path, "it starts or stops nodes on this machine, and a node needs Linux", advice)
+    if any(param.is_program and raw.get(param.name) for param in command.own_params):
+        why = "on this system, raftctl cannot find and stop all processes of the program"
+        raise linux_error(f"{command.path} with a COMMAND", why, advice)
 
 
 def explain_bundle_option(command: Command, words: Sequence[str], error: UsageError) -> None:

@@ -30,6 +30,7 @@ from raftctl.diagnosis.local_node import ask_occupant, ask_running_node
 from raftctl.diagnosis.node_directory import read_node_directory
 from raftctl.diagnosis.shared import merge_shared
 from raftctl.local.deployment import is_deployment
+from raftctl.offline.data_dir import warn_if_cached
 from raftctl.output.output import note
 from raftctl.output.shell_commands import screen_lines, terminal_width, wrap_error
 from raftnode.cli_common.advice import Advice, ShellCommand, advise, advise_shell, completed
@@ -87,6 +88,7 @@ def doctor(
                 "use only one of them",
             )
         directories = [read_node_directory(path) for path in dict.fromkeys(data_dir)]
+        warn_if_cached(ctx.output.warn)
         running = {d.content.data_dir: node for d in directories if (node := ask_running_node(d)) is not None}
         occupants = {d.content.data_dir: node for d in directories if (node := ask_occupant(d)) is not None}
         found = diagnose_directories(directories, running=running, occupants=occupants)

@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Collection
 from functools import cached_property
@@ -17,11 +18,10 @@ from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.standing import related_reports
 from raftctl.deploy.state import Placement
 from raftctl.deploy.versions import fits, programs_of, release_of
-from raftnode.cli_common.errors import Unreachable, UsageError
+from raftnode.cli_common.errors import Unreachable, UsageError, linux_error
 from raftnode.config.values import version_key
 
 BUILD: Final = "packaging/build.sh"
-ADVICE: Final = f"run this in a checkout, or pass --package with a checkout or with a result of its {BUILD}"
 
 
 class Wanted(NamedTuple):
@@ -39,16 +39,19 @@ class Packages:
 
     def __init__(self, given: str | None, kept: Path) -> None:
         self._kept, self._is_given = kept, given is not None
-        checkouts = filter(_is_checkout, (Path(__file__).parents[2], Path.cwd()))
-        self._source = next(checkouts, None) if given is None else Path(given).absolute()
+        self._source = _find_checkout() if given is None else Path(given).absolute()
         if given is not None and not os.path.exists(given):
-            raise UsageError(f"there is no package {given}", "the path does not exist", ADVICE)
+            raise UsageError(f"there is no package {given}", "the path does not exist", _advice())
+        if given is not None and _is_checkout(Path(given)) and not _can_build():
+            raise linux_error("building a package", f"--package names the checkout {given}", _advice())
 
     @property
     def source(self) -> Path:
-        if self._source is None:
-            raise UsageError("there is no package to install", "there is no checkout to build it from", ADVICE)
-        return self._source
+        if self._source is not None:
+            return self._source
+        if not _can_build():
+            raise linux_error("building a package", "a package is needed, and --package names none", _advice())
+        raise UsageError("there is no package to install", "there is no checkout to build it from", _advice())
 
     @cached_property
     def _source_version(self) -> str:
@@ -86,7 +89,8 @@ class Packages:
     def _fitting_source(self, platform: Platform) -> Path:
         if not _is_checkout(self.source) and not fits(self._source_version, platform):
             why = f"it was built for another Python than {platform.python}"
-            advice = f"pass a checkout, or the result of {BUILD} --python-version {platform.python}"
+            result = f"the result of {BUILD} --python-version {platform.python}"
+            advice = f"pass a checkout, or {result}" if _can_build() else f"pass {result}"
             raise UsageError(f"a machine cannot install {self.source}", why, advice)
         if self.source.is_file() and platform.format != "deb":
             why = "it has no dpkg or another Python, or its programs came from wheels"
@@ -141,6 +145,23 @@ class Packages:
                 shutil.rmtree(folder)
 
 
+def _can_build() -> bool:
+    return sys.platform == "linux"
+
+
+def _advice() -> str:
+    if _can_build():
+        return f"run this in a checkout, or pass --package with a checkout or with a result of its {BUILD}"
+    return f"run {BUILD} on a Linux machine, copy its result here, and pass that with --package"
+
+
+def _find_checkout() -> Path | None:
+    """Return the checkout to build from if --package is not given. Without one, the other sources still serve."""
+    if not _can_build():
+        return None
+    return next(filter(_is_checkout, (Path(__file__).parents[2], Path.cwd())), None)
+
+
 def _is_checkout(path: Path) -> bool:
     return os.path.isfile(path / BUILD) and os.path.isdir(path / "raftnode")
 
@@ -153,14 +174,14 @@ def _version(package: Path) -> str:
     else:
         name, _, version = (package.name if package.is_file() else "").rpartition("_")[0].partition("_")
     if name != "raftctl" or not re.fullmatch(r"\w[\w.+~:-]*", version):
-        raise UsageError(f"cannot install {package}", "it is not a package of raftctl", ADVICE)
+        raise UsageError(f"cannot install {package}", "it is not a package of raftctl", _advice())
     return version
 
 
 def _output(*command: str | Path) -> str:
     done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
     if done.returncode:
-        error = UsageError("cannot get the package", f"{command[0]} exited with {done.returncode}", ADVICE)
+        error = UsageError("cannot get the package", f"{command[0]} exited with {done.returncode}", _advice())
         error.details = done.stderr.splitlines()[-12:]
         raise error
     return done.stdout.strip()

@@ -1,7 +1,7 @@
 """Where `raftctl kv export` takes its keys from: the present store, its history, a replay, or a snapshot."""
 
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from itertools import takewhile
 from typing import Final
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
 from raftctl.exports.export_file import ExportWriter, Item
-from raftctl.exports.input_file import Copy
+from raftctl.exports.input_file import copy_with_path
 from raftctl.log.replay import Replay, lister
 from raftctl.offline.log_entries import command_of
 from raftctl.offline.snapshot_contents import keys_needed, read_records, read_ttls
@@ -197,10 +197,10 @@ def snapshot_file(snapshot: str) -> Iterator[str]:
     if not is_stream(snapshot):
         yield snapshot
         return
-    with closing(Copy()) as copy:
+    with copy_with_path() as copy:
         # The copy stops at the first wrong block.
         read_stream(snapshot, copy=copy.append)
-        yield f"/proc/self/fd/{copy.descriptor}"
+        yield copy.path
 
 
 def history_lister(ctx: CommandContext, cluster: Cluster, revision: int) -> Lister:

@@ -9,12 +9,13 @@ import sys
 import tempfile
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING, Final
 
 from raftctl.local.atomic_write import cannot_read, cannot_write
 from raftctl.offline.corruption_hints import other_format, unused
 from raftnode.cli_common.errors import ConditionFalse, UsageError
+from raftnode.cli_common.interrupts import interruptible
 from raftnode.cli_common.streams import write_all
 from raftnode.cli_common.text import quote_path
 
@@ -22,24 +23,45 @@ if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
 CHUNK_BYTES: Final = 256 * 1024
+OPEN_FILES: Final = "/proc/self/fd"
 
 
 class Copy:
-    """A temporary file without a name. The caller closes it. Raises CommandError."""
+    """A temporary file. Unless it `is_named`, not even kill -9 leaves it. The caller closes it. Raises CommandError."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, is_named: bool = False) -> None:
+        create = tempfile.NamedTemporaryFile if is_named else tempfile.TemporaryFile
         with _copy_errors():
-            self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
+            self._file = create(buffering=0)
         self.descriptor = self._file.fileno()
+        self.path = self._file.name if is_named else f"{OPEN_FILES}/{self.descriptor}"
 
     def append(self, data: bytes) -> None:
         """Add data at the end."""
         with _copy_errors():
             write_all(self.descriptor, data)
 
+    @contextmanager
+    def as_input(self) -> Iterator["InputFile"]:
+        """Read the file from its beginning. Nothing may be appended afterward."""
+        with open(self.descriptor, "rb", closefd=False) as source:
+            source.seek(0)
+            yield InputFile(source, "the temporary copy")
+
     def close(self) -> None:
         """Delete the file."""
         self._file.close()
+
+
+@contextmanager
+def copy_with_path() -> Iterator[Copy]:
+    """Yield a copy that can be opened by its `path`. Without /proc, as on macOS, it needs a name for that."""
+    if os.path.isdir(OPEN_FILES):
+        with closing(Copy()) as copy:
+            yield copy
+    else:
+        with interruptible(), closing(Copy(is_named=True)) as copy:
+            yield copy
 
 
 @contextmanager

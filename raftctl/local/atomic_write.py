@@ -31,6 +31,7 @@ from raftnode.config.system import locked_directory
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.directory import pass_to_owner, sync_names
 from raftnode.storage.page_cache import drop_cached
+from raftnode.storage.sync import sync_file
 
 PRIVATE: Final = 0o600
 PUBLIC: Final = 0o666
@@ -64,7 +65,8 @@ class Writer:
 
 def is_standard_output(path: str) -> bool:
     """Return whether the FILE of a command line means standard output. The command's report must not go there then."""
-    if path == STANDARD_OUTPUT:
+    # Only on macOS is /dev/fd/1 a real path. It has another device number than the descriptor.
+    if path == STANDARD_OUTPUT or os.path.realpath(path) == "/dev/fd/1":
         return True
     try:
         found = os.stat(path)
@@ -283,7 +285,7 @@ def _opened(path: str, opened: str, flags: int, mode: int = 0) -> Iterator[Write
         yield Writer(write)
         if stat.S_ISREG(kind := os.fstat(descriptor).st_mode) or stat.S_ISBLK(kind):
             with _errors_of(path):
-                os.fsync(descriptor)
+                sync_file(descriptor)
     finally:
         os.close(descriptor)
 

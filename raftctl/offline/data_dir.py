@@ -35,6 +35,7 @@ from raftnode.storage.inspect import (
     StorageError,
     WalDamaged,
 )
+from raftnode.storage.page_cache import can_uncache
 from raftnode.storage.replay import find_extent, replay
 from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
 from raftnode.wire.client import LogEntryView
@@ -87,6 +88,15 @@ class OfflineLog:
             reasons,
             advise("see all of it", "log verify --data-dir", self.data_dir),
             code="E_DAMAGED",
+        )
+
+
+def warn_if_cached(warn: Callable[[str], None]) -> None:
+    """Call `warn` if this system does not let a check for damage read past its cache."""
+    if not can_uncache():
+        warn(
+            "warning: this system may have read from its cache, which can hide damage on the disk; "
+            "on macOS, `sudo purge` empties the cache"
         )
 
 

@@ -5,7 +5,7 @@ longer leads, the connection moves to another node.
 """
 
 import contextlib
-import select
+import selectors
 import signal
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -247,7 +247,7 @@ class Driver:
 
     def __init__(self, lanes: Sequence[Lane]) -> None:
         self._lanes = lanes
-        self._poll = select.epoll()
+        self._selector = selectors.DefaultSelector()
         self._watched: dict[int, tuple[Lane, int]] = {}
         """The lane that waits for a descriptor, and for which events."""
         self._descriptors: dict[Lane, int] = {}
@@ -256,7 +256,7 @@ class Driver:
         """Close every connection."""
         for lane in self._lanes:
             lane.close()
-        self._poll.close()
+        self._selector.close()
 
     def open(self) -> None:
         """Open every connection. Raises ClientError if one cannot be opened."""
@@ -314,24 +314,22 @@ class Driver:
 
     def _ready(self) -> set[Lane]:
         """Wait up to TICK_S, and return the lanes whose connections are ready."""
-        return {self._watched[descriptor][0] for descriptor, _ in self._poll.poll(TICK_S)}
+        return {self._watched[key.fd][0] for key, _ in self._selector.select(TICK_S)}
 
     def _watch(self, lane: Lane) -> None:
         """Watch the descriptor of the lane's connection, which may change each time."""
         descriptor, events = -1, 0
         if lane.connection is not None:
             descriptor = lane.connection.fileno()
-            events = select.EPOLLIN | (select.EPOLLOUT if lane.connection.wants_to_write else 0)
+            events = selectors.EVENT_READ | (selectors.EVENT_WRITE if lane.connection.wants_to_write else 0)
             # While it connects, a new socket may have the number of the last one.
             if lane.is_open and self._watched.get(descriptor) == (lane, events):
                 return
         before = self._descriptors.pop(lane, -1)
         if self._watched.pop(before, None) is not None:
-            # The system removes a closed descriptor itself.
-            with contextlib.suppress(OSError):
-                self._poll.unregister(before)
+            self._selector.unregister(before)
         if descriptor >= 0:
-            self._poll.register(descriptor, events)
+            self._selector.register(descriptor, events)
             self._watched[descriptor] = lane, events
             self._descriptors[lane] = descriptor
 

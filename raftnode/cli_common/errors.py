@@ -223,3 +223,9 @@ def access_error(error: PermissionError) -> UsageError:
     """Return the error for a file that this user may not access. Raise it from `error`, which decides the exit code."""
     advice = "check its permissions, and those of the directories above it"
     return UsageError(f"cannot access {error.filename}", error.strerror or str(error), advice)
+
+
+def linux_error(subject: str, why: str, next_step: str) -> UsageError:
+    """Return the error for work that this system cannot do, because it is not Linux."""
+    next_step += "; see MACOS in raftctl(1)"
+    return UsageError(f"{subject} needs Linux", why, next_step, code="E_NEEDS_LINUX")

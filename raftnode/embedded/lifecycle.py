@@ -1,6 +1,7 @@
 """Starts and stops an embedded node, and says why it takes no calls."""
 
 import asyncio
+import sys
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from typing import Any, TypeVar
@@ -45,6 +46,8 @@ class Lifecycle:
 
     async def start(self, changing: Changing = nullcontext) -> None:
         """Start the node in this event loop. Raises NodeFailed. For `changing`, see `NodeThread`."""
+        if sys.platform != "linux":
+            raise NodeFailed(f"node {self.name} cannot start: a node needs Linux")
         if self._thread is not None:
             raise RuntimeError("a Node runs once, because its machine has changed: make a new Node and a new machine")
         self._loop = asyncio.get_running_loop()

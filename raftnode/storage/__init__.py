@@ -27,6 +27,7 @@ The log and the snapshots:
 The operating system:
 
     filesystem.py          the interface through which all files are read and written
+    sync.py                waits until a file is on the disk
     directory.py           makes new names durable, and gives new files to the directory's owner
     page_cache.py          lets a check read from the disk instead of the cache
     mount_options.py       finds unsafe mount options

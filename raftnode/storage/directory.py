@@ -6,6 +6,8 @@ import stat
 from contextlib import suppress
 from typing import Final
 
+from raftnode.storage.sync import sync_file
+
 _NO_DIRECTORY_SYNC: Final = (errno.EINVAL, errno.ENOTSUP)
 
 
@@ -16,7 +18,7 @@ def sync_names(descriptor: int) -> None:
     durable when the host writes it, and that cannot be forced. Raises OSError.
     """
     try:
-        os.fsync(descriptor)
+        sync_file(descriptor)
     except OSError as error:
         if error.errno not in _NO_DIRECTORY_SYNC:
             raise

@@ -16,7 +16,8 @@ from typing import Final, Protocol, TypeVar
 from raftnode.core.errors import StorageError
 from raftnode.storage.directory import pass_to_owner, sync_names
 from raftnode.storage.forks import forget, keep_from_children
-from raftnode.storage.page_cache import drop_cached
+from raftnode.storage.page_cache import drop_cached, uncache
+from raftnode.storage.sync import sync_data
 
 PART_SUFFIX: Final = ".part"
 """The suffix of an unfinished file, which is ignored and removed at the next start."""
@@ -244,13 +245,12 @@ class RealFile:
 
     def sync(self) -> None:
         try:
-            os.fdatasync(self._descriptor)
+            sync_data(self._descriptor)
         except OSError as error:
             raise storage_error("fsync", self._path, error) from error
 
     def uncache(self, offset: int, size: int) -> None:
-        with suppress(OSError):
-            os.posix_fadvise(self._descriptor, offset, size, os.POSIX_FADV_DONTNEED)
+        uncache(self._descriptor, offset, size)
 
     def truncate(self, size: int) -> None:
         try:

@@ -53,9 +53,13 @@ def load_pair(
 
     Raises WrongKeyError, UnusualFileError, ssl.SSLError and OSError.
     """
-    if all(map(_is_plain, texts)) and _fits(context, *files, password):
+    is_plain = all(map(_is_plain, texts))
+    if is_plain and _fits(context, *files, password):
         return
     chain, key = certificates(texts[0]), private_key(texts[1])
+    if is_plain and len(chain) == 1:
+        # A copy would not fit either, and macOS cannot make one.
+        raise WrongKeyError
     for number, own in enumerate(chain):
         # The order of the others does not matter (RFC 8446, section 4.4.2).
         with _in_memory("".join([own, *chain[:number], *chain[number + 1 :], key])) as file:

@@ -1,11 +1,14 @@
 """Which of the kept packages a machine gets."""
 
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from raftctl.deploy.facts import Platform
-from raftctl.deploy.packages import Packages
+from raftctl.deploy.packages import Packages, Wanted
+from raftnode.cli_common.errors import UsageError
+from tests.support.paths import ROOT
 
 PLATFORM = Platform("wheels", "3.11", "x86_64")
 
@@ -37,3 +40,33 @@ def test_only_a_machine_with_dpkg_gets_a_kept_debian_package(tmp_path: Path) -> 
     packages = Packages(None, tmp_path)
     assert packages.kept_copy(PLATFORM._replace(format="deb"), "") == package
     assert packages.kept_copy(PLATFORM, "") is None
+
+
+def test_macos_builds_no_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.platform", "darwin")
+    monkeypatch.chdir(ROOT)
+    facts = SimpleNamespace(state=SimpleNamespace(package=""))
+    for needs_build in (
+        lambda: Packages(".", tmp_path),
+        lambda: Packages(None, tmp_path).version(),
+        lambda: Packages(None, tmp_path).origin(Wanted(PLATFORM, ""), facts),
+    ):
+        with pytest.raises(UsageError) as caught:
+            needs_build()
+        assert caught.value.code == "E_NEEDS_LINUX"
+        assert caught.value.next_step.startswith("run packaging/build.sh on a Linux machine")
+
+
+@pytest.mark.parametrize(("system", "advises_checkout"), [("linux", True), ("darwin", False)])
+def test_only_linux_is_advised_to_pass_a_checkout(
+    system: str, advises_checkout: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("sys.platform", system)
+    (tmp_path / "VERSION").write_text("0.12.0+1+py3.13")
+    for mistake in (
+        lambda: Packages(str(tmp_path / "missing"), tmp_path),
+        lambda: Packages(str(tmp_path), tmp_path).origin(Wanted(PLATFORM, ""), SimpleNamespace()),
+    ):
+        with pytest.raises(UsageError) as caught:
+            mistake()
+        assert (caught.value.code, "checkout" in caught.value.next_step) == ("E_USAGE", advises_checkout)

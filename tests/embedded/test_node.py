@@ -81,6 +81,13 @@ def test_results_and_exceptions_reach_the_caller_and_the_state_survives(alone: A
     asyncio.run(main())
 
 
+def test_a_node_does_not_start_on_macos(alone: Alone, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.platform", "darwin")
+    with pytest.raises(NodeFailed, match="needs Linux"):
+        asyncio.run(alone().__aenter__())
+    assert os.listdir(tmp_path) == []
+
+
 def test_calls_share_fsyncs_and_a_cancelled_one_harms_nothing(alone: Alone, disk: "Disk") -> None:
     async def main() -> None:
         async with alone() as node:

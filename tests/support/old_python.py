@@ -36,8 +36,10 @@ LINUX_ONLY = {
 
 _PATTERNS = {module: f"{names} {LINUX_ONLY.get(module, '')}".split() for module, names in MISSING.items()}
 
+_HIDDEN = ("/proc/", "/sys/", "/dev/shm/")
+
 WITHOUT_LINUX = f"""
-import fnmatch, sys
+import fnmatch, sys, types
 for module, patterns in {_PATTERNS}.items():
     native = {{"os": "posix", "signal": "_signal", "socket": "_socket"}}.get(module, module)
     for names in (vars(__import__(native)), vars(sys.modules.get(module, sys.modules[native]))):
@@ -45,8 +47,27 @@ for module, patterns in {_PATTERNS}.items():
             for name in fnmatch.filter(names, pattern):
                 del names[name]
 sys.platform = "darwin"
+# urllib.request imports this module of macOS.
+sys.modules["_scproxy"] = types.SimpleNamespace(_get_proxies=dict, _get_proxy_settings=dict)
+
+import os
+
+def refuse_hidden(path):
+    if isinstance(path, (str, bytes, os.PathLike)) and (os.fsdecode(path) + "/").startswith({_HIDDEN}):
+        raise FileNotFoundError(2, os.strerror(2), path)
+
+def hiding(function):
+    return lambda path, *more, **options: refuse_hidden(path) or function(path, *more, **options)
+
+sys.addaudithook(lambda event, words: event in ("open", "os.listdir", "os.scandir") and refuse_hidden(words[0]))
+os.stat, os.lstat, os.readlink = map(hiding, (os.stat, os.lstat, os.readlink))
 """
-"""A program that removes the names of both lists, also from the C modules, and calls the platform macOS."""
+"""A program that calls the platform macOS, hides Linux's directories, and removes the names of both lists."""
+
+
+def on_macos(program: str) -> list[str]:
+    """Return the command line of raftctl or raftnode in such a Python. The processes that it starts are on Linux."""
+    return [sys.executable, "-c", f"{WITHOUT_LINUX}from {program}.__main__ import main; main()"]
 
 
 def output_of(program: str) -> str:

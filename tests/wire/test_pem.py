@@ -113,6 +113,16 @@ def test_without_files_in_memory_the_right_form_is_named(node: Path, monkeypatch
         Credentials(node)
 
 
+def test_a_wrong_key_is_named_although_no_copy_can_be_made(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """As on macOS."""
+    place, other = (authority().issue(tmp_path / name, "raft://demo/node/n1") for name in ("n1", "other"))
+    (place / "node.key").write_bytes((other / "node.key").read_bytes())
+    monkeypatch.delattr(os, "memfd_create", raising=False)
+    monkeypatch.setattr("raftnode.wire.files.SHARED_MEMORY", str(tmp_path / "missing"))
+    with pytest.raises(CredentialsError, match="is not the key of"):
+        Credentials(place)
+
+
 def test_a_key_after_its_parameters_is_found(tmp_path: Path) -> None:
     """As `openssl ecparam -genkey` writes it."""
     place = authority().issue(tmp_path / "n1", "raft://demo/node/n1")

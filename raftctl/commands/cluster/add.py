@@ -18,7 +18,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import with_article
 
 
-@command("cluster add", timed=True, timeout=60.0)
+@command("cluster add", runs_nodes=True, timed=True, timeout=60.0)
 def add(
     ctx: CommandContext,
     path: Annotated[str | None, FILE_ARGUMENT] = None,

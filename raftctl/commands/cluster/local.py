@@ -34,7 +34,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
 
-@command("cluster down", timed=True, timeout=30.0)
+@command("cluster down", runs_nodes=True, timed=True, timeout=30.0)
 def down(
     ctx: CommandContext,
     path: Annotated[str | None, FILE_ARGUMENT] = None,

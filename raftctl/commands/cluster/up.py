@@ -75,7 +75,7 @@ from raftnode.wire.address import same_address
 from raftnode.wire.files import expand_home
 
 
-@command("cluster up", timed=True, timeout=30.0)
+@command("cluster up", runs_nodes=True, timed=True, timeout=30.0)
 def up(
     ctx: CommandContext,
     path: Annotated[str | None, FILE_ARGUMENT] = None,

@@ -16,7 +16,7 @@ from raftctl.exports.export_past import PastExport
 from raftctl.exports.export_sources import Exporter, snapshot_file
 from raftctl.exports.import_selection import Selection
 from raftctl.exports.import_writes import Importer
-from raftctl.exports.input_file import Copy, open_input
+from raftctl.exports.input_file import Copy
 from raftctl.log.moment import AT, require_one
 from raftctl.log.reach import Past, from_any_member
 from raftctl.offline.log_entries import stamp_record
@@ -135,7 +135,7 @@ def restore(
             raise NotFound(
                 what, f"{source.text}, without locks and leased keys", "check the prefix, or go further back"
             )
-        with open_input(f"/proc/self/fd/{copy.descriptor}") as exported:
+        with copy.as_input() as exported:
             chosen = Selection(ExportReader(exported), None, None, "keep")
             chosen.check(ctx)
             if asks:

@@ -8,7 +8,7 @@ from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.local.processes import locked_by
-from raftctl.offline.data_dir import members_record, of_later_version, storage_errors, with_progress
+from raftctl.offline.data_dir import members_record, of_later_version, storage_errors, warn_if_cached, with_progress
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, format_bytes, shown_time
 from raftnode.cli_common.errors import ConditionFalse
@@ -73,6 +73,7 @@ def verify(
             "unfinished": found.unfinished,
             "damage": to_builtins(damage, enc_hook=str),
         }
+    warn_if_cached(ctx.output.warn)
     first = damage[0] if damage else None
     later = None if first is None or not first.is_newer_format else of_later_version(data_dir, first.reason)
     if first is None:

@@ -158,7 +158,7 @@ SETTINGS: Final = {"raft.election_timeout_min": 0.2, "raft.election_timeout_max"
 LEFT: Final = ("interrupted", "the rehearsal's node was stopped, and its directory removed", "repeat the command")
 
 
-@command("snapshot rehearse", connects=True, timeout=60.0)
+@command("snapshot rehearse", connects=True, runs_nodes=True, timeout=60.0)
 def rehearse(
     ctx: CommandContext,
     file: Annotated[str, Arg("SNAPSHOT", "A file that snapshot save wrote.")],

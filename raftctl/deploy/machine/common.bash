@@ -14,6 +14,9 @@ require() { # programs that the script needs
     type -P "$program" >/dev/null || fail "$program is not found: the PATH is $PATH" "install it; nothing was changed"
   done
 }
+require_linux() { # what needs it, what to do instead
+  [ "$(uname -s)" = Linux ] || fail "$1 needs Linux" "$2; see MACOS in raftctl(1)"
+}
 quoted() { # as one may paste it into a shell
   if [[ $1 == *' '* && $1 != *[\'[:cntrl:]]* ]]; then printf "'%s'" "$1"; else printf '%q' "$1"; fi
 }

@@ -1,4 +1,7 @@
-"""Every example in every --help is run as it is printed, one after the other, against a real cluster."""
+"""Every example in every --help is run as it is printed, one after the other, against a real cluster.
+
+On macOS, an example works too, or says that it needs Linux. It then runs on Linux, because later ones depend on it.
+"""
 
 import os
 import shlex
@@ -16,6 +19,7 @@ from raftctl.local.cluster_files import load_cluster_file
 from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from raftnode.wire.leases import Grant
+from tests.support.old_python import on_macos
 from tests.support.processes import READY_SECONDS, free_ports, neighboring_ports, python_module
 
 ORDER = (
@@ -130,9 +134,7 @@ class Shell:
         self.new = ""
         """Where the member listens that the examples have at 10.0.0.4:7001."""
         (path / "bin").mkdir()
-        script = path / "bin" / "raftctl"
-        script.write_text(f'#!/bin/sh\nexec {shlex.join(python_module("raftctl"))} "$@"\n')
-        script.chmod(0o755)
+        self.use("linux")
         endpoints = ",".join(f"127.0.0.1:{self.base + i}" for i in range(3))
         self.environment = os.environ | {
             "PATH": f"{path / 'bin'}:{os.environ['PATH']}",
@@ -141,6 +143,13 @@ class Shell:
             "RAFTCTL_CONFIG": str(path / "contexts.toml"),
         }
         self.nodes: list[subprocess.Popen[bytes]] = []
+
+    def use(self, system: str) -> None:
+        """Let raftctl run on "linux" or "macos" from now on."""
+        program = python_module("raftctl") if system == "linux" else on_macos("raftctl")
+        script = self.path / "bin" / "raftctl"
+        script.write_text(f'#!/bin/sh\nexec {shlex.join(program)} "$@"\n')
+        script.chmod(0o755)
 
     def here(self, line: str) -> str:
         """Return an example with this machine's addresses, and shorter."""
@@ -209,6 +218,7 @@ def shell(tmp_path: Path) -> Iterator[Shell]:
     try:
         yield made
     finally:
+        made.use("linux")
         if (tmp_path / "demo" / "cluster.toml").exists():
             made.run("raftctl cluster down -f demo/cluster.toml --kill --timeout 10s")
         for node in made.nodes:
@@ -237,7 +247,13 @@ def prepare(shell: Shell, path: str) -> None:
             shell.join("n4", "second-n4")
 
 
-def test_every_example_works_as_printed(shell: Shell) -> None:
+def needs_linux(path: str, line: str) -> bool:
+    command = registry.load(path)
+    return command.runs_nodes or (command.runs_program and " -- " in line)
+
+
+@pytest.mark.parametrize("system", ["linux", "macos"])
+def test_every_example_works_as_printed(shell: Shell, system: str) -> None:
     """A user who types what the help says gets what it says; only addresses and durations are others here."""
     # The example of deploy needs machines: see tests/deployment.
     assert sorted((*ORDER, "deploy")) == sorted(registry.COMMANDS)
@@ -246,6 +262,10 @@ def test_every_example_works_as_printed(shell: Shell) -> None:
         prepare(shell, path)
         for line in examples(path):
             assert f"raftctl {path}" in line
+            shell.use(system)
+            if system == "macos" and needs_linux(path, line):
+                assert "E_NEEDS_LINUX" in shell.run(f"{line} 2>&1", 2 if registry.load(path).runs_nodes else 125)
+                shell.use("linux")
             said[path] = shell.interrupt(line) if line.startswith(STREAMS) else shell.run(line)
     assert "  HEALTHY  3/3 voters up" in said["cluster up"]
     assert "  EQUAL  3 of 3 members" in said["cluster verify"]
