@@ -46,7 +46,7 @@ umask 022
 here=$(cd "$(dirname "$0")" && pwd)
 checkout=$(cd "$here/../.." && pwd)
 . "$here/common.bash"
-require_linux "a node" "run this script on the machine of the node, or use raftctl deploy from here"
+require_linux "a node" "run this script on the machine of the node"
 . "$here/machine.bash"
 
 name='' cluster_file='' credentials='' package='' replaced='' backup='' prefix='' python=''
