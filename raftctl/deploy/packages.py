@@ -173,6 +173,9 @@ def _version(package: Path) -> str:
         name, _, version = _output("dpkg-deb", "--show", package).partition("\t")
     else:
         name, _, version = (package.name if package.is_file() else "").rpartition("_")[0].partition("_")
+        if name != "raftctl" and package.suffix == ".deb":
+            why = "without dpkg-deb, only the file's name says what it is"
+            raise UsageError(f"cannot install {package}", why, "keep the name from its build: raftctl_VERSION_ARCH.deb")
     if name != "raftctl" or not re.fullmatch(r"\w[\w.+~:-]*", version):
         raise UsageError(f"cannot install {package}", "it is not a package of raftctl", _advice())
     return version

@@ -38,11 +38,11 @@ def extract(tls_dir: str) -> str:
     """Return a script that extracts standard input into `tls_dir`, for the owner of the working directory.
 
     The old files are replaced only when all new ones are on the disk. "" stands for the data directory's `tls`, which
-    is created if it is missing.
+    is created if it is missing. Hidden files, which the tar of macOS adds, are dropped.
     """
     tls = shlex.quote(tls_dir or data_files.TLS)
     make = "" if tls_dir else f"mkdir -pm 700 {tls}; chown --reference=. {tls}; "
     return (
         f"{make}rm -rf {tls}/.new; mkdir -m 700 {tls}/.new; tar -xof - -C {tls}/.new; "
-        f"chown --reference=. {tls}/.new/*; sync {tls}/.new/*; mv {tls}/.new/* {tls}; rmdir {tls}/.new"
+        f"chown --reference=. {tls}/.new/*; sync {tls}/.new/*; mv {tls}/.new/* {tls}; rm -r {tls}/.new"
     )

@@ -35,7 +35,7 @@ from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.paths import exists
+from raftnode.config.paths import exists, is_hidden
 from raftnode.config.system import machine_id
 from raftnode.config.tls_path import recorded_tls_dir
 from raftnode.storage.data_dir import read_boots, read_identity
@@ -115,7 +115,8 @@ class NodeMachine:
             copy = f"{install} -m 600 {source} {quote(target)}/"
             must_make = is_default or not (is_there or target == UNKNOWN_TLS_DIR)
             return f"{install} -d -m 700 {quote(target)} && {copy}" if must_make else copy
-        names = " ".join(quote_path(path.name) for path in sorted(Path(directory).glob(files)))
+        found = sorted(path.name for path in Path(directory).glob(files))
+        names = " ".join(quote_path(name) for name in found if not is_hidden(name))
         # A new embedded member has no data directory yet.
         enter = f"cd {shlex.quote(target if self.data_dir == UNKNOWN_DIR and not is_default else self.data_dir)}"
         script = f"{enter}; {tls_files.extract('' if is_default else target)}"

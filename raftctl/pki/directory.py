@@ -145,7 +145,8 @@ class Pki:
         """Every certificate that was issued, including replaced ones; the newest last."""
         record = self.directory / ISSUED
         names = os.listdir(record) if paths.is_directory(record) else []
-        found = [c for name in names if name.endswith(".crt") for c in self._owned_in(record / name)]
+        files = [record / name for name in names if name.endswith(".crt") and not paths.is_hidden(name)]
+        found = [certificate for file in files for certificate in self._owned_in(file)]
         return sorted(found, key=lambda c: (c.not_before, c.serial))
 
     @property
@@ -238,7 +239,8 @@ class Pki:
 
     def files_of(self, name: str) -> dict[str, Path]:
         """Return the files for the machine of a node or gateway. Its copies of the common ones may be out of date."""
-        own = [path for path in (self.directory / name).iterdir() if path.suffix in (".crt", ".key")]
+        visible = (path for path in (self.directory / name).iterdir() if not paths.is_hidden(path.name))
+        own = [path for path in visible if path.suffix in (".crt", ".key")]
         common = [self.authorities_file, *([self.access_file] if self.access.digest else [])]
         return {path.name: path for path in (*own, *common) if path.name not in (KEY_FILE, NEXT_KEY_FILE)}
 

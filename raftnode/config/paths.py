@@ -21,3 +21,8 @@ def exists(path: str | os.PathLike[str]) -> bool:
 def is_directory(path: str | os.PathLike[str]) -> bool:
     """Return whether this is a directory. Raises PermissionError if that cannot be known."""
     return exists(path) and os.path.isdir(path)
+
+
+def is_hidden(name: str) -> bool:
+    """Return whether a file's name begins with a dot, as .DS_Store and ._NAME do, which macOS leaves in folders."""
+    return name.startswith(".")

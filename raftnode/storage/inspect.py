@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from raftnode.config import data_files
+from raftnode.config.paths import is_hidden
 from raftnode.core.errors import LogCompacted, SerializationError, StorageError, permission_denied
 from raftnode.core.membership import Configuration, decode_configuration
 from raftnode.core.types import EntryKind, HardState, LogEntry, SnapshotPoint
@@ -322,7 +323,7 @@ class DataDirReader:
     def _snapshot_heads(self) -> list[StoredSnapshot]:
         directory = posixpath.join(self.path, data_files.SNAPSHOTS)
         try:
-            names = [n for n in self._fs.list_directory(directory) if n.endswith(".snap")]
+            names = [n for n in self._fs.list_directory(directory) if n.endswith(".snap") and not is_hidden(n)]
         except StorageError as error:
             self._add_damage(directory, error)
             return []

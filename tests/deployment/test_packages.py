@@ -70,3 +70,13 @@ def test_only_linux_is_advised_to_pass_a_checkout(
         with pytest.raises(UsageError) as caught:
             mistake()
         assert (caught.value.code, "checkout" in caught.value.next_step) == ("E_USAGE", advises_checkout)
+
+
+def test_without_dpkg_a_debian_package_must_keep_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    for name in ("raftctl_0.12.0+1_amd64.deb", "new.deb"):
+        (tmp_path / name).touch()
+    assert Packages(str(tmp_path / "raftctl_0.12.0+1_amd64.deb"), tmp_path).version() == "0.12.0+1"
+    with pytest.raises(UsageError) as caught:
+        Packages(str(tmp_path / "new.deb"), tmp_path).version()
+    assert "raftctl_VERSION_ARCH.deb" in caught.value.next_step

@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import sys
 from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -162,5 +163,7 @@ def _emit(ctx: CommandContext, file: ClusterFile, *, changed: bool) -> None:
     columns = [Column(title) for title in ("NAME", "ID", "ADDRESS", "DATA DIRECTORY")]
     rows = [[n.name, str(n.id), n.address, n.data_path] for n in file.nodes]
     ctx.output.emit(Report("cluster.init", *record, columns, rows, names=[n.name for n in file.nodes]))
-    if changed:
+    if changed and sys.platform == "linux":
         ctx.note(advise("start it", "cluster up", path_word(file.path.parent)))
+    elif changed:
+        ctx.note("its nodes cannot start on this machine, because they need Linux; see MACOS in raftctl(1)")

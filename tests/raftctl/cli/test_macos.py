@@ -1,5 +1,6 @@
 """On macOS, a command works or says that it needs Linux. test_examples_processes.py runs each one there."""
 
+import io
 import json
 import os
 import re
@@ -11,8 +12,13 @@ from pathlib import Path
 import pytest
 
 from raftctl.cli import registry
+from raftctl.deploy import tls_files
+from raftctl.deploy.ssh import write_archive
+from raftctl.deploy.tls_places import NodeMachine
 from raftctl.local.atomic_write import is_standard_output
+from raftctl.pki.directory import Pki
 from raftnode.client.deadline import Deadline
+from raftnode.wire.identity import Identity
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import log_entries, make_data_dir, make_snapshot
 from tests.support.fake_node import FakeCluster
@@ -129,3 +135,50 @@ def test_dev_stdout_is_standard_output_although_it_is_on_another_device(monkeypa
     monkeypatch.setattr("os.path.samestat", lambda *_: False)
     monkeypatch.setattr("os.path.realpath", lambda path: {"/dev/stdout": "/dev/fd/1"}.get(path, path))
     assert list(map(is_standard_output, ["/dev/stdout", "/dev/fd/1", "/dev/fd/2"])) == [True, True, False]
+
+
+def test_a_new_cluster_is_not_advised_to_start_here(tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("sys.platform", "darwin")
+    got = cli("cluster init --no-tls", str(tmp_path / "demo"))
+    assert (got.code, "cluster up" in got.err, "need Linux" in got.err) == (0, False, True)
+
+
+def add_finders_files(top: Path) -> None:
+    """Finder leaves .DS_Store in a folder, and a disk without extended attributes gets ._NAME beside each file."""
+    for path in list(top.rglob("*")):
+        path.with_name(f"._{path.name}").write_bytes(b"\0\5\26\7")
+        path.with_name(".DS_Store").write_bytes(b"\0\0\0\1Bud1")
+
+
+@pytest.mark.parametrize("line", ["log verify", "log stats", "log info", "log range", "doctor"])
+def test_finders_files_are_no_part_of_a_data_directory(line: str, tmp_path: Path, cli: Cli) -> None:
+    data = make_data_dir(tmp_path / "data")
+    (Path(data) / "snapshots" / f"._snapshot-{1:020d}-{1:020d}.snap").write_bytes(b"\0\5\26\7")
+    add_finders_files(Path(data))
+    got = cli(line, "--data-dir", str(data))
+    for path in list(Path(data).rglob(".*")):
+        path.unlink()
+    assert got == cli(line, "--data-dir", str(data))
+
+
+def test_finders_files_are_no_certificates(tmp_path: Path) -> None:
+    pki = Pki(str(tmp_path / "pki"))
+    with pki.changing():
+        pki.create("demo")
+        pki.issue(Identity("demo", "node", "n1"), 30, pki.signer)
+
+    def state() -> tuple[object, ...]:
+        fresh = Pki(str(pki.directory))
+        command = NodeMachine("n1", "n1.test", "/data").copy(str(pki.directory / "n1"), "*")
+        return [each.serial for each in fresh.issued], fresh.damage(), fresh.files_of("n1"), command
+
+    before = state()
+    add_finders_files(pki.directory)
+    assert state() == before
+
+
+def test_certificates_arrive_although_the_tar_of_macos_adds_files(tmp_path: Path) -> None:
+    archive = io.BytesIO()
+    write_archive(archive, {"._node.crt": b"attributes", "node.crt": b"certificate"})
+    subprocess.run(["sh", "-ec", tls_files.extract("")], input=archive.getvalue(), cwd=tmp_path, check=True)
+    assert os.listdir(tmp_path / "tls") == ["node.crt"]

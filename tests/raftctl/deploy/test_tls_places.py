@@ -305,7 +305,7 @@ def test_embedded_nodes_get_their_files_in_credentials(cli: Cli, running: FakeCl
     cli("tls node n4 -f", str(tmp_path / "cluster.toml"))
     lines = cli("tls node n1 n2 n3 n4 -f", str(tmp_path / "cluster.toml")).err.splitlines()
     scripts = [script(line) for line in lines if "| ssh" in line]
-    assert [words[-3] for words in scripts] == ["/etc/my app;", "TLS_DIR;", "/etc/3;", "TLS_DIR;"]
+    assert [words[-4] for words in scripts] == ["/etc/my app;", "TLS_DIR;", "/etc/3;", "TLS_DIR;"]
     assert [re.findall(r"\bn\d\b", line) for line in lines if "replace TLS_DIR" in line] == [["n2"], ["n4"]]
 
 
