@@ -211,7 +211,9 @@ def test_damage_in_the_log_is_exit_3_with_file_byte_and_index(data_dir: Path, cl
     assert "new member" in damage["advice"]
     assert got.json["ok"] is False
     assert '"code":"E_DAMAGED"' in got.err
-    assert "damage" in cli(f"log verify --data-dir {data_dir}").out
+    shown = cli(f"log verify --data-dir {data_dir}")
+    assert f"byte {damage['offset']}, log index {damage['index']}: {damage['reason']}" in shown.out
+    assert f"byte {damage['offset']} (log index {damage['index']})" in shown.err
 
 
 def test_each_other_damage_is_told(tmp_path: Path, cli: Cli) -> None:

@@ -23,10 +23,12 @@ from raftctl.offline.snapshot_contents import prefix_of
 from raftctl.output.progress import progress_line, progress_text
 from raftnode.core.errors import StorageError
 from raftnode.core.types import LogEntry
+from raftnode.machine.sessions.machine import encode_write
 from raftnode.storage.data_dir import DataDir, read_identity
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.wire import client as wire
+from raftnode.wire.kv import Put, encode
 from tests.raftctl.conftest import Cli, Outcome
 from tests.raftctl.data_dirs import OLD_CLUSTER, flip, log_entries, make_data_dir, make_snapshot
 from tests.raftctl.scripted import SnapshotNode
@@ -295,10 +297,19 @@ def test_inspect_counts_and_weighs_by_prefix(snapshot: Path, tmp_path: Path, cli
     assert limited["others"] == {"prefixes": 1, "keys": 1, "bytes": 13, "key_bytes": 5, "value_bytes": 8}
     got = cli(f"snapshot inspect {snapshot} --separator k").out
     assert "index      60, term 2" in got
+    assert f"{OLD_CLUSTER}; voters n1 at 127.0.0.1:7001, n2 at 127.0.0.1:7002, n3 at 127.0.0.1:7003\n" in got
     assert [line.split()[:2] for line in got.splitlines()[6:]] == [["app/k", "5"], ["(no", "prefix)"], ["(all)", "6"]]
     data_dir = make_data_dir(tmp_path / "d")
     assert cli(f"snapshot inspect --data-dir {data_dir} -o json").json["index"] == 6
     assert cli(f"snapshot inspect --data-dir {make_data_dir(tmp_path / 'none', snapshot=0)}").code == 3
+
+
+def test_inspect_orders_prefixes_by_size_and_then_by_name(tmp_path: Path, cli: Cli) -> None:
+    log = log_entries(2)
+    for index, key in enumerate((b"b/1", b"zzz", b"d/11", b"a/1"), start=3):
+        log.append(LogEntry(1, index, encode_write(2, index - 2, 0, encode(Put(key, b"")))))
+    file = make_snapshot(tmp_path / "store", log).path
+    assert [p["prefix"] for p in cli(f"snapshot inspect {file} -o json").json["prefixes"]] == ["d/", "", "a/", "b/"]
 
 
 def test_inspect_needs_one_source(snapshot: Path, cli: Cli) -> None:
