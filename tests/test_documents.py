@@ -20,7 +20,7 @@ from raftctl.cli.command import Opt
 from raftctl.cli.parser import leading_options
 from raftnode import commands as raftnode_commands
 from tests.compatibility.releases import RELEASES
-from tests.support.documents import OPERATIONS, README, blocks, long_paragraphs
+from tests.support.documents import CHANGELOG, CHANGELOG_PAGES, OPERATIONS, README, blocks, long_paragraphs
 from tests.support.git import NoHistoryError, git_output
 from tests.support.paths import ROOT
 from tests.support.printed_commands import check_command
@@ -31,6 +31,7 @@ SNIPPET_TESTS = {
     "docs/how-to/core.md": "test_documents.py",
     "docs/how-to/embedded.md": "test_python_guides_processes.py",
     "docs/how-to/python-client.md": "test_python_guides_processes.py",
+    "docs/reference/client.md": "test_python_guides_processes.py",
     "docs/reference/embedded.md": "test_python_guides_processes.py",
 }
 """Each page with Python code, and the file of the tests that run that code."""
@@ -152,7 +153,7 @@ def test_every_path_and_module_that_a_page_names_is_there(document: Path) -> Non
         assert any(map(Path.is_file, files)), f"{document} runs {name}"
 
 
-@pytest.mark.parametrize("document", [page for page in DOCUMENTS if page.name != "CHANGELOG.md"], ids=str)
+@pytest.mark.parametrize("document", [page for page in DOCUMENTS if ROOT / page not in CHANGELOG_PAGES], ids=str)
 def test_every_command_in_a_page_is_one_that_the_programs_take(document: Path) -> None:
     """A command line that a reader copies has a known command, known options and their arguments.
 
@@ -175,7 +176,10 @@ def test_every_command_in_the_operators_manual_is_one_that_the_programs_take() -
 
 def test_the_findings_in_the_operators_manual_have_the_words_of_the_doctor() -> None:
     """An operator searches the page for what the doctor printed. Names and numbers vary, so they are left out."""
-    findings = re.findall(r"^Finding: (.*)$", OPERATIONS["troubleshooting"].replace("`", ""), re.MULTILINE)
+    page = OPERATIONS["troubleshooting"].replace("`", "")
+    table = page.partition("\n### Other findings\n")[2].partition("\n#")[0]
+    _header, _rule, *rows = re.findall(r"^\| (.*?) \|", table, re.MULTILINE)
+    findings = re.findall(r"^Finding: (.*)$", page, re.MULTILINE) + rows
     source = "".join(path.read_text() for path in ROOT.glob("raft*/**/*.py"))
     printed = "".join(source.split('"""')[::2])
     phrases = [part.strip() for text in findings for part in re.split(r"[,:]|\bor\b|\S*[\d/]\S*", text)]
@@ -186,7 +190,9 @@ def test_the_findings_in_the_operators_manual_have_the_words_of_the_doctor() -> 
 def test_the_operators_manual_lists_every_alert_with_its_severity() -> None:
     """An operator looks up the alert that fired."""
     rules = (ROOT / "examples" / "clusters" / "monitoring" / "alerts.yml").read_text()
-    listed = re.findall(r"^\| `(Raft\w+)` \| (\w+) \|", OPERATIONS["monitoring"], re.MULTILINE)
+    listed = re.findall(
+        r"^\| `(Raft\w+)` \| (\w+) \|", (pages.DOCS / "reference" / "alerts.md").read_text(), re.MULTILINE
+    )
     assert sorted(listed) == sorted(re.findall(r"alert: (\w+).*?severity: (\w+)", rules, re.DOTALL))
 
 
@@ -357,11 +363,11 @@ def test_a_dead_citation_is_noticed(text: str) -> None:
 
 
 def test_only_some_pages_name_releases() -> None:
-    """The other pages describe the present version. What an upgrader needs belongs in upgrade.md."""
-    releases = re.findall(r"^## ([\d.]+)", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    """The other pages describe the present version. What an upgrader needs belongs in the changelog."""
+    releases = re.findall(r"^## ([\d.]+)", CHANGELOG, re.MULTILINE)
     release = re.compile(rf"(?<![\d.])(?:{'|'.join(map(re.escape, releases))})(?!\.?\d)")
     naming = {page.name for page in pages.all_pages() if release.search(page.read_text())}
-    assert naming == {"CHANGELOG.md", "upgrade.md", "upgrade-older.md", "protocol.md", "files.md"}
+    assert naming == {"CHANGELOG.md", "older-releases.md", "upgrade.md", "protocol.md", "files.md"}
 
 
 def test_every_job_of_prometheus_reads_its_targets_again_soon() -> None:

@@ -121,7 +121,7 @@ def test_a_terminal_shows_the_transcript_of_the_readme(tmp_path: Path) -> None:
 
 def test_a_terminal_shows_the_transcript_of_the_membership_guide(tmp_path: Path) -> None:
     """The later sections need machines: see tests/deployment."""
-    local, _deployed = OPERATIONS["membership"].split("\n## Add a member on another machine\n")
+    local, _deployed = OPERATIONS["membership"].split("\n## Add a member on another machine")
     follow(steps_of(local), tmp_path, nodes=5)
 
 
@@ -207,8 +207,8 @@ def shape(table: list[str]) -> tuple[list[str], list[list[str]]]:
 
 def test_a_backup_restores_into_a_new_cluster_as_the_manual_says(tmp_path: Path) -> None:
     """Backup and restore: the page's own lines, run one after the other, end in a cluster with the old keys."""
-    by_hand = OPERATIONS["by-hand"].partition("\n## Recover a lost")[0]
-    lines = re.findall(r"^ *(?:\$ )?raftctl (snapshot .+)$", OPERATIONS["backup"] + by_hand, re.MULTILINE)
+    reference = (ROOT / "docs" / "reference" / "restore.md").read_text()
+    lines = re.findall(r"^ *(?:\$ )?raftctl (snapshot .+)$", OPERATIONS["backup"] + reference, re.MULTILINE)
     assert [line.split()[1] for line in lines] == ["save", "rehearse", "inspect", "restore"]
     save, rehearse, inspect, restore = lines
     with running_cluster(tmp_path) as cluster:

@@ -103,12 +103,20 @@ def test_a_table_that_is_too_wide_becomes_a_list(tmp_path: Path) -> None:
         ("[guarantees](../guarantees.md)", r"\fBGUARANTEES\fR"),
         ("[it](../reference/raftctl.md)", "it [raftctl(1)]"),
         ("[it](../reference/raftctl.md#common-options)", "it [COMMON OPTIONS in raftctl(1)]"),
+        ("[it](../reference/raftctl.md#raftctl-status)", "it [raftctl status in raftctl(1)]"),
         ("[it](../architecture.md)", "it [docs/architecture.md]"),
     ],
 )
 def test_a_link_says_where_it_leads(tmp_path: Path, link: str, shown: str) -> None:
     """It names a section of this manual page, another manual page, or a file."""
     assert roff(tmp_path, link) == [".PP", shown]
+
+
+def test_a_subsection_of_a_guide_has_the_capitals_of_its_citation(tmp_path: Path) -> None:
+    assert roff(tmp_path, "### Replace a node") == [".SS REPLACE A NODE"]
+    assert manual.link_citations("REPLACE A NODE in raft-operations(7)") == (
+        "[Replace a node](../how-to/membership.md#replace-a-node)"
+    )
 
 
 @pytest.mark.parametrize("markdown", ["<div>text</div>", "a <name> b"])

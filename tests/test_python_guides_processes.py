@@ -109,6 +109,33 @@ def test_a_registration_comes_back_with_a_new_lease(tmp_path: Path, endpoint: st
         wait_until(lambda: client.get("here"))
 
 
+FORKING = """
+import os, types, gunicorn_config
+from app import client, flags, seen
+client.put("flags/forked", "before")
+flags.wait(client.get("flags/forked").mod_revision)
+if os.fork() == 0:
+    gunicorn_config.post_fork(None, types.SimpleNamespace())
+    client.put("flags/forked", "after")
+    while seen.get(timeout=60).value != b"after":
+        pass
+    print("the worker has the change", flush=True)
+    os._exit(0)
+os.wait()
+"""
+
+
+def test_the_hook_for_gunicorn_starts_the_mirror_of_a_worker(tmp_path: Path, endpoint: str) -> None:
+    """The worker relies only on the callback."""
+    assert write_programs("reference/client.md", tmp_path, ENDPOINTS, endpoint) == []
+    (tmp_path / "app.py").write_text(
+        "import queue\nfrom raftnode.client import Client\n"
+        f"client, seen = Client({endpoint!r}, timeout={READY_SECONDS}), queue.SimpleQueue()\n"
+        "flags = client.mirror('flags/', on_change=seen.put)\n"
+    )
+    assert run_python(tmp_path, "-c", FORKING) == "the worker has the change\n"
+
+
 def test_a_second_copy_of_the_service_takes_over(tmp_path: Path, endpoint: str) -> None:
     """It gets a higher token, and continues the numbers."""
     write_programs("how-to/python-client.md", tmp_path, ENDPOINTS, endpoint)

@@ -107,6 +107,8 @@ def _package(package: Package) -> Iterator[str]:
         f"{package.purpose}. Start with [the guide](../how-to/{package.guide}). `docs/build` generates this page from "
         "the docstrings, which `help()` shows in full."
     )
+    if package.rules:
+        yield paragraph(f"[A separate page]({package.rules}) has further rules.")
     if package.aliases:
         yield paragraph(package.aliases)
     yield paragraph(" ".join(f"{start} {_series(names.split())}." for start, names in package.elsewhere))

@@ -8,6 +8,7 @@ class Package(NamedTuple):
 
     Attributes:
         guide: The page in docs/how-to that introduces the package.
+        rules: The page in docs/reference with the rules that no docstring has.
         first: The main names. The others follow in alphabetical order, and then the errors.
         internal: Exported names that users do not need. A subclass shows the members of such a class.
         aliases: Explains the internal names that signatures use.
@@ -20,6 +21,7 @@ class Package(NamedTuple):
     purpose: str
     guide: str
     first: str
+    rules: str = ""
     internal: str = ""
     aliases: str = ""
     elsewhere: tuple[tuple[str, str], ...] = ()
@@ -34,6 +36,7 @@ PACKAGES: Final = (
         "python-client.md",
         "Client AsyncClient KeyValue PutResult Watcher Change Gap Mirror Lock AsyncLock Lease "
         "Value Absent Unchanged Put Delete Increment Get Transacted",
+        rules="client.md",
         internal="Condition Duration HeldLease HeldLock KeptKey Members Operation Reading Request Statuses Text "
         "Written",
         aliases="`Text` is `bytes` or `str`, and `Duration` is seconds or a `timedelta`. `HeldLock` is a `Lock` or an "
@@ -50,6 +53,7 @@ PACKAGES: Final = (
         "A replicated object in your program",
         "embedded.md",
         "Node BlockingNode Machine command",
+        rules="embedded.md",
         elsewhere=(
             ("[The client's reference](python-client.md#errors) describes", "NotDone OutcomeUnknown Refused"),
             ("[Embedded nodes](embedded.md#values) describes", "Json"),

@@ -1,7 +1,8 @@
 """The manual pages: pages of docs/, joined and written as man(7) source.
 
-Headings of the first two levels become sections, in the capitals in which messages cite them. A link becomes its text
-and, in brackets, the section or file that it leads to. The output depends only on the pages and on raftctl's version.
+Headings of the first two levels become sections, in the capitals in which messages cite them. A guide's subsections get
+capitals too; those of the reference are often commands or settings. A link becomes its text and, in brackets, the
+section or file that it leads to. The output depends only on the pages and on raftctl's version.
 """
 
 import os
@@ -52,7 +53,6 @@ TASKS: Final = (
     "troubleshooting",
     "monitoring",
     "by-hand",
-    "upgrade-older",
 )
 """The pages in docs/how-to that make up the operator's manual."""
 MANUALS: Final = (
@@ -76,7 +76,7 @@ MANUALS: Final = (
         "install, change, back up and repair a Raft cluster",
         (
             *(f"how-to/{task}" for task in TASKS),
-            *(f"reference/{subject}" for subject in ("deploy", "backup.toml", "restore", "tls")),
+            *(f"reference/{subject}" for subject in ("alerts", "deploy", "backup.toml", "restore", "tls")),
             "guarantees",
         ),
     ),
@@ -136,7 +136,7 @@ def link_citations(text: str) -> str:
         for page in manual.pages:
             # The caller may be about to write the reference of raftctl, so it must not be parsed yet.
             for anchor, heading in headings(page).items() if page.stem != "raftctl" else ():
-                if _title(heading).split() == found[1].split():
+                if _title(page, heading).split() == found[1].split():
                     return f"[{plain(heading)}]({os.path.relpath(page, DOCS / 'reference')}#{anchor})"
         raise ValueError(f"there is no {found[0]}")
 
@@ -152,7 +152,7 @@ def block(page: Path, node: SyntaxTreeNode) -> Iterator[str]:
     """Yield the lines of a block of `page`. Raises ValueError for Markdown that a manual page cannot show."""
     match node.type:
         case "heading" if node.tag in ("h1", "h2", "h3"):
-            yield f"{'.SS' if node.tag == 'h3' else '.SH'} {escape(_title(node))}"
+            yield f"{'.SS' if node.tag == 'h3' else '.SH'} {escape(_title(page, node))}"
         case "heading":
             yield from (".PP", rf"\fB{escape(plain(node))}\fR")
         case "paragraph":
@@ -171,8 +171,10 @@ def block(page: Path, node: SyntaxTreeNode) -> Iterator[str]:
             raise ValueError(f"{page}:{node.map[0] + 1}: a manual page cannot show {node.type}")
 
 
-def _title(heading: SyntaxTreeNode) -> str:
-    return plain(heading).upper() if heading.tag in ("h1", "h2") else plain(heading)
+def _title(page: Path, heading: SyntaxTreeNode) -> str:
+    if heading.tag in ("h1", "h2") or page.parent != DOCS / "reference":
+        return plain(heading).upper()
+    return plain(heading)
 
 
 def _item(page: Path, item: SyntaxTreeNode) -> Iterator[str]:
@@ -230,7 +232,7 @@ def _link(page: Path, link: SyntaxTreeNode, text: str) -> str:
         manual, known = MANUAL_OF[target], headings(target)
         if anchor and anchor not in known:
             raise ValueError(f"{page}: {href} names no heading")
-        title = _title(known[anchor or next(iter(known))])
+        title = _title(target, known[anchor or next(iter(known))])
         if target == page and title.startswith(f"{manual.name} ") and title.endswith(f" {plain(link)}"):
             return text  # The text names the command whose section this is.
         if title == manual.name.upper() or plain(link) == str(manual):

@@ -13,7 +13,7 @@ from markdown_it.tree import SyntaxTreeNode
 
 ROOT: Final = Path(__file__).parents[2]
 DOCS: Final = ROOT / "docs"
-PATTERNS: Final = ("*.md", "docs/*.md", "docs/*/*.md", "examples/*/*.md", "tests/benchmarks/*.md")
+PATTERNS: Final = ("*.md", "docs/*.md", "docs/*/*.md", "examples/*/*.md", "tests/*.md")
 """Where the pages are, relative to ROOT."""
 WIDTH: Final = 120
 

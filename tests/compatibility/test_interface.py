@@ -10,8 +10,7 @@ import pytest
 from tests.compatibility.interface import documented, names
 from tests.compatibility.record import interface_of
 from tests.compatibility.releases import BREAKS, HERE, RELEASES
-
-CHANGELOG = (HERE.parents[1] / "CHANGELOG.md").read_text(encoding="utf-8")
+from tests.support.documents import CHANGELOG
 
 Parameters = list[list[str | None]]
 

@@ -1,4 +1,4 @@
-"""An operator's day on fresh machines, with the commands of the documents. It runs on request: see CONTRIBUTING.md."""
+"""An operator's day on fresh machines, with the commands of the documents. It runs on request: see tests/README.md."""
 
 import contextlib
 import json

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A Kubernetes of one node for the tests: apiserver, controllers, scheduler, kubelet, containerd and CoreDNS.
-# CONTRIBUTING.md lists what it needs. RAFT_TEST_HELM names the directory for its images, volumes and logs.
+# tests/README.md lists what it needs. RAFT_TEST_HELM names the directory for its images, volumes and logs.
 #
 #   node.sh up REQUIREMENT...     start it; the first run builds the base images, with wheels of these requirements
 #   node.sh build NAME FILE DIR   build the image localhost/NAME from a Dockerfile and its context, and load it

@@ -1,4 +1,4 @@
-"""The chart's life on a real kubelet, with the commands of its guide. It runs on request: see CONTRIBUTING.md."""
+"""The chart's life on a real kubelet, with the commands of its guide. It runs on request: see tests/README.md."""
 
 import contextlib
 import itertools

@@ -15,6 +15,8 @@ PARAGRAPH_WORDS_MAX = 100
 README = (ROOT / "README.md").read_text()
 OPERATIONS = {task: (ROOT / "docs" / "how-to" / f"{task}.md").read_text() for task in TASKS}
 """The pages of the operator's manual."""
+CHANGELOG_PAGES = (ROOT / "CHANGELOG.md", ROOT / "docs" / "reference" / "older-releases.md")
+CHANGELOG = "\n".join(page.read_text() for page in CHANGELOG_PAGES)
 
 
 def blocks(text: str, languages: str = r"\w+") -> list[str]:
