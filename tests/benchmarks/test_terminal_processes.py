@@ -11,7 +11,7 @@ ONCE = ["--runs", "1", "--starts", "1"]
 
 
 def test_each_command_runs_against_the_benchmarks_own_cluster(capsys, monkeypatch):
-    monkeypatch.setenv("RAFTCTL_CONTEXT", "production")
+    monkeypatch.setenv("RAFTCTL_CREDENTIALS", "production/pki/admin")
     terminal.main([*ONCE, "--no-etcd"])
     names = re.findall(r"^\| (.+) \| [\d,]+ ms \| - \| - \|$", capsys.readouterr().out, re.MULTILINE)
     assert names == ["from nothing to the first write", *(f"`{name}`" for name in terminal.COMMANDS)]
