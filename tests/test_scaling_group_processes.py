@@ -5,6 +5,7 @@ import shutil
 import subprocess
 from contextlib import ExitStack
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -39,7 +40,7 @@ class Group:
         return self.raftctl(f"{line} -e {self.addresses['n1']} --credentials pki/n1 --timeout 2m")
 
     def members(self) -> list[str]:
-        return self.ask("member list -o name").split()
+        return sorted(self.ask("member list -o name").split())
 
     def boot(self, name: str, *listed: str) -> subprocess.Popen[bytes]:
         self.write_file(f"{name}.toml", *listed)
@@ -54,8 +55,14 @@ class Group:
         script = f"list-machines() {{ {lines}return {list_status}; }}\n" + SCRIPT.replace(
             "/var/lib/raftnode/tls", "pki/n4"
         )
-        environment = self.environment | {"CLUSTER_ID": json.loads(self.ask("status -o json"))["cluster"]["id"]}
+        cluster_id = json.loads(self.ask("status -o json"))["cluster"]["id"]
+        environment = self.environment | {"CLUSTER_ID": cluster_id, "NODE_NAME": "n4"}
         return subprocess.run(["bash", "-c", script], cwd=self.folder, env=environment, capture_output=True, text=True)
+
+
+def assert_stale(done: subprocess.CompletedProcess[str], reason: str) -> None:
+    assert done.returncode == 1, done.stdout + done.stderr
+    assert f"the list is stale: {reason}" in done.stderr
 
 
 def test_only_a_current_list_removes_a_member(tmp_path: Path) -> None:
@@ -64,12 +71,14 @@ def test_only_a_current_list_removes_a_member(tmp_path: Path) -> None:
         *_, predecessor = [group.boot(name, "n1", "n2", "n3") for name in ("n1", "n2", "n3")]
         group.ask("wait --voters 3 --health healthy")
         predecessor.kill()
+        # The plan is empty until n4 has joined. `cluster apply` plans again, and would then remove n4.
+        assert_stale(group.run_script("n1", "n2", "n3"), "it lacks this machine")
         group.boot("n4", "n1", "n2", "n4")
         group.ask("wait --leader --up n4")
 
-        for listed, lacking in ((("n1", "n4"), "n2"), (("n1", "n2", "n3"), "n4"), (("n1", "n2"), "n4")):
-            stale = group.run_script(*listed)
-            assert (stale.returncode, f"it lacks {lacking}," in stale.stderr) == (1, True), stale.stderr
+        assert_stale(group.run_script("n1", "n4"), "the plan changes n2,")
+        with patch.dict(group.addresses, n2=f"127.0.0.1:{free_ports(1)[0]}"):
+            assert_stale(group.run_script("n1", "n2", "n4"), "the plan changes n2,")
         assert group.run_script().returncode != 0
         assert group.run_script("n1", "n2", "n4", list_status=1).returncode != 0
         assert group.members() == list(NAMES)
