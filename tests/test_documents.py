@@ -24,6 +24,7 @@ from tests.support.documents import CHANGELOG, CHANGELOG_PAGES, OPERATIONS, READ
 from tests.support.git import NoHistoryError, git_output
 from tests.support.paths import ROOT
 from tests.support.printed_commands import check_command
+from tests.support.reference import reference, rows
 
 DOCUMENTS = [page.relative_to(ROOT) for page in pages.all_pages() if not page.match("docs/reference/python-*.md")]
 """The pages in Markdown, without those that are made of docstrings. test_site_processes.py checks those."""
@@ -178,8 +179,9 @@ def test_the_findings_in_the_operators_manual_have_the_words_of_the_doctor() -> 
     """An operator searches the page for what the doctor printed. Names and numbers vary, so they are left out."""
     page = OPERATIONS["troubleshooting"].replace("`", "")
     table = page.partition("\n### Other findings\n")[2].partition("\n#")[0]
-    _header, _rule, *rows = re.findall(r"^\| (.*?) \|", table, re.MULTILINE)
-    findings = re.findall(r"^Finding: (.*)$", page, re.MULTILINE) + rows
+    others = [finding for finding, _cause, _remedy in rows(table)]
+    assert others
+    findings = re.findall(r"^Finding: (.*)$", page, re.MULTILINE) + others
     source = "".join(path.read_text() for path in ROOT.glob("raft*/**/*.py"))
     printed = "".join(source.split('"""')[::2])
     phrases = [part.strip() for text in findings for part in re.split(r"[,:]|\bor\b|\S*[\d/]\S*", text)]
@@ -190,9 +192,7 @@ def test_the_findings_in_the_operators_manual_have_the_words_of_the_doctor() -> 
 def test_the_operators_manual_lists_every_alert_with_its_severity() -> None:
     """An operator looks up the alert that fired."""
     rules = (ROOT / "examples" / "clusters" / "monitoring" / "alerts.yml").read_text()
-    listed = re.findall(
-        r"^\| `(Raft\w+)` \| (\w+) \|", (pages.DOCS / "reference" / "alerts.md").read_text(), re.MULTILINE
-    )
+    listed = re.findall(r"^\| `(Raft\w+)` \| (\w+) \|", reference("alerts"), re.MULTILINE)
     assert sorted(listed) == sorted(re.findall(r"alert: (\w+).*?severity: (\w+)", rules, re.DOTALL))
 
 

@@ -23,6 +23,7 @@ from tests.support.processes import (
     python_module,
     running_cluster,
 )
+from tests.support.reference import reference
 from tests.support.scale import DEEP
 from tests.support.screenshot import picture_lines
 from tests.support.terminal import Terminal
@@ -207,8 +208,7 @@ def shape(table: list[str]) -> tuple[list[str], list[list[str]]]:
 
 def test_a_backup_restores_into_a_new_cluster_as_the_manual_says(tmp_path: Path) -> None:
     """Backup and restore: the page's own lines, run one after the other, end in a cluster with the old keys."""
-    reference = (ROOT / "docs" / "reference" / "restore.md").read_text()
-    lines = re.findall(r"^ *(?:\$ )?raftctl (snapshot .+)$", OPERATIONS["backup"] + reference, re.MULTILINE)
+    lines = re.findall(r"^ *(?:\$ )?raftctl (snapshot .+)$", OPERATIONS["backup"] + reference("restore"), re.MULTILINE)
     assert [line.split()[1] for line in lines] == ["save", "rehearse", "inspect", "restore"]
     save, rehearse, inspect, restore = lines
     with running_cluster(tmp_path) as cluster:
@@ -275,7 +275,7 @@ def test_one_line_forms_grows_shrinks_and_heals_a_cluster_as_the_manual_says(tmp
     line = drop_in.splitlines()[-1].removeprefix("ExecStart=").replace("/etc/raftnode/", "")
     certificates, _start, check, show_id = snippets_of("Use cloud-init or Ansible")
     add_certificate, added = snippets_of("Add a node by hand")
-    (own,) = blocks((ROOT / "docs" / "reference" / "tls.md").read_text(), "sh")
+    (own,) = blocks(reference("tls"), "sh")
     session = LIFE.format(
         line=line.replace("NODE_NAME", "$1").replace("/var/lib/raftnode", "$1"),
         certificates=certificates,

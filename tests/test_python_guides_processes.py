@@ -112,8 +112,7 @@ def test_a_registration_comes_back_with_a_new_lease(tmp_path: Path, endpoint: st
 FORKING = """
 import os, types, gunicorn_config
 from app import client, flags, seen
-client.put("flags/forked", "before")
-flags.wait(client.get("flags/forked").mod_revision)
+flags.wait(client.put("flags/forked", "before").revision)
 if os.fork() == 0:
     gunicorn_config.post_fork(None, types.SimpleNamespace())
     client.put("flags/forked", "after")

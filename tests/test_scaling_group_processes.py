@@ -4,6 +4,7 @@ import json
 import shutil
 import subprocess
 from contextlib import ExitStack
+from functools import cached_property
 from pathlib import Path
 from unittest.mock import patch
 
@@ -39,6 +40,10 @@ class Group:
     def ask(self, line: str) -> str:
         return self.raftctl(f"{line} -e {self.addresses['n1']} --credentials pki/n1 --timeout 2m")
 
+    @cached_property
+    def cluster_id(self) -> str:
+        return json.loads(self.ask("status -o json"))["cluster"]["id"]
+
     def members(self) -> list[str]:
         return sorted(self.ask("member list -o name").split())
 
@@ -55,8 +60,7 @@ class Group:
         script = f"list-machines() {{ {lines}return {list_status}; }}\n" + SCRIPT.replace(
             "/var/lib/raftnode/tls", "pki/n4"
         )
-        cluster_id = json.loads(self.ask("status -o json"))["cluster"]["id"]
-        environment = self.environment | {"CLUSTER_ID": cluster_id, "NODE_NAME": "n4"}
+        environment = self.environment | {"CLUSTER_ID": self.cluster_id, "NODE_NAME": "n4"}
         return subprocess.run(["bash", "-c", script], cwd=self.folder, env=environment, capture_output=True, text=True)
 
 

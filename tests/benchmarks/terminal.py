@@ -1,11 +1,10 @@
 """Whole commands, beside etcdctl: `python -m tests.benchmarks.terminal [--runs N] [--starts N] [--no-etcd]`.
 
-Each figure is the median time from the start of a command to its exit. The two programs take turns, each against three
-nodes of its own. etcd and etcdctl must be in the PATH.
+Each figure is the median time from the start of a command to its exit. The two programs take turns, and each has a
+cluster of three nodes. etcd and etcdctl must be in the PATH.
 """
 
 import argparse
-import os
 import shutil
 import signal
 import statistics
@@ -20,6 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from tests.benchmarks.etcd import EtcdCluster
+from tests.support.documents import shell_environment
 from tests.support.processes import neighboring_ports
 
 COMMANDS: Final = {
@@ -32,11 +32,11 @@ COMMANDS: Final = {
 """The arguments of raftctl and of etcdctl, by row."""
 
 
-def run(command: Sequence[str | Path], folder: Path, **variables: str) -> None:
+def run(line: str, folder: Path, **variables: str) -> None:
     # The user's own variables are for other clusters. Without bytecode, each command would compile the program.
-    ignored = ("RAFTCTL_", "ETCDCTL_", "PYTHONDONTWRITEBYTECODE")
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(ignored)} | variables
-    done = subprocess.run(command, cwd=folder, env=environment, stdin=subprocess.DEVNULL, capture_output=True)
+    ignored = ("ETCDCTL_", "PYTHONDONTWRITEBYTECODE")
+    kept = {name: value for name, value in shell_environment(folder).items() if not name.startswith(ignored)}
+    done = subprocess.run(line.split(), cwd=folder, env=kept | variables, stdin=subprocess.DEVNULL, capture_output=True)
     if done.returncode:
         sys.stderr.buffer.write(done.stderr)
     done.check_returncode()
@@ -51,13 +51,8 @@ class Raftctl:
         self._port = neighboring_ports(3)
 
     def run(self, line: str) -> None:
-        # As users start it: `python -m` loads more modules.
-        run(
-            [Path(sys.executable).with_name("raftctl"), *line.split()],
-            self._folder,
-            RAFTCTL_CONFIG=str(self._folder / "contexts.toml"),
-            RAFTCTL_ENDPOINTS=",".join(f"127.0.0.1:{self._port + number}" for number in range(3)),
-        )
+        endpoints = ",".join(f"127.0.0.1:{self._port + number}" for number in range(3))
+        run(f"raftctl {line}", self._folder, RAFTCTL_ENDPOINTS=endpoints)
 
     def start(self) -> None:
         """Make a cluster, and write its first key."""
@@ -76,7 +71,7 @@ class Etcdctl:
         stack.callback(self._cluster.kill)
 
     def run(self, line: str) -> None:
-        run(["etcdctl", *line.split()], self._folder, ETCDCTL_ENDPOINTS=",".join(self._cluster.endpoints))
+        run(f"etcdctl {line}", self._folder, ETCDCTL_ENDPOINTS=",".join(self._cluster.endpoints))
 
     def start(self) -> None:
         self._cluster.start()
