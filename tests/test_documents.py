@@ -166,6 +166,15 @@ def test_every_command_in_a_page_is_one_that_the_programs_take(document: Path) -
         check_mention(program, arguments)
 
 
+def test_every_command_in_an_upgrade_step_is_one_that_the_programs_take() -> None:
+    """Unlike the rest of the changelog, these steps are followed with the present version."""
+    steps = "".join(re.findall(r"^### Before you upgrade\n(.*?)^#{2,3} ", CHANGELOG, re.MULTILINE | re.DOTALL))
+    commands = [found for span in re.findall(r"`(raft(?:ctl|node) [^`]+)`", steps) for found in commands_in(span)]
+    assert len(commands) > 10
+    for program, arguments in commands:
+        check_mention(program, arguments)
+
+
 def test_every_command_in_the_operators_manual_is_one_that_the_programs_take() -> None:
     """The same for all its blocks: also those in numbered steps, crontabs and sample output."""
     fenced = re.findall(r"^ *```\w+\n(.*?)^ *```$", "".join(OPERATIONS.values()), re.MULTILINE | re.DOTALL)
