@@ -43,15 +43,17 @@ class AsyncClient(Operations):
         credentials: str | os.PathLike[str] | None = None,
         token: str = "",
         timeout: Duration = TIMEOUT_S,
+        program: str | None = None,
     ) -> None:
         addresses = parse_endpoints(endpoints)
         trust = load_tls_config(credentials, check_text("token", token))
-        guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust)
+        program = "" if program is None else check_text("program", program)
+        guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust, program=program)
         self._network = AsyncioNetwork(guard)
         self._is_closing = False
         super().__init__(Store(addresses, self._network, timeout))
         self._watches = WatchFactory(self._store, LoopEvent)
-        self._again = partial(AsyncClient, credentials=credentials, token=token, timeout=timeout)
+        self._again = partial(AsyncClient, credentials=credentials, token=token, timeout=timeout, program=program)
 
     def __reduce__(self) -> tuple[Callable[[], AsyncClient], tuple[()]]:
         """Pickle the client's arguments, so that another process makes a client with its own connections."""

@@ -56,6 +56,9 @@ class Client:
     to nodes of the cluster in its certificate. New connections use renewed files. With a `token`, only ca.crt is
     needed. Raises CredentialsError if the files cannot be used.
 
+    `program` names this program in `raftctl clients`, which shows up to 64 characters. If it is None or empty, the name
+    is that of the main script or package, or else "python".
+
     Every operation raises NotDone (nothing happened: safe to repeat), OutcomeUnknown (it may have happened), Refused,
     or ClientClosed after `close()`. Keys and values are bytes, or str as UTF-8. A call's `timeout` overrides the
     client's. A call fails at once if no endpoint listens and no node has ever answered. The logger `raftnode.client`
@@ -75,14 +78,16 @@ class Client:
         credentials: str | os.PathLike[str] | None = None,
         token: str = "",
         timeout: Duration = TIMEOUT_S,
+        program: str | None = None,
     ) -> None:
         addresses = parse_endpoints(endpoints)
         trust = load_tls_config(credentials, check_text("token", token))
-        guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust)
+        program = "" if program is None else check_text("program", program)
+        guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust, program=program)
         self._network = BlockingNetwork(guard)
         self._store = Store(addresses, self._network, timeout, blocks=True)
         self._watches = WatchFactory(self._store, ThreadEvent)
-        self._again = partial(Client, credentials=credentials, token=token, timeout=timeout)
+        self._again = partial(Client, credentials=credentials, token=token, timeout=timeout, program=program)
         self._operations = Operations(self._store)
 
     def __reduce__(self) -> tuple[Callable[[], Client], tuple[()]]:

@@ -3,7 +3,8 @@
 import pytest
 
 from raftnode import __version__
-from raftnode.client.connections.guard import ClusterGuard, program_name
+from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.connections.program_name import program_name
 from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.errors import ConnectionFailed, Refused
 from raftnode.wire.client import (

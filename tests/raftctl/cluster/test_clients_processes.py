@@ -79,9 +79,8 @@ def repeated(call):
 
 
 @pytest.mark.parametrize("load", ["native", "gateway", "shell"])
-def test_the_culprit_is_in_the_first_row(site, load, monkeypatch):
-    monkeypatch.setattr("sys.argv", ["/srv/worker.py", "secret"])
-    with Client(site.nodes.endpoints, credentials=site.billing, timeout=60) as client:
+def test_the_culprit_is_in_the_first_row(site, load):
+    with Client(site.nodes.endpoints, credentials=site.billing, timeout=60, program="worker.py") as client:
         client.put("secret", "secret")
         call, program, via = {
             "native": (lambda: client.put("secret", "secret"), "worker.py", "n1"),
@@ -124,6 +123,25 @@ def test_a_job_that_has_ended_has_a_row_even_if_its_name_is_not_utf_8(site):
     subprocess.run([sys.executable, script], check=True)
     (row,) = (row for row in site.clients()["clients"] if row["program"] == "caf?.py")
     assert (row["connections"], row["version"], row["requests"] > 0, row["seen_ms"] > 0) == (0, __version__, True, True)
+
+
+@pytest.mark.parametrize("site", [False], indirect=True)
+def test_each_way_to_start_a_job_gives_its_name_and_no_argument(site):
+    job = (
+        "import atexit, sys\nfrom raftnode.client import Client\nsys.argv.pop(0)\n"
+        f"def work():\n    with Client({site.nodes.endpoints}, timeout=60) as client:\n        client.put('a', '1')\n"
+    )
+    (site.path / "package").mkdir()
+    for name in ("script.py", "module.py", "package/__main__.py", "launched.py"):
+        (site.path / name).write_text(job + "work()")
+    (site.path / "late.py").write_text(job + "atexit.register(work)")
+    launcher = "import pathlib, runpy, sys; sys.argv[:] = 'a', 'b', 'c'; runpy.run_path(pathlib.Path('launched.py'), run_name='__main__')"
+    starts = ["script.py"], ["-m", "module"], ["-m", "package"], ["late.py"], ["-c", launcher], ["-"]
+    for words in starts:
+        subprocess.run([sys.executable, *words, "secret"], input=job + "work()", text=True, cwd=site.path, check=True)
+    programs = {row["program"] for row in site.clients()["clients"]}
+    assert programs >= {"script.py", "module.py", "package", "late.py", "launched.py", "python"}
+    assert programs.isdisjoint({"secret", "<stdin>"})
 
 
 @pytest.mark.parametrize("site", [True], indirect=True)
