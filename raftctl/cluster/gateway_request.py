@@ -1,7 +1,9 @@
-"""Sends a gateway a request with the caller's credentials.
+"""Sends a gateway a request with the caller's certificate, and never with a token.
 
-Any writer can set a gateway's URL. So neither the token nor the certificate leaves before the other side has proved to
-be that gateway. `http.client` cannot do that, because it sends the certificate as soon as the CA is verified.
+A client cannot see revocations, so the other side may hold a gateway's stolen key. It could use a token again.
+
+Any writer can set a gateway's URL. So the certificate does not leave before the other side has shown that of the
+gateway. `http.client` cannot do that, because it sends the certificate as soon as the CA is verified.
 """
 
 import socket
@@ -34,9 +36,9 @@ def get(
     if url.startswith("https://"):
         if trust is None:
             raise ValueError("it uses TLS, and this command has no credentials")
+        if trust.credentials.is_anonymous:
+            raise ValueError("a gateway's rows need a certificate, because raftctl sends a gateway no token")
         tls = TlsStream(trust.credentials.dialing)
-        if trust.token:
-            headers.append(("Authorization", trust.token))
     with socket.create_connection(parse_address(address), deadline.remaining()) as endpoint:
         try:
             if tls is not None:

@@ -24,7 +24,6 @@ OWN_PROGRAM: Final = "raftctl clients"
 
 _REFUSALS: Final[dict[int, str]] = {
     HTTPStatus.NOT_FOUND: "its version is too old",
-    HTTPStatus.UNAUTHORIZED: "it does not know your token",
     HTTPStatus.FORBIDDEN: "it shows them only over TLS, to a caller with the right status",
 }
 

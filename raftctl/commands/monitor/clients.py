@@ -57,8 +57,9 @@ def clients(
     missing. If a server is silent or too old, the command warns, shows the others, and gives the reason in `missing`.
     It fails only if no server lists its clients. --timeout applies to each answer.
 
-    It needs the right `status`, as the events do. A gateway gets your credentials only over TLS, and only after it has
-    shown the certificate of that node's gateway. To stop a client, use `raftctl tls revoke`.
+    It needs the right `status`, as the events do. With TLS, the gateways' rows also need a certificate. A gateway gets
+    no token, because raftctl cannot see whether the gateway's key was revoked. To stop a client, use
+    `raftctl tls revoke`.
 
     Example: raftctl clients
       raftctl clients n1 -o wide

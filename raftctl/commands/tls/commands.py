@@ -353,7 +353,8 @@ def revoke(
 
     If you revoke a client, its name is refused with every certificate and token. If you revoke a node or a gateway, its
     current certificates are refused, and it can get a new one. This takes effect on nodes and gateways that have the
-    new access.toml: see REVOKE A CERTIFICATE in raft-operations(7).
+    new access.toml: see REVOKE A CERTIFICATE in raft-operations(7). Clients do not read that file, so they still trust
+    the key of a revoked node or gateway.
 
     Without --install, repeat the command, for a node with the serial number. It exits with 7 and names the nodes if any
     do not confirm the new file in time, because those may still accept the client.
@@ -401,6 +402,8 @@ def revoke(
         record["nodes"] = [{"name": name, "has_file": place.has(digest)} for name, place in places.found.items()]
         record["gateways"] = [{"name": name, "has_file": place.has(digest)} for name, place in places.gateways.items()]
     ctx.output.emit(Report("tls.revoke", record, line, names=[value for _, value in entries]))
+    if _has_server(authority, named):
+        ctx.note("if the key was stolen, clients still trust it: see AFTER A STOLEN NODE KEY in raft-operations(7)")
     pending = None
     if places is not None:
         # Repeating the command with the node's name would also revoke a newer certificate.
@@ -423,6 +426,12 @@ def _node_of(authority: "Pki", entries: Sequence[tuple[str, str]]) -> Certificat
     """Return the present certificate of a node, if it is among these entries of access.toml."""
     nodes = (found for found in authority.current.values() if found.identity.kind == NODE)
     return next((found for found in nodes if ("serial", found.serial) in entries), None)
+
+
+def _has_server(authority: "Pki", entries: Sequence[tuple[str, str]]) -> bool:
+    """Return whether these entries of access.toml have a present or former certificate of a node or a gateway."""
+    owners = [found.identity for found in authority.issued if ("serial", found.serial) in entries]
+    return any(owner.kind == NODE or owner.name in authority.gateways for owner in owners)
 
 
 def _check_not_member(ctx: CommandContext, authority: "Pki", revoked: Certificate, file: ClusterFile | None) -> None:

@@ -321,7 +321,6 @@ def test_without_any_list_the_command_fails(staged, cli):
     [
         (http(404, b""), "too old"),
         (http(403, b""), "only over TLS"),
-        (http(401, b""), "token"),
         (http(502, b""), "502"),
         (http(200, b"<html>"), "not a list"),
         (http(200, encode_page(TrafficPage("beef", 1))), "another node"),
@@ -330,7 +329,7 @@ def test_without_any_list_the_command_fails(staged, cli):
         (b"SSH-2.0\r\n\r\n", "HTTP"),
         (b"", "closed"),
     ],
-    ids=range(10),
+    ids=range(9),
 )
 def test_a_gateway_without_a_list_is_named(staged, cli, answer, reason):
     staged.gateway(answer=answer)
@@ -358,12 +357,18 @@ def token(secured, tmp_path, monkeypatch):
     monkeypatch.setenv("RAFTCTL_TOKEN_FILE", str(tmp_path / "token"))
 
 
-def test_a_token_goes_to_the_gateway_but_never_without_tls(secured, token, cli, tmp_path):
-    secured.gateway(1, credentials=gateway_files(tmp_path))
+def test_no_gateway_gets_a_token_and_the_list_says_what_it_lacks(secured, token, cli, tmp_path):
+    """The key of the gateway with TLS may be stolen and revoked."""
+    secured.gateway(1, credentials=gateway_files(tmp_path)).add("hidden")
     secured.gateway(2).add("forged", "billing")
+    secured.nodes[3].add("worker.py", "shop")
     got = cli("clients -o json")
-    assert (missing(got), got.json["clients"][0]["client"]) == ({}, None)
-    assert ["secret-token" in secured.heads[node][0] for node in (1, 2)] == [True, False]
+    assert [(row["client"], row["program"]) for row in got.json["clients"]] == [("shop", "worker.py"), (None, "forged")]
+    assert (list(secured.heads), "secret-token" in "".join(secured.heads[2])) == ([2], False)
+    (lacking,) = (server for server in got.json["servers"] if server["complete_since"] is None)
+    (warning,) = got.json["warnings"]
+    assert (got.code, lacking["via"], lacking["missing"] in warning) == (0, "n1 gateway", True)
+    assert "need a certificate" in warning
 
 
 @pytest.mark.parametrize(

@@ -280,6 +280,18 @@ def test_a_revoked_client_and_node_are_refused_by_the_nodes_list(cli: Cli, pki: 
     assert cli("tls client anna --role reader --pki", str(pki)).code == 6
 
 
+def test_revoking_a_node_or_gateway_says_that_clients_still_trust_its_key(cli: Cli, pki: Path) -> None:
+    """After a theft, the operator renews the certificate, and revokes the former one by its serial number."""
+    for command in ("node n1", "gateway n1 --host n1.test", "client anna --role reader"):
+        assert cli(f"tls {command} --pki", str(pki)).code == 0
+    names = ("n1", "n1-gateway", "anna")
+    former = [Credentials(pki / name).certificate.serial for name in names]
+    assert cli("tls renew --all --pki", str(pki)).code == 0
+    for words in (former, names):
+        said = [cli(f"tls revoke {which} --pki", str(pki)).err for which in words]
+        assert [text.count("AFTER A STOLEN NODE KEY") for text in said] == [1, 1, 0]
+
+
 def test_a_prefix_that_looks_like_a_pattern_is_a_warning(cli: Cli, pki: Path) -> None:
     """Keys may have a star, so it is no error."""
     for command in ("client", "token"):
