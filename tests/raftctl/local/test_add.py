@@ -8,6 +8,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.health import build_view
 from raftctl.completion.offer import offer
 from raftctl.local.atomic_write import locked
 from raftctl.local.cluster_edit import text_with_node
@@ -15,10 +17,14 @@ from raftctl.local.cluster_files import cluster_id_here, load_cluster_file
 from raftctl.local.growth import AddAdvice, refusal
 from raftctl.local.newcomer import find_newcomer, free_address, free_name
 from raftctl.local.roster import Roster, nodes_beside
+from raftctl.members.local_addition import LocalAddition
+from raftctl.members.local_cluster import LocalCluster
 from raftctl.pki.directory import Pki
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterNode
 from raftnode.storage.data_dir import format_data_dir
+from raftnode.wire.client import MembersChanged, MemberStatus
+from tests.support.fake_node import make_status
 from tests.support.processes import neighboring_ports
 
 FILE = Path("demo/cluster.toml")
@@ -273,3 +279,17 @@ def test_completion_offers_the_tables_and_the_directories(port):
     assert offer("raftctl", ["cluster", "add", "de"]).files
     assert offer("raftctl", ["cluster", "add", "demo", ""]).words == ["n1", "n2", "n3", "n4"]
     assert offer("raftctl", ["member", "add", ""]).words == []
+
+
+def test_a_dry_run_has_the_leaders_evaluation(cli, monkeypatch):
+    members = [MemberStatus(node.id, node.name, node.address, "voter") for node in demo().nodes]
+    monkeypatch.setattr(LocalCluster, "look", lambda _: build_view([make_status(1, members)]))
+    monkeypatch.setattr(Cluster, "call_leader", lambda *_: MembersChanged(0, True, 0, members, 3, 4, 2, 3, 1, 1))
+    planned = cli("cluster add demo --dry-run -o json").json
+    assert [tuple(planned[name].values()) for name in ("voters", "quorum", "tolerates")] == [(3, 4), (2, 3), (1, 1)]
+
+
+def test_a_member_that_starts_without_a_leader_gets_a_warning(cli, monkeypatch):
+    monkeypatch.setattr(LocalAddition, "_start", Mock())
+    (warning,) = cli("cluster add demo n1 -o json").json["warnings"]
+    assert ("no leader" in warning, "cluster up demo" in warning) == (True, True)
