@@ -1,36 +1,15 @@
-"""Finds out from the members' events which nodes were removed, and whether the events would show a removal."""
+"""Finds the removed and promoted nodes in the members' events, and whether the events would show a removal."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import NamedTuple
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, fetch_view
 from raftctl.cluster.view import REJECTED, Member, View
 from raftctl.events.fields import text_of
 from raftctl.events.stream import GRACE_S, PAGE
+from raftctl.members.replacement import Removals, RemovedNode
 from raftnode.wire.client import EventRecord, GetEvents
-
-
-class RemovedNode(NamedTuple):
-    """A node at the moment of its removal. Every release records these fields."""
-
-    id: int
-    name: str
-    address: str
-    kind: str
-
-
-@dataclass
-class Removals:
-    """What the members' events show."""
-
-    nodes: list[RemovedNode] = field(default_factory=list)
-    """Each removed node once, with the highest id first."""
-    is_complete: bool = False
-    """Whether `nodes` has every removal since the successor got its vote."""
-    unread: list[str] = field(default_factory=list)
-    """A sentence for each member whose events could not be read to their end."""
 
 
 @dataclass
@@ -46,16 +25,39 @@ class _History:
 def read_removals(cluster: Cluster, view: View, successor: Member) -> Removals:
     """Ask the members for their events. `view` is that of a leader which has applied its last change of the members."""
     assert view.leader is not None, "the view is the leader's"
-    found = Removals()
-    removed: dict[int, RemovedNode] = {}
-    for history in _read_histories(cluster):
-        removed.update((node.id, node) for node in _removed_nodes(history.events))
+    histories = _read_histories(cluster)
+    found = removals_in([event for history in histories for event in history.events if event is not None])
+    for history in histories:
         member = history.member
         if history.failure:
             found.unread.append(f"cannot read the events of {member.name}: {history.failure}")
         elif member.status is not None and member.status.applied_index >= view.leader.configuration_index:
             found.is_complete |= _is_unbroken_since_vote(history, successor)
-    found.nodes = sorted(removed.values(), reverse=True)
+    return found
+
+
+def removals_in(events: Sequence[EventRecord]) -> Removals:
+    """Return the removals and promotions in the events of any members, in any order.
+
+    A swap of two voters takes two entries. The first promotes one, and changes the other to `outgoing`. The second only
+    removes that one. A learner is removed by the entry that promotes its successor.
+    """
+    found = Removals()
+    removed: dict[int, RemovedNode] = {}
+    outgoing_at: dict[int, int] = {}
+    for event in events:
+        node, index = event.data.get("id"), event.data.get("index", 0)
+        if not isinstance(node, int) or not isinstance(index, int):
+            continue
+        name, kind = text_of(event, "member"), text_of(event, "kind")
+        if event.type == "member.removed":
+            removed[node] = RemovedNode(node, name, text_of(event, "address"), kind, index)
+        elif event.type == "member.changed" and kind == "outgoing":
+            outgoing_at[node] = max(index, outgoing_at.get(node, 0))
+        elif event.type in ("member.added", "member.promoted") and kind == "voter" and index:
+            found.promoted.setdefault(index, {})[node] = name
+    for each in sorted(removed.values(), reverse=True):
+        found.nodes.append(each._replace(left_at=outgoing_at.get(each.id, 0)) if each.kind == "outgoing" else each)
     return found
 
 
@@ -88,12 +90,6 @@ def _read_histories(cluster: Cluster) -> list[_History]:
             if not page.events:
                 del reading[route]
     return histories
-
-
-def _removed_nodes(events: Sequence[EventRecord | None]) -> Iterator[RemovedNode]:
-    for event in events:
-        if event is not None and event.type == "member.removed" and isinstance(node := event.data.get("id"), int):
-            yield RemovedNode(node, text_of(event, "member"), text_of(event, "address"), text_of(event, "kind"))
 
 
 def _is_unbroken_since_vote(history: _History, voter: Member) -> bool:

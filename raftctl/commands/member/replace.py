@@ -13,12 +13,11 @@ from raftctl.cluster.view import (
     View,
     find_member,
     find_one_member,
-    host_hint,
     is_ip_address,
-    no_member,
     only_member,
+    with_addresses,
 )
-from raftctl.events.removals import RemovedNode, read_removals
+from raftctl.events.removals import read_removals
 from raftctl.local.contexts import check_member_address
 from raftctl.members.catch_up import (
     access_explained,
@@ -38,6 +37,7 @@ from raftctl.members.change import (
     say_how_to_revoke,
     say_if_access_differs,
 )
+from raftctl.members.replacement import excuse_absence
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NoLeaderError, RefusedError, UsageError
@@ -51,7 +51,9 @@ def replace(
     old: Annotated[str, Arg("OLD", "The voter to replace: its name, id or address.")],
     new: Annotated[str, Arg("NEW", "The new member's name.")],
     *,
-    address: Annotated[str, Opt("--address", "The new member's address.", "HOST:PORT")],
+    address: Annotated[
+        str | None, Opt("--address", "The new member's address. It is required unless NEW has joined.", "HOST:PORT")
+    ] = None,
     yes: Annotated[bool, YES] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
     wait: Annotated[
@@ -74,6 +76,9 @@ def replace(
     The command also succeeds if NEW already votes, and the events cannot be read or do not reach back to its promotion.
     In both cases it warns that it removes no member. An IP address as OLD never names NEW.
 
+    A removed OLD also gives exit code 3 if the events show that another node has replaced it, or that it was an
+    observer, or a learner that left before NEW got its vote.
+
     Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
     progress. With --timeout, the limit is for the whole command.
 
@@ -84,10 +89,12 @@ def replace(
     """
     if not old:
         raise UsageError("OLD is empty", "a shell variable may be unset", advise("see the members", "member list"))
-    check_member_address(address)
-    again = raftctl("member replace", old, new, "--address", address, "--yes")
+    if address is not None:
+        check_member_address(address)
     with ctx.cluster() as cluster:
         view = wait_for_leader(ctx, cluster)
+        address = address or _address_of(view, old, new)
+        again = raftctl("member replace", old, new, "--address", address, "--yes")
         view = _settled(cluster, view, old, new, address)
         member = existing(view, new, address)
         leaver = _leaver(ctx, cluster, view, old, member)
@@ -153,6 +160,18 @@ def _emit_begun(
     ctx.note(FOLLOW + "; continue when its lag is small: " + again)
 
 
+def _address_of(view: View, old: str, new: str) -> str:
+    """Return the address of the member with this name. Raises UsageError if it has not joined."""
+    for member in view.members:
+        if member.name == new:
+            return member.address
+    raise UsageError(
+        f"{new!r} has not joined, so --address is required",
+        f"the cluster has: {with_addresses(view.members)}",
+        advise("correct NEW, or give its address", "member replace", old, new, "--address", "HOST:PORT"),
+    )
+
+
 def _candidates(view: View, old: str, present: Member) -> list[Member]:
     """Return the members that OLD may name. The new member may have the old one's IP address."""
     return [m for m in view.members if m.id != present.id or not is_ip_address(old)]
@@ -176,39 +195,6 @@ def _settled(cluster: Cluster, view: View, old: str, new: str, address: str) -> 
         view = as_leader_sees(cluster)
 
 
-def _check_removed(cluster: Cluster, view: View, old: str, present: Member) -> str:
-    """Return the warning for an OLD that is not a member. Raises NotFound unless it counts as already removed."""
-    removals = read_removals(cluster, view, present)
-    nodes = removals.nodes
-    if is_ip_address(old):
-        nodes = [node for node in nodes if not _is_earlier_join(node, present)]
-    hint = host_hint(view.members, old)
-    if removed := find_member(nodes, old):
-        reasons = [f"{removed[0].name} (id {removed[0].id}) was already removed", hint]
-    elif present.kind == "voter" and not removals.is_complete:
-        reasons = [
-            f"there is no member {old!r}, and it cannot check whether there was one",
-            f"no readable events cover the time since {present.name} got its vote",
-            *removals.unread,
-            no_member(view.members, old, "").why,
-        ]
-    else:
-        next_step = advise("correct OLD; see", "member list")
-        if present.kind == "learner":
-            addition = ("member add", present.name, "--address", present.address)
-            next_step += advise("; only if the old member is already gone, add a voter instead", *addition)
-        remarks = ["no event that could be read records its removal", *removals.unread]
-        if find_member([present], old):
-            remarks.insert(0, f"an IP address never names the new member, {present.name}")
-        raise no_member(view.members, old, next_step, "; ".join(remarks))
-    return printable("warning: this command removes no member: " + "; ".join(filter(None, reasons)))
-
-
-def _is_earlier_join(node: RemovedNode, present: Member) -> bool:
-    """Return whether this was the new member itself, before it joined again under a new id."""
-    return node.name == present.name and node.kind in ("learner", "observer")
-
-
 def _leaver(ctx: CommandContext, cluster: Cluster, view: View, old: str, present: Member | None) -> Member | None:
     """Return the voter to remove, or the learner that waits for its vote. If it is gone, warn and return None."""
     if present is None:
@@ -216,7 +202,8 @@ def _leaver(ctx: CommandContext, cluster: Cluster, view: View, old: str, present
     elif (found := only_member(_candidates(view, old, present), old)) is not None:
         leaver = found
     else:
-        ctx.output.warn(_check_removed(cluster, view, old, present))
+        reasons = excuse_absence(old, present, view.members, read_removals(cluster, view, present))
+        ctx.output.warn(printable("warning: this command removes no member: " + "; ".join(reasons)))
         return None
     if present is not None and present.id == leaver.id:
         raise UsageError(

@@ -74,3 +74,21 @@ def test_only_a_removal_in_the_events_excuses_an_unknown_member(tmp_path: Path, 
         assert replace("node3").code == 3
         members = cli("member list -o json -e", endpoints).json["members"]
         assert [(m["name"], m["kind"]) for m in members] == [("n1", "voter"), ("n2", "voter"), ("n4", "voter")]
+
+
+def test_the_line_of_an_earlier_replacement_gives_no_further_node_a_vote(tmp_path: Path, cli: Cli) -> None:
+    """The events are those of real nodes. n5 is a learner, and n6 was one."""
+    with running_cluster(tmp_path) as cluster:
+        cluster.wait_started()
+        endpoints = ",".join(cluster.addresses[name] for name in ("n1", "n2"))
+
+        def member(words: str) -> int:
+            return cli(f"member {words} --yes -e", endpoints).code
+
+        for name in ("n4", "n5", "n6"):
+            cluster.join(name)
+        cluster.start("n4", "n5")
+        assert [member("replace n3 n4"), member("remove n6"), member("replace n3 n4")] == [0, 0, 0]
+        assert [member("replace n3 n5"), member("replace n6 n5"), member("replace n3 n2")] == [3, 3, 3]
+        members = cli("member list -o json -e", endpoints).json["members"]
+        assert [m["name"] for m in members if m["kind"] == "voter"] == ["n1", "n2", "n4"]

@@ -69,6 +69,30 @@ def test_a_recorded_removal_counts_under_each_name(cluster, cli: Cli, old):
     assert NOBODY in cli(f"member replace {old} {NEW} -o name").err
 
 
+@pytest.mark.parametrize("options", ["--yes", "--dry-run", "--yes --no-wait", ""])
+def test_a_member_that_another_has_replaced_changes_nothing(cluster, cli: Cli, options):
+    """One member has missed the start of the swap, and another its end."""
+    before = join(cluster, "learner", without_n3=True)
+    record(cluster, 1, ("member.removed", REMOVED[1] | {"index": 8}))
+    record(cluster, 2, ("member.changed", REMOVED[1] | {"index": 7}))
+    record(cluster, 2, ("member.promoted", {"member": "n2", "id": 2, "kind": "voter", "index": 7}))
+    got = cli(f"member replace n3 {NEW} {options}")
+    assert (got.code, got.advice) == (3, ["member list", f"member add {NEW}"])
+    assert (cluster.members, cluster.count(wire.ChangeMembers)) == (before, 0)
+
+
+def test_the_address_is_optional_once_new_has_joined(cluster, cli: Cli):
+    got = cli("member replace n3 n4 --yes")
+    assert (got.code, got.advice) == (2, ["member replace n3 n4 --address HOST:PORT"])
+    join(cluster, "learner")
+    for words in ("4", "127.0.0.3:9", "n4 --address ''"):
+        assert cli(f"member replace n3 {words} --yes").code == 2
+    assert cli("member replace n3 n4").advice == [f"member replace n3 {NEW} --yes"]
+    assert cluster.count(wire.ChangeMembers) == 0
+    got = cli("member replace n3 n4 --yes -o json").json
+    assert (got["address"], got["replaced"]) == ("127.0.0.3:9", {"id": 3, "name": "n3"})
+
+
 def test_an_ip_address_names_the_old_member_beside_the_new_one(cluster, cli: Cli):
     cluster.members[2] = replace(cluster.members[2], address="127.0.0.3:8")
     join(cluster, "learner")
