@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.locks.advice import about_key, highest_slot, permanence
+from raftctl.locks.advice import free_lock, permanence
 from raftctl.locks.running import Runner
 from raftctl.locks.signals import Signals
 from raftctl.locks.terms import Terms
@@ -14,8 +14,8 @@ from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, duration, escape_bytes, escape_key, positive_duration
 from raftctl.store.requests import read
 from raftctl.store.values import decode_key, key_record
-from raftnode.cli_common.advice import ShellCommand, advise
-from raftnode.cli_common.errors import NotFound, UsageError
+from raftnode.cli_common.advice import advise
+from raftnode.cli_common.errors import UsageError
 from raftnode.client.locks.lease import GRACE_S, TTL_S, TTL_S_MAX, grace_max
 from raftnode.config.values import format_duration
 from raftnode.wire import kv
@@ -77,7 +77,7 @@ def lock(
     """Run COMMAND on one host at a time, and exit with its exit code. Without COMMAND, show who holds the lock.
 
     Put -- before COMMAND, which inherits standard input and output. See LOCKS in raftctl(1) for the guarantees, and
-    ENVIRONMENT in raftctl(1) for its variables.
+    ENVIRONMENT in raftctl(1) for its variables. This lock and that of `etcdctl lock` do not exclude each other.
 
     SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1 and SIGUSR2 are forwarded to COMMAND, or terminate a waiting raftctl. If
     raftctl gets SIGINT and COMMAND exits with 130, raftctl releases the lock and dies by SIGINT, so that Ctrl-C also
@@ -189,13 +189,7 @@ def _show(ctx: CommandContext, key: bytes, slots: int) -> None:
         found = [read(cluster, kv.Get(one), kv.GetResult, "linearizable")[0] for one in slot_keys(key, slots)]
         held = [result.item for result in found if result.item is not None]
         if not held:
-            why = f"at revision {found[-1].revision}"
-            options = ("--slots", str(slots)) if slots > 1 else ()
-            next_step = "run a command under it: " + about_key("lock", key, *options) + ShellCommand(" -- COMMAND")
-            if slots == 1 and (highest := highest_slot(cluster, key, SLOTS_MAX)):
-                why += "; but at least one of its slots is held"
-                next_step = "see who holds them: " + about_key("lock", key, "--slots", str(max(highest, 2)))
-            raise NotFound(f"{escape_key(key)} is free", why, next_step)
+            raise free_lock(cluster, key, found[-1].revision, slots, SLOTS_MAX)
         if slots == 1 and (lasting := permanence(cluster, key)):
             ctx.note(*lasting)
     records = [{**key_record(i.key), **bytes_field("holder", i.value), "token": i.create_revision} for i in held]

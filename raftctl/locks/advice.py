@@ -1,20 +1,27 @@
-"""What the messages about a lock add to the name of its holder."""
+"""What the messages about a lock say besides the name of its holder."""
 
 from contextlib import suppress
+from functools import partial
+from itertools import islice
 from typing import Final
 
 from raftctl.cluster.connection import Cluster
 from raftctl.output.text import escape_key
-from raftctl.store.paging import read_with_ttls
+from raftctl.store.paging import TimedKey, all_keys, read_with_ttls
 from raftctl.store.requests import read
-from raftnode.cli_common.advice import Advice, raftctl
-from raftnode.cli_common.errors import CommandError, NoLeaderError, Unreachable
+from raftnode.cli_common.advice import Advice, ShellCommand, raftctl
+from raftnode.cli_common.errors import CommandError, NoLeaderError, NotFound, Unreachable
+from raftnode.cli_common.text import name_list
 from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from raftnode.wire.slots import slot_keys
 
 EXPLANATION_S: Final = 1.0
 """How long to look for an explanation. If that fails, the message does without it."""
+
+LEASED_MAX: Final = 1000
+NAMED_MAX: Final = 3
+"""How many leased keys are read, and how many a message names."""
 
 
 def about_key(command: str, key: bytes, *options: str) -> Advice:
@@ -41,7 +48,47 @@ def outage(cluster: Cluster, key: bytes) -> CommandError | None:
     return None
 
 
-def highest_slot(cluster: Cluster, key: bytes, slots_max: int) -> int:
+def free_lock(cluster: Cluster, key: bytes, revision: int, slots: int, slots_max: int) -> NotFound:
+    """Return the error for a lock without a holder. It advises running a command only if no other lock is in sight."""
+    name, why = escape_key(key), f"at revision {revision}"
+    leased, failure = _leased_keys(cluster, key + b"/")
+    if leased:
+        names = [escape_key(each.record.key) for each in leased[:NAMED_MAX]] + ["more"] * (len(leased) > NAMED_MAX)
+        return NotFound(
+            f"{name} has no holder, but etcd's lock of that name may have one",
+            f"the two locks do not exclude each other; these keys have leases, the oldest first: {name_list(names)}",
+            "to wait for etcd's lock, use etcdctl; to see all these keys: " + about_key("kv list", key + b"/"),
+        )
+    options = ("--slots", str(slots)) if slots > 1 else ()
+    next_step = "run a command under it: " + about_key("lock", key, *options) + ShellCommand(" -- COMMAND")
+    if failure:
+        why += f"; it cannot check whether etcd's lock of that name is held: {failure}"
+        next_step = "unless etcd's clients use this name, " + next_step
+    if slots == 1 and (highest := _highest_slot(cluster, key, slots_max)):
+        why += "; but at least one of its slots is held"
+        next_step = "see who holds them: " + about_key("lock", key, "--slots", str(max(highest, 2)))
+    return NotFound(f"{name} is free", why, next_step)
+
+
+def _leased_keys(cluster: Cluster, prefix: bytes) -> tuple[list[TimedKey], str]:
+    """Return keys of a prefix that have a lease, the oldest first, and why not all keys were read.
+
+    Each candidate for one of etcd's locks has the key NAME/LEASE, and the oldest holds the lock.
+    """
+    cluster.deadline = Deadline(EXPLANATION_S)
+    keys = all_keys(partial(read_with_ttls, cluster, expected=kv.ListResult), kv.List(prefix, keys_only=True))
+    leased: list[TimedKey] = []
+    failure = ""
+    try:
+        for each in islice((each for each in keys if each.lease), LEASED_MAX):
+            leased.append(each)
+    except CommandError as error:
+        is_late = cluster.deadline.passed
+        failure = f"the keys under {escape_key(prefix)} were not all read in time" if is_late else error.what
+    return sorted(leased, key=lambda each: each.record.create_revision), failure
+
+
+def _highest_slot(cluster: Cluster, key: bytes, slots_max: int) -> int:
     """Return the number of the highest slot of this lock that is held; 0: none was found."""
     found = _keys(cluster, kv.List(key + b"/", key + b"/1", slots_max, keys_only=True))
     return max((n for n, slot in enumerate(slot_keys(key, slots_max), 1) if found.get(slot)), default=0)

@@ -9,10 +9,13 @@ from raftctl.output.text import escape_key
 from raftnode.cli_common.errors import NoProgramError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from raftnode.wire.leases import Grant
+from raftnode.wire.txn import Assign, Txn
 from tests.raftctl.conftest import Cli
-from tests.raftctl.locks.support import KEY, is_waiting, take
+from tests.raftctl.keys import apply
+from tests.raftctl.locks.support import DENIED, KEY, is_waiting, take
 from tests.raftctl.locks.support import cluster as cluster
-from tests.support.fake_node import FakeCluster
+from tests.support.fake_node import SILENCE, FakeCluster
 
 
 @pytest.fixture
@@ -38,6 +41,42 @@ def test_lock_shows_who_has_it(cluster: FakeCluster, cli: Cli) -> None:
         "holder": "h2",
         "token": token,
     }
+
+
+def lease(cluster: FakeCluster, *keys: bytes) -> None:
+    """Write keys as the candidates for one of etcd's locks do."""
+    cluster.machine.raise_level(4)
+    apply(cluster, Grant(7, 60_000), *(Txn([], [Assign(key, b"", 7)]) for key in keys))
+
+
+@pytest.mark.parametrize("options", ["", "--slots 3"])
+@pytest.mark.parametrize(
+    ("count", "named"), [(1, "cron/report/f\n"), (3, "/e and cron/report/d\n"), (4, "/d and more")]
+)
+def test_lock_names_the_keys_of_etcds_lock_and_advises_no_command(cluster, cli: Cli, options, count, named) -> None:
+    """They follow more than a page of other keys."""
+    apply(cluster, *(kv.Put(KEY + b"/0%d" % number, b"") for number in range(1001)))
+    lease(cluster, *(KEY + b"/%x" % (15 - number) for number in range(count)))
+    got = cli(f"lock cron/report {options}")
+    assert (got.code, got.out, got.advice) == (3, "", ["kv list cron/report/"])
+    assert ("first: cron/report/f" in got.err, named in got.err, "is free" in got.err) == (True, True, False)
+
+
+def test_other_keys_do_not_look_like_etcds_lock(cluster: FakeCluster, cli: Cli) -> None:
+    lease(cluster, KEY + b"s/7", KEY + b"0")
+    take(cluster, b"h1", KEY + b"/weekly")
+    got = cli("lock cron/report")
+    assert (got.code, got.advice, "etcd" in got.err) == (3, ["lock cron/report -- COMMAND"], False)
+
+
+@pytest.mark.parametrize(("reply", "reason"), [(SILENCE, "in time"), (DENIED, "allowed")])
+def test_lock_says_if_it_cannot_look_for_etcds_lock(cluster: FakeCluster, cli: Cli, reply, reason) -> None:
+    def interfere(_node: int, request: object) -> object:
+        return reply if isinstance(request, wire.Read) and KEY + b"/" in request.query else None
+
+    cluster.interfere = interfere
+    got = cli("lock cron/report")
+    assert (got.code, "cannot check" in got.err, reason in got.err) == (3, True, True), got.err
 
 
 def test_lock_shows_who_has_its_slots(cluster: FakeCluster, cli: Cli) -> None:
