@@ -1,11 +1,13 @@
 """Derives the rates of clients from two samples, and ranks them by their load."""
 
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from raftctl.cluster.traffic import Listing
 from raftnode.wire.gateway import GATEWAY_SUFFIX
-from raftnode.wire.traffic import GATEWAY_PROGRAM, Traffic
+from raftnode.wire.traffic import GATEWAY_PROGRAM, REQUEST_S, Traffic
+
+MANY_WATCHES: Final = 100
 
 
 class Rates(NamedTuple):
@@ -16,6 +18,7 @@ class Rates(NamedTuple):
     opened: float
     bytes_in: float
     bytes_out: float
+    work_s: float
 
     @property
     def load(self) -> float:
@@ -24,7 +27,8 @@ class Rates(NamedTuple):
         Written bytes cost more than read ones, because each member stores them. Polls count only by their bytes, so
         that a writer comes before the clients that watch its writes.
         """
-        return self.requests - self.polls + 20 * self.opened + self.bytes_in / 1024 + self.bytes_out / 4096
+        sent = self.bytes_in / 1024 + self.bytes_out / 4096
+        return self.requests - self.polls + 20 * self.opened + sent + self.work_s / REQUEST_S
 
 
 class ClientRow(NamedTuple):
@@ -70,16 +74,17 @@ def _rates(before: Traffic, now: Traffic, seconds: float) -> Rates | None:
 
 
 def ranked(before: Sequence[Listing], now: Sequence[Listing]) -> list[ClientRow]:
-    """Return the clients by their load, and idle ones by their last request.
+    """Return the clients by their load, and idle ones by their last request, unless they have many watches.
 
     A gateway's own connections follow the other busy clients, because they only repeat the load of its clients. If
     these are missing, it takes their place. Without TLS, gateways cannot be told apart, so all must be missing.
     """
     listed = {each.member.name + GATEWAY_SUFFIX for each in now if each.url and not each.missing}
 
-    def rank(client: ClientRow) -> tuple[bool, bool, float, bool, float]:
+    def rank(client: ClientRow) -> tuple[bool, bool, float, int, bool, float]:
         row, load = client.traffic, client.rates.load if client.rates else 0.0
         is_gateway = row.client in listed if row.client else bool(listed) and row.program == GATEWAY_PROGRAM
-        return load <= 0, is_gateway, -load, not row.connections, client.seen_s
+        watches = row.watches if row.watches >= MANY_WATCHES else 0
+        return load <= 0, is_gateway, -load, -watches, not row.connections, client.seen_s
 
     return sorted(clients_of(before, now), key=rank)

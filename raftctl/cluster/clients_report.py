@@ -4,20 +4,23 @@ import time
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from raftctl.cluster.client_rates import ClientRow, ranked, without_rates
+from raftctl.cluster.client_rates import MANY_WATCHES, ClientRow, ranked, without_rates
 from raftctl.cluster.top_report import rate
 from raftctl.cluster.traffic import Listing
 from raftctl.output.report import Column, Json, Report, table_rows
 from raftctl.output.table import cell_width, column_widths, fold
 from raftctl.output.text import escape_text, format_bytes, shown_time
+from raftnode.cli_common.text import name_list
 from raftnode.config.values import rfc3339
 from raftnode.wire.counted import counted
 
 
 def gaps(before: Sequence[Listing], now: Sequence[Listing]) -> Iterator[str]:
-    """Yield a warning for each listing that is missing, lacks rates, or has dropped rows."""
+    """Yield a warning for each listing that is missing, lacks rates or work, or has dropped rows."""
     for each in without_rates(before, now) if before else ():
         yield f"warning: the rates at {each.via} are unknown, so its clients seem idle: it gave only one sample"
+    if older := [each.via for each in now if not each.missing and not each.head.has_work]:
+        yield f"warning: watches and work are unknown at {name_list(older)} until an upgrade, so a scan seems light"
     for each in now:
         if each.missing:
             place = f"{each.via} at {each.url}" if each.url else each.via
@@ -57,6 +60,22 @@ def _ago(record: Json) -> str:
     return f"{seconds}s ago" if seconds >= 2 else "now"
 
 
+def _ago_and_watches(record: Json) -> str:
+    return f"{_ago(record)}, {record['watches']} watches" if _has_many_watches(record) else _ago(record)
+
+
+def _has_many_watches(record: Json) -> bool:
+    return (record["watches"] or 0) >= MANY_WATCHES
+
+
+def _work(record: Json) -> str | None:
+    work_ms = record["work_ms_per_second"]
+    return None if work_ms is None else f"{work_ms:.0f}ms"
+
+
+SEEN: Final = Column("SEEN", of=_ago)
+WATCHES: Final = Column("WATCHES", wide=True)
+
 COLUMNS: Final = (
     Column("CLIENT"),
     Column("PROGRAM"),
@@ -66,7 +85,9 @@ COLUMNS: Final = (
     Column("REQ/S", of=lambda record: rate(record["requests_per_second"])),
     Column("IN/S", of=lambda record: _size(record["bytes_in_per_second"])),
     Column("OUT/S", of=lambda record: _size(record["bytes_out_per_second"])),
-    Column("SEEN", of=_ago),
+    SEEN,
+    WATCHES,
+    Column("WORK/S", wide=True, of=_work),
     Column("VERSION", wide=True),
     Column("OPENED", wide=True),
     Column("REQUESTS", wide=True),
@@ -74,16 +95,22 @@ COLUMNS: Final = (
     Column("OUT", wide=True, of=lambda record: _size(record["bytes_out"])),
 )
 
-IMPORTANCE: Final = ("PROGRAM", "CLIENT", "HOST", "REQ/S", "IN/S", "OUT/S", "VIA", "CONNS", "SEEN")
+IMPORTANCE: Final = ("PROGRAM", "CLIENT", "HOST", "REQ/S", "WATCHES", "IN/S", "OUT/S", "VIA", "CONNS", "SEEN")
 """The columns of the live screen, in the order in which they are added if there is room."""
 
 
 PROGRAM_WIDTH_MIN: Final = 12
 
 
+def importance(report: Report) -> list[str]:
+    """Return the report's columns for the live screen, the most important first."""
+    shown = {column.name for column in report.columns if not column.wide}
+    return [name for name in IMPORTANCE if name in shown]
+
+
 def fitted(report: Report, room: int) -> Report:
     """Return the report with its programs cut to fit a terminal, so that one long name does not break every row."""
-    header = [column.name for column in COLUMNS if not column.wide]
+    header = [column.name for column in report.columns if not column.wide]
     widths = column_widths(header, [[cell or "-" for cell in row[: len(header)]] for row in report.rows])
     del widths[1]
     width = max(PROGRAM_WIDTH_MIN, room - sum(widths) - len(widths))
@@ -94,16 +121,21 @@ def fitted(report: Report, room: int) -> Report:
     return report._replace(rows=rows)
 
 
-def clients_report(before: Sequence[Listing], now: Sequence[Listing]) -> Report:
-    """Return the table and the JSON."""
+def clients_report(before: Sequence[Listing], now: Sequence[Listing], *, keeps_columns: bool) -> Report:
+    """Return the table and the JSON. A table in a pipe `keeps_columns`, so it shows many watches in its last one."""
     records = [_record(client) for client in ranked(before, now)]
     data = {"ts": rfc3339(time.time()), "clients": records, "servers": [_server_record(each) for each in now]}
     names = list(dict.fromkeys(record["client"] or record["host"] for record in records))
-    return Report("clients", data, "", COLUMNS, table_rows(COLUMNS, records), "clients", "clients.client", names)
+    columns = list(COLUMNS)
+    if keeps_columns:
+        columns[columns.index(SEEN)] = SEEN._replace(of=_ago_and_watches)
+    elif any(map(_has_many_watches, records)):
+        columns[columns.index(WATCHES)] = WATCHES._replace(wide=False)
+    return Report("clients", data, "", columns, table_rows(columns, records), "clients", "clients.client", names)
 
 
 def _record(client: ClientRow) -> dict[str, Any]:
-    row, rates = client.traffic, client.rates
+    row, rates, has_work = client.traffic, client.rates, client.listing.head.has_work
     return {
         "client": row.client or None,
         "program": row.program or None,
@@ -119,6 +151,8 @@ def _record(client: ClientRow) -> dict[str, Any]:
         "requests": row.requests,
         "bytes_in": row.bytes_in,
         "bytes_out": row.bytes_out,
+        "watches": row.watches if has_work else None,
+        "work_ms_per_second": round(rates.work_s * 1000, 3) if rates and has_work else None,
     }
 
 

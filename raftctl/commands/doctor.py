@@ -68,7 +68,7 @@ def doctor(
     FINDING CODES in raftctl(1).
 
     If a member is behind, a gateway is unhealthy, or a disk or the writes are slow, it measures the clients' load for a
-    second. From 100 requests or 1 MiB a second on, the next step is `raftctl clients`.
+    second. From 100 requests, 1 MiB or 100 ms of work a second on, the next step is `raftctl clients`.
 
     With --data-dir, it checks the local node's data, settings, certificate, disk and connections, and asks no other
     machine. For a stopped node, it says why it exited and what prevents a restart. It leaves a retained past of more

@@ -13,7 +13,8 @@ from raftnode.wire.counted import counted, format_bytes
 
 HIGH_REQUESTS: Final = 100
 HIGH_BYTES: Final = 1 << 20
-"""A load is high from either rate a second on."""
+HIGH_WORK_MS: Final = 100
+"""A load is high from any of these rates a second on."""
 
 SAMPLE_S: Final = 1.0
 ANSWER_S: Final = 2.0
@@ -42,6 +43,9 @@ def measure_load(cluster: Cluster, view: View) -> str:
         rates = [client.rates for client in clients_of(before, read_nodes(own, members, ANSWER_S)) if client.rates]
     requests = round(sum(each.requests for each in rates))
     size = round(sum(each.bytes_in + each.bytes_out for each in rates))
+    work_ms = round(1000 * sum(each.work_s for each in rates))
+    if work_ms >= HIGH_WORK_MS:
+        return f"{counted(requests, 'request')}, {format_bytes(size)} and {work_ms} ms of work a second"
     if requests < HIGH_REQUESTS and size < HIGH_BYTES:
         return ""
     return f"{counted(requests, 'request')} and {format_bytes(size)} a second"

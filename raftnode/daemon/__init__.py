@@ -12,7 +12,7 @@ http/                metrics and probes
 signals.py           catches signals from the start; controls.py acts on them in a running node
 log.py               writes log lines
 refusal_counter.py   counts and logs the clients that a limit refuses
-traffic_table.py     counts the requests and bytes of each client
+traffic_table.py     counts the requests, bytes and work of each client
 notify.py            reports the node's state to systemd
 details.py           describes the process and its machine for operators
 pause_monitor.py     detects pauses of the process

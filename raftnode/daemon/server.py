@@ -51,7 +51,7 @@ from raftnode.wire.client import Joining, TlsStatus
 from raftnode.wire.details import NodeDetails
 from raftnode.wire.frame import HELLO_BYTES_MAX
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello
-from raftnode.wire.traffic import TrafficPage
+from raftnode.wire.traffic import Traffic, TrafficPage
 
 DATA_CHECK_SECONDS: Final = 1.0
 """How often a node checks that its data is still in its data directory."""
@@ -330,8 +330,8 @@ class Server(Process):
     def details(self, log_lines: int) -> NodeDetails:
         return self._describe(log_lines)
 
-    def count_poll(self, client: Hashable) -> None:
-        self._runtime.traffic_of(client).polls += 1
+    def traffic_of(self, client: Hashable) -> Traffic:
+        return self._runtime.traffic_of(client)
 
     def clients(self, after: int, asker: Hashable) -> TrafficPage:
         identity, own = self._identity, self._runtime.traffic_of(asker)

@@ -85,6 +85,7 @@ class TrafficTable:
             dropped=self._dropped,
             rows=[row for row in rows if row is not asker],
             following=rows[-1].number if begin + ROWS_AT_ONCE < len(self._by_number) else 0,
+            has_work=True,
         )
 
 

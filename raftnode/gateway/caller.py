@@ -1,5 +1,7 @@
 """Who makes a request, and what that caller may do."""
 
+import math
+import time
 from collections.abc import Callable
 from typing import Final, NamedTuple, NoReturn
 
@@ -8,6 +10,10 @@ from raftnode.gateway.keys import Span
 from raftnode.wire.gateway import OWN
 from raftnode.wire.identity import ROLES, Right, format_prefix
 from raftnode.wire.limits import Limit
+from raftnode.wire.traffic import REQUEST_S, Traffic
+
+KEY_S: Final = 0.000005
+"""The most time that a node takes to compare, delete or list a key."""
 
 
 class Caller(NamedTuple):
@@ -20,6 +26,16 @@ class Caller(NamedTuple):
     """Logs the reason for a denial, which etcd's error has no room for."""
     remote: str = ""
     count_refusal: Callable[[Limit], None] = lambda limit: None
+    traffic: Traffic = Traffic()
+    """Its row in `raftctl clients`. The default is in no table."""
+
+    def count_work(self, began: float, keys: float = math.inf) -> None:
+        """Count the time since `began`, a `perf_counter()`, as this caller's work.
+
+        If a node has done the work, give the number of `keys`. That bounds the time, which includes waiting.
+        """
+        if (seconds := min(time.perf_counter() - began, keys * KEY_S)) > REQUEST_S:
+            self.traffic.work_s += seconds
 
     def require(self, right: Right, span: Span | None = None) -> None:
         """Raise EtcdError unless the caller has this right, and `span` lies within one of its prefixes."""

@@ -16,6 +16,7 @@ from raftnode.gateway.service import Service
 from raftnode.gateway.store import Store
 from raftnode.wire.identity import Right
 from raftnode.wire.limits import Limit
+from raftnode.wire.traffic import Traffic
 
 _ANYONE: Final = Caller("", Right(0))
 
@@ -90,26 +91,34 @@ class Calls:
         self._drained: asyncio.Event | None = None
 
     async def answer(
-        self, call: Call, connection: Connection, token: str, request: m.Message, needs_leader: bool
+        self, call: Call, connection: Connection, token: str, traffic: Traffic, request: m.Message, needs_leader: bool
     ) -> m.Message:
         """Return the response of a unary call. `needs_leader` is etcd's metadata `hasleader`. Raises EtcdError."""
         with self.service.serving(needs_leader, call.only_reads) as store:
             if isinstance(request, m.AuthenticateRequest):
                 caller = connection.log_in(request.name, request.password)
             else:
-                caller = _ANYONE if call.is_public else connection.caller(token)
+                caller = _ANYONE if call.is_public else connection.caller(token, traffic)
             response: m.Message = await call.handler(store, caller, request)
             if type(response) is m.LeaseGrantResponse:
                 connection.note_lease(response.TTL)
             return response
 
     async def stream(
-        self, call: Call, connection: Connection, token: str, requests: AsyncIterator[m.Message], needs_leader: bool
+        self,
+        call: Call,
+        connection: Connection,
+        token: str,
+        traffic: Traffic,
+        requests: AsyncIterator[m.Message],
+        needs_leader: bool,
     ) -> AsyncGenerator[m.Message, None]:
         """Yield the responses of a streaming call. Raises EtcdError."""
         try:
             with self.service.serving(needs_leader, call.only_reads) as store:
-                responses = call.handler(store, _ANYONE if call.is_public else connection.caller(token), requests)
+                responses = call.handler(
+                    store, _ANYONE if call.is_public else connection.caller(token, traffic), requests
+                )
                 async with aclosing(responses):
                     next_of = self.service.outage.interrupting if needs_leader else lambda each: anext(each, None)
                     while (response := await next_of(responses)) is not None:

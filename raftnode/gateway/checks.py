@@ -56,6 +56,20 @@ def scanned_by(read: RangeRequest, mirror: Mirror) -> int:
     return keys + (mirror.count_changes_after(read.revision) if read.revision > 0 else 0)
 
 
+def keys_in_ranges(request: TxnRequest, mirror: Mirror) -> int:
+    """Return how many keys the nodes may compare or delete for the ranges of a transaction."""
+    keys = 0
+    for compare in request.compare:
+        if compare.range_end:
+            keys += len(mirror.positions(Span.of(compare.key, compare.range_end)))
+    for operation in (*request.success, *request.failure):
+        if operation.request_txn is not None:
+            keys += keys_in_ranges(operation.request_txn, mirror)
+        elif (deletion := operation.request_delete_range) is not None and deletion.range_end:
+            keys += len(mirror.positions(Span.of(deletion.key, deletion.range_end)))
+    return keys
+
+
 def _scanned(request: TxnRequest, mirror: Mirror) -> int:
     """Return how many keys and changes the larger branch may look at."""
     counts = [0, 0]

@@ -25,10 +25,11 @@ PREFIX_BYTES: Final = 5
 class Requests:
     """The requests of one call. The bytes of each count until the next one is taken, or `close()`."""
 
-    def __init__(self, multiplexer: Multiplexer, stream_id: int, bytes_max: int) -> None:
+    def __init__(self, multiplexer: Multiplexer, stream_id: int, bytes_max: int, traffic: Traffic) -> None:
         self.has_ended = False
         """Whether the client has sent everything."""
         self._multiplexer, self._id, self._bytes_max = multiplexer, stream_id, bytes_max
+        self._traffic = traffic
         self._buffer = bytearray()
         self._free = SMALL_MESSAGE_BYTES if multiplexer.connection.is_identified else 0
         """The connection holds only the bytes above this."""
@@ -78,14 +79,16 @@ class Requests:
         if is_compressed:
             data = _decompressed(data, self._bytes_max)
             self._taken = len(data)
+            # The gateway and the nodes work on all of its bytes.
+            self._traffic.bytes_in += max(0, PREFIX_BYTES + len(data) - end)
             self._count()
         return from_protobuf(kind, data)
 
-    async def each(self, kind: type[Message], traffic: Traffic) -> AsyncIterator[Message]:
-        """Yield all requests, and count them in `traffic`. Raises EtcdError."""
+    async def each(self, kind: type[Message]) -> AsyncIterator[Message]:
+        """Yield all requests, and count each. Raises EtcdError."""
         while (request := await self.next(kind)) is not None:
-            traffic.requests += 1
-            traffic.seen_at = time.monotonic()
+            self._traffic.requests += 1
+            self._traffic.seen_at = time.monotonic()
             yield request
 
     async def _wait_for(self, size: int) -> None:

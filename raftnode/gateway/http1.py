@@ -22,7 +22,7 @@ from raftnode.gateway.messages import Message
 from raftnode.gateway.refusals import refusal
 from raftnode.gateway.sizes import PIECE_BYTES
 from raftnode.wire.identity import Right
-from raftnode.wire.traffic import CLIENTS_PATH, encode_page
+from raftnode.wire.traffic import CLIENTS_PATH, Traffic, encode_page
 
 LINGER_S: Final = 2.0
 """How long to discard the rest of a refused request. Closing at once would reset the connection and lose the answer."""
@@ -53,6 +53,8 @@ class Http1:
         self._http = h11.Connection(h11.SERVER, max_incomplete_event_size=HEADER_BYTES_MAX)
         self._reservation = Reservation(connection.memory, connection)
         self._is_head = self._needs_leader = False
+        self._traffic = Traffic()
+        """The row that counts the present call."""
 
     async def serve(self, received: bytes) -> None:
         """Answer requests until the connection ends. `received` has its first bytes."""
@@ -65,6 +67,7 @@ class Http1:
                     break
                 self._http.start_next_cycle()
         except h11.RemoteProtocolError as error:
+            self._traffic = Traffic()
             if self._http.our_state in (h11.IDLE, h11.SEND_RESPONSE):
                 self._fail(invalid(f"invalid HTTP request: {str(error)[:100]}"))
         with suppress(TimeoutError):
@@ -85,7 +88,7 @@ class Http1:
         token = str(headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
         self._is_head = request.method == b"HEAD"
         self._needs_leader = headers.get(b"grpc-metadata-hasleader") == b"true"
-        traffic = self._connection.begin_call(token, headers.get(b"user-agent", b""))
+        self._traffic = self._connection.begin_call(token, headers.get(b"user-agent", b""))
         try:
             # h11 limits only a head that arrives in several reads.
             head_bytes = len(request.target) + sum(len(name) + len(value) for name, value in lines)
@@ -94,7 +97,7 @@ class Http1:
             while isinstance(event := await self._next_event(), h11.Data):
                 if len(body) + len(event.data) > bytes_max:
                     raise too_large()
-                traffic.bytes_in += len(event.data)
+                self._traffic.bytes_in += len(event.data)
                 self._connection.hold(len(event.data))
                 body += event.data
             await self._route(request.method, str(request.target, "latin-1"), token, bytes(body))
@@ -125,7 +128,9 @@ class Http1:
     async def _answer(self, call: Call, token: str, body: bytes) -> None:
         with self._calls.counted(call, self._connection):
             request = next(from_json(call.request, body))
-            handle = partial(self._calls.answer, call, self._connection, token, request, self._needs_leader)
+            handle = partial(
+                self._calls.answer, call, self._connection, token, self._traffic, request, self._needs_leader
+            )
             response = await self._reservation.answer(handle)
         if not self._reservation.size:
             self._reply(HTTPStatus.OK, msgspec.json.encode(to_json(response)))
@@ -177,7 +182,7 @@ class Http1:
             caller.deny("the nodes require TLS to list clients, and this gateway serves without it")
         if not (after := re.fullmatch(r"after=([0-9]{1,18})", query or "after=0")):
             raise invalid("the only parameter is after=NUMBER")
-        page = connection.table.page(store.status.cluster_id, store.member, int(after[1]), connection.traffic)
+        page = connection.table.page(store.status.cluster_id, store.member, int(after[1]), self._traffic)
         self._reply(HTTPStatus.OK, encode_page(page))
 
     async def _until_closed(self, respond: Coroutine[None, None, None]) -> None:
@@ -203,7 +208,8 @@ class Http1:
             for request in requests:
                 yield request
 
-        async with aclosing(self._calls.stream(call, self._connection, token, each(), self._needs_leader)) as responses:
+        responses = self._calls.stream(call, self._connection, token, self._traffic, each(), self._needs_leader)
+        async with aclosing(responses):
             async for response in responses:
                 if self._http.our_state is h11.SEND_RESPONSE:
                     self._send(_CHUNKED)
@@ -229,7 +235,7 @@ class Http1:
 
     def _send(self, *events: h11.Event) -> None:
         data = b"".join(self._http.send(event) or b"" for event in events)
-        self._connection.traffic.bytes_out += len(data)
+        self._traffic.bytes_out += len(data)
         self._connection.write(data)
 
 

@@ -1,6 +1,7 @@
 """The calls for keys: Range, Put, DeleteRange, Txn, Compact and Watch."""
 
 import asyncio
+import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing, closing, nullcontext
 from itertools import islice, repeat
@@ -9,7 +10,7 @@ from typing import Final
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.aborts import abort_error
 from raftnode.gateway.caller import Caller
-from raftnode.gateway.checks import check_put, check_reads, check_txn, may_read_much, scanned_by
+from raftnode.gateway.checks import check_put, check_reads, check_txn, keys_in_ranges, may_read_much, scanned_by
 from raftnode.gateway.keys import Span
 from raftnode.gateway.responses import Outcome, Reading, check_revision, shows_keys
 from raftnode.gateway.store import Store, after_write
@@ -30,8 +31,17 @@ async def read(store: Store, caller: Caller, request: etcd.RangeRequest) -> etcd
     """Read keys. A serializable read is linearizable too, because only the leader can prove the mirror right."""
     caller.require(Right.READ, Span.of(request.key, request.range_end))
     await store.sync()
-    if scanned_by(request, store.mirror) > BULK_KEYS:
-        await store.pacer.wait()
+    if scanned_by(request, store.mirror) <= BULK_KEYS:
+        return _read_mirror(store, request)
+    await store.pacer.wait()
+    began = time.perf_counter()
+    try:
+        return _read_mirror(store, request)
+    finally:
+        caller.count_work(began)
+
+
+def _read_mirror(store: Store, request: etcd.RangeRequest) -> etcd.RangeResponse:
     if request.revision > 0:
         check_revision(request.revision, store.mirror.compacted, store.mirror.revision)
     return Reading(store.mirror, store.header(store.mirror.revision)).range(request)
@@ -64,14 +74,24 @@ async def _transact(store: Store, caller: Caller, request: etcd.TxnRequest) -> e
         await store.sync()
     scanned = check_reads(request, store.mirror) if reads_much else len(request.success) + len(request.failure)
     command = command_for(request, store.mirror.readable_from, caller.lease_owner)
-    done = await (store.write(command, Decided, caller) if has_writes(command) else store.evaluate(command))
+    began, keys = time.perf_counter(), keys_in_ranges(request, store.mirror)
+    try:
+        done = await (store.write(command, Decided, caller) if has_writes(command) else store.evaluate(command))
+    finally:
+        if keys:
+            caller.count_work(began, keys)
     if not shows_keys(request, iter(done.path)):
         return Outcome(store.mirror, store.header, done).txn(request)
     with after_write() if any(done.counts) else nullcontext():
         await store.reach(done.revision)
-        if scanned > BULK_KEYS:
-            await store.pacer.wait()
-        return Outcome(store.mirror, store.header, done).txn(request)
+        if scanned <= BULK_KEYS:
+            return Outcome(store.mirror, store.header, done).txn(request)
+        await store.pacer.wait()
+        began = time.perf_counter()
+        try:
+            return Outcome(store.mirror, store.header, done).txn(request)
+        finally:
+            caller.count_work(began)
 
 
 async def compact(store: Store, caller: Caller, request: etcd.CompactionRequest) -> etcd.Response:
@@ -90,8 +110,10 @@ async def delete_range(store: Store, caller: Caller, request: etcd.DeleteRangeRe
         await read(store, caller, etcd.RangeRequest(request.key, request.range_end))
     response, more = etcd.DeleteRangeResponse(), True
     while more:
+        began = time.perf_counter()
         with after_write() if response.deleted else nullcontext():
             done = await store.write(deletion_for(request), kv.Deleted, caller)
+        caller.count_work(began, done.count)
         response.header, more = store.header(done.revision), done.more
         response.deleted += done.count
         if request.prev_kv and done.count:

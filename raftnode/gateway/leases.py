@@ -2,6 +2,7 @@
 
 import math
 import secrets
+import time
 from collections.abc import AsyncGenerator, AsyncIterator
 from contextlib import aclosing
 from typing import Final
@@ -42,7 +43,9 @@ async def grant(store: Store, caller: Caller, request: etcd.LeaseGrantRequest) -
 async def revoke(store: Store, caller: Caller, request: etcd.LeaseRevokeRequest) -> etcd.Response:
     """End a lease, and return when its keys are deleted."""
     caller.require(Right.WRITE)
+    began = time.perf_counter()
     done = await store.write(Revoke(request.ID, caller.lease_owner), kv.Deleted, caller)
+    caller.count_work(began, done.count)
     if not done.more:
         return etcd.Response(store.header(done.revision))
     with after_write():
@@ -72,6 +75,7 @@ async def keep_alive(
 async def time_left(store: Store, caller: Caller, request: etcd.LeaseTimeToLiveRequest) -> etcd.LeaseTimeToLiveResponse:
     """Return a lease's remaining time, as the leader counts it; -1 if it has ended."""
     caller.require(Right.READ)
+    began = time.perf_counter()
     found = await store.call(GetTtl(0, lease_key(request.ID)))
     header = store.header(found.revision)
     if found.item is None:
@@ -84,14 +88,17 @@ async def time_left(store: Store, caller: Caller, request: etcd.LeaseTimeToLiveR
         keys = [item.key for item in store.mirror.attached(request.ID, found.revision)]
     for key in keys:
         caller.require(Right.READ, Span.of(key))
+    caller.count_work(began, len(keys))
     return etcd.LeaseTimeToLiveResponse(header, request.ID, found.remaining_ms // 1000, found.ttl_ms // 1000, keys)
 
 
 async def list_all(store: Store, caller: Caller, request: etcd.LeaseLeasesRequest) -> etcd.LeaseLeasesResponse:
     """Return the ids of all leases."""
     caller.require(Right.READ)
+    began = time.perf_counter()
     pages = [await store.read(ListLeases(), LeaseList)]
     while start := pages[-1].following:
         pages.append(await store.read(ListLeases(start), LeaseList))
     leases = [etcd.LeaseStatus(lease) for page in pages for lease in page.leases]
+    caller.count_work(began, len(leases))
     return etcd.LeaseLeasesResponse(store.header(pages[-1].revision), leases)

@@ -4,7 +4,7 @@ from collections.abc import Hashable, Set
 
 from raftnode.wire.client import Joining, TlsStatus
 from raftnode.wire.details import NodeDetails
-from raftnode.wire.traffic import TrafficPage
+from raftnode.wire.traffic import Traffic, TrafficPage
 
 
 class Process:
@@ -49,8 +49,9 @@ class Process:
         """Describe the process and its machine, with at most this many lines of its log."""
         return NodeDetails()
 
-    def count_poll(self, client: Hashable) -> None:
-        """Note that a client's request is a watch."""
+    def traffic_of(self, client: Hashable) -> Traffic:
+        """Return the row that counts a client's watches and work."""
+        return Traffic()
 
     def clients(self, after: int, asker: Hashable) -> TrafficPage:
         """Return the page of the node's clients that answers a `GetClients`."""

@@ -16,6 +16,9 @@ GATEWAY_PROGRAM: Final = "raftnode"
 CLIENTS_PATH: Final = "/clients"
 """Where a gateway serves its pages."""
 
+REQUEST_S: Final = 0.0001
+"""About what a small request costs a server. Only a longer step counts as work."""
+
 Text = Annotated[str, msgspec.Meta(max_length=TEXT_LENGTH_MAX)]
 
 Moment = Annotated[float, msgspec.Meta(ge=0, le=1e10)]
@@ -48,6 +51,10 @@ class Traffic:
     bytes_out: Number = 0
     seen_at: Moment = 0.0
     """When it last connected, sent a request or disconnected."""
+    watches: Number = 0
+    """How many are open now."""
+    work_s: Annotated[float, msgspec.Meta(ge=0, le=1e10)] = 0.0
+    """How long its requests have kept the server busy, in steps above REQUEST_S. Bytes do not show a scan's cost."""
 
 
 class TrafficPage(msgspec.Struct):
@@ -67,6 +74,8 @@ class TrafficPage(msgspec.Struct):
     rows: list[Traffic] = []
     following: Number = 0
     """The `after` for the next page; 0: this is the last one."""
+    has_work: bool = False
+    """Whether the rows have `watches` and `work_s`. Those of 0.12.0 do not."""
 
 
 def encode_page(page: TrafficPage) -> bytes:

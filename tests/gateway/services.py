@@ -37,9 +37,8 @@ class Service(service_module.Service):
 
         def method(caller: Caller, request: Any, needs_leader: bool = False) -> Any:
             serve = Calls(self).stream if call.is_stream else Calls(self).answer
-            return serve(
-                call, SimpleNamespace(caller=lambda _: caller, note_lease=lambda ttl_s: None), "", request, needs_leader
-            )
+            connection = SimpleNamespace(caller=lambda *_: caller, note_lease=lambda ttl_s: None)
+            return serve(call, connection, "", caller.traffic, request, needs_leader)
 
         return method
 

@@ -118,6 +118,68 @@ def test_only_a_caller_with_the_right_status_gets_the_list(secured):
     play(story, tls)
 
 
+@pytest.mark.parametrize("token", ["outdated", ""])
+def test_calls_without_valid_credentials_do_not_count_for_a_neighbor_behind_a_proxy(secured, token):
+    tls, context = secured
+
+    def totals(rig):
+        return {key: (row.requests, row.bytes_in, row.bytes_out, row.seen_at) for key, row in rows(rig).items()}
+
+    async def story(rig):
+        connection = await rig.connect(ssl=context)
+        assert (await ask(connection, "/v3/kv/range", b"{}", token="reader"))[0] == 200
+        client = GrpcClient(*await rig.connect(ssl=context))
+        await client.finish(client.call("KV/Range", m.RangeRequest(key=b"a"), ("token", "writer")))
+        before = totals(rig)
+        assert [requests for requests, *_ in before.values()] == [1, 1]
+        for _ in range(2):
+            assert (await ask(connection, "/v3/kv/range", b"{}", token=token))[0] in (400, 401)
+            assert (await ask(connection, "/health", token=token))[0] == 200
+            client.call("KV/Range", m.RangeRequest(key=b"a"), ("token", token))
+        await until(lambda: rig.server._calls.ended.total() == 6)
+        assert totals(rig) == before
+        await ask(connection, "/v3/kv/range", b"{}", token="reader")
+        before = totals(rig)
+        connection[1].write(b"no HTTP\r\n\r\n")
+        assert b" 400 " in await connection[0].readline()
+        assert totals(rig)["reader", "raftctl"][:3] == before["reader", "raftctl"][:3]
+        assert before["reader", "raftctl"][0] == 2
+
+    play(story, tls)
+
+
+@pytest.mark.parametrize("has_tls", [False, True])
+def test_callers_that_share_a_connection_have_their_own_watches_and_open_it_once(secured, has_tls):
+    tls, context = secured if has_tls else (None, None)
+    request = m.WatchRequest(create_request=m.WatchCreateRequest(key=b"a"))
+
+    async def story(rig):
+        reader, writer = await rig.connect(ssl=context)
+        client = GrpcClient(reader, writer)
+        for token, agent in (("reader", "web"), ("reader", ""), ("writer", "job"), ("reader", "web"), ("reader", "")):
+            client.call("Watch/Watch", request, ("token", token), ("user-agent", agent))
+        await until(lambda: rig.watches.count == 5)
+        found = {row.program: (row.watches, row.opened) for row in rows(rig).values()}
+        assert found == {"web": (2, 1), "": (2, 0), "job": (1, 0)}
+        writer.close()
+        await until(lambda: not any(row.watches for row in rows(rig).values()))
+
+    play(story, tls)
+
+
+def test_a_compressed_request_counts_with_all_its_bytes():
+    request = m.RangeRequest(key=bytes(50_000))
+
+    async def story(rig):
+        client = GrpcClient(*await rig.connect())
+        client.frames.call("KV/Range", prefixed(request, is_compressed=True), ("grpc-encoding", "gzip"))
+        client.flush()
+        await client.finish(1)
+        assert rows(rig)["", ""].bytes_in == len(prefixed(request))
+
+    play(story)
+
+
 @pytest.mark.parametrize(("mode", "status"), [("off", 200), ("optional", 200), ("required", 403)])
 def test_a_gateway_without_tls_lists_its_clients_only_if_the_nodes_would(mode, status):
     async def story(rig):

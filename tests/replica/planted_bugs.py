@@ -168,7 +168,7 @@ def any_leader_answers_renewals(patch: Patch) -> None:
 
     def add(self: Reads, client: Hashable, request: LinearizableRequest, since: float) -> None:
         if isinstance(request, KeepAlive):
-            self.serve(client, request)
+            self.serve(client, request, since)
         else:
             real(self, client, request, since)
 

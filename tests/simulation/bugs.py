@@ -460,7 +460,7 @@ def a_snapshot_of_which_the_first_chunk_is_sent_again_and_again(patch: Patch) ->
 @noticed_by(r"a linearizable read at \d+, after a write was acknowledged at \d+", first_seed=41)
 def a_read_without_a_barrier(patch: Patch) -> None:
     def serve_at_once(self: Reads, client: Hashable, request: wire.Read, since: float) -> None:
-        self.serve(client, request)
+        self.serve(client, request, since)
 
     patch.setattr(Reads, "add", serve_at_once)
     # A leader that is cut off goes on leading: not a bug in itself, but it exposes this one.
@@ -483,7 +483,7 @@ def a_read_of_an_older_state(patch: Patch) -> None:
 def a_waiter_matched_by_its_index_only(patch: Patch) -> None:
     real = Writes.applied
 
-    def applied(self: Writes, entry: LogEntry, outcome: Applied | None) -> None:
+    def applied(self: Writes, entry: LogEntry, outcome: Applied | None, seconds: float) -> None:
         if outcome is not None and (waiter := self._waiters._by_index.get(entry.index)) is not None:
             waiter.term = entry.term
         real(self, entry, outcome)
@@ -498,7 +498,7 @@ def the_result_of_the_write_before(patch: Patch) -> None:
     real = Writes.applied
     last: dict[Writes, Result] = {}
 
-    def applied(self: Writes, entry: LogEntry, outcome: Applied | None) -> None:
+    def applied(self: Writes, entry: LogEntry, outcome: Applied | None, seconds: float) -> None:
         if isinstance(outcome, Result):
             outcome, last[self] = last.get(self, outcome), outcome
         real(self, entry, outcome)
@@ -522,7 +522,7 @@ def a_read_that_is_answered_twice(patch: Patch) -> None:
 def an_entry_that_two_requests_are_answered_with(patch: Patch) -> None:
     real = Writes.applied
 
-    def applied(self: Writes, entry: LogEntry, outcome: Applied | None) -> None:
+    def applied(self: Writes, entry: LogEntry, outcome: Applied | None, seconds: float) -> None:
         later = self._waiters._by_index.get(entry.index + 1)
         real(self, entry, outcome)
         if later is not None and isinstance(outcome, Result):
@@ -545,7 +545,7 @@ def an_answer_under_another_id(patch: Patch) -> None:
 def a_write_called_undone_that_happened(patch: Patch) -> None:
     real = Writes.applied
 
-    def applied(self: Writes, entry: LogEntry, outcome: Applied | None) -> None:
+    def applied(self: Writes, entry: LogEntry, outcome: Applied | None, seconds: float) -> None:
         if entry.index % 10 == 0 and (waiter := self._waiters.pop(entry.index)) is not None:
             self._replies.fail(waiter.client, waiter.request_id, ErrorCode.BUSY, "come back later")
         real(self, entry, outcome)

@@ -9,7 +9,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import WATCH, refuse_duration_as_member
 from raftctl.cli.reconnect import repeat
 from raftctl.cluster.client_rates import without_rates
-from raftctl.cluster.clients_report import IMPORTANCE, clients_report, fitted, gaps, last_start
+from raftctl.cluster.clients_report import clients_report, fitted, gaps, importance, last_start
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import fetch_view
 from raftctl.cluster.traffic import OWN_PROGRAM, Listing, none_read, read_gateways, read_nodes
@@ -36,8 +36,8 @@ def clients(
     """Show who is connected, and who causes the load.
 
     A row is a name, a program and a host at one node or etcd gateway. The rates come from two samples, 2 seconds apart.
-    The heaviest load is first, by an estimate from requests, bytes and new connections. If a gateway's clients are
-    listed, its own connections to the nodes follow the other busy clients. Callers without valid credentials are left
+    The heaviest load is first, by an estimate from requests, bytes, work and new connections. If a gateway's clients
+    are listed, its own connections to the nodes follow the other busy clients. Calls without valid credentials are left
     out, and so is this command. Other operators see it as the program `raftctl clients`.
 
     - CLIENT: The name in its certificate or token, or `-` without TLS. Only this is verified.
@@ -47,10 +47,12 @@ def clients(
     - CONNS: Its open connections.
     - REQ/S, IN/S, OUT/S: Its requests, and the bytes that the server receives and sends.
     - SEEN: When it last connected, sent a request or disconnected.
+    - WATCHES: Its open watches, if a client has 100 or more. A pipe keeps its columns, and has them after SEEN.
+    - WORK/S: The server's time for its slow requests, such as scans and large deletions. Only -o wide shows it.
 
-    A terminal may cut a long PROGRAM. -o wide shows all of it, and adds the VERSION that its newest connection has
-    named, and the totals since the server started. OPENED counts connections. -o name prints each CLIENT once, or the
-    HOST if there is no name.
+    A terminal may cut a long PROGRAM. -o wide shows all of it, and adds WATCHES, the VERSION that its newest connection
+    has named, and the totals since the server started. OPENED counts connections. -o name prints each CLIENT once, or
+    the HOST if there is no name. The commands of an embedded node's program do not count as work.
 
     Each server keeps 1,000 rows of clients that have made a request and left, drops the oldest of them, and forgets all
     when it restarts. In JSON, each of `servers` has `complete_since`: a client that left before that time may be
@@ -69,7 +71,8 @@ def clients(
     with ctx.cluster() as cluster:
         cluster.introduce_as(OWN_PROGRAM)
         cluster.end_with(ctx.output.pipe)
-        sampler = _Sampler(cluster, member, ctx.timeout)
+        is_piped = ctx.output.format == "table" and not ctx.output.is_terminal_table
+        sampler = _Sampler(cluster, member, ctx.timeout, is_piped=is_piped)
         if watch is None:
             _print_once(ctx, cluster, sampler)
         elif (screen := ctx.output.screen()) is not None:
@@ -81,8 +84,8 @@ def clients(
 class _Sampler:
     """Asks all servers repeatedly, and keeps their last two answers."""
 
-    def __init__(self, cluster: Cluster, member: str | None, timeout: float) -> None:
-        self._cluster, self._member, self._timeout = cluster, member, timeout
+    def __init__(self, cluster: Cluster, member: str | None, timeout: float, *, is_piped: bool) -> None:
+        self._cluster, self._member, self._timeout, self._is_piped = cluster, member, timeout, is_piped
         self.before: list[Listing] = []
         self.now: list[Listing] = []
         self.warnings: list[str] = []
@@ -100,7 +103,7 @@ class _Sampler:
         view.warn_if_stale(self.warnings.append)
 
     def report(self) -> Report:
-        return clients_report(self.before, self.now)
+        return clients_report(self.before, self.now, keeps_columns=self._is_piped)
 
 
 def _print_once(ctx: CommandContext, cluster: Cluster, sampler: _Sampler) -> None:
@@ -144,7 +147,8 @@ def _draw(on: "AbstractContextManager[Screen]", sampler: _Sampler, every: float)
                 report = sampler.report()._replace(title="\n".join([*sampler.warnings, last_start(sampler.now)]))
             except Unreachable as error:
                 report = Report("clients", {}, f"{error.what}; still trying")
-            page, shown = Page(report, IMPORTANCE, f"{time.strftime('%H:%M:%S')}  q quit", (), ()), Deadline(every)
+            page = Page(report, importance(report), f"{time.strftime('%H:%M:%S')}  q quit", (), ())
+            shown = Deadline(every)
             while not shown.passed:
                 screen.draw(page)
                 if "q" in screen.keys(shown.remaining()):

@@ -117,7 +117,7 @@ class Digests(PendingRequests[_KeysDigest]):
         """Read as many keys as one turn has time for, whether or not the client reads its other answers."""
         if (current := self._current) is None or current.work is None:
             return
-        if (answer := self._replies.made(current.request_id, partial(_step, current.work))) is not None:
+        if (answer := self._replies.made(current.client, current.request_id, partial(_step, current.work))) is not None:
             self._answer(current, answer)
 
     def _digest_log(self, request: GetLogDigest) -> Work:

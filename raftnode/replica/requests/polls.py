@@ -117,6 +117,7 @@ class Polls(PendingRequests[Poll]):
     def watch(self, client: Hashable, request: wire.Watch) -> None:
         """Answer when a key that the query names has changed."""
         node = self._node
+        self._replies.traffic_of(client).polls += 1
         try:
             found = self._machine.watch(request.query, lambda: self._woken.append(poll))
         except CommandRefused as error:
@@ -233,7 +234,10 @@ class Polls(PendingRequests[Poll]):
         replies = self._replies
         for _ in range(min(TRIED_AT_ONCE, len(self._untried))):
             poll = self._untried.pop()
-            if poll not in self.timer_of or (answer := replies.made(poll.request_id, poll.attempt)) is None:
+            if (
+                poll not in self.timer_of
+                or (answer := replies.made(poll.client, poll.request_id, poll.attempt)) is None
+            ):
                 continue
             if replies.is_writable(poll.client):
                 self._answer(poll, answer)
@@ -269,6 +273,7 @@ class Polls(PendingRequests[Poll]):
             self._reports.watch_ended(pending.client)
         if pending.end is not None:
             pending.end()
+            self._replies.traffic_of(pending.client).watches -= 1
         if not self:
             self._untried.clear()
             self._woken.clear()
@@ -303,6 +308,8 @@ class Polls(PendingRequests[Poll]):
             self._wait(poll, due_at)
             if poll.end is None:
                 self._polled[poll] = None
+            else:
+                self._replies.traffic_of(poll.client).watches += 1
             if poll.hold_until is not None:
                 self._reports.watch_waits(poll.client)
             if due_at > poll.deadline:

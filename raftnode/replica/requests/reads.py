@@ -30,6 +30,7 @@ from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.replies import Replies, memory_short, refusal
 from raftnode.storage.wal import LogFullError
 from raftnode.wire.client import Answer, ErrorCode, EvaluateWrite, GetLeases, GetTtl, KeepAlive, Read, ReadResult
+from raftnode.wire.traffic import REQUEST_S
 
 LinearizableRequest = Read | EvaluateWrite | KeepAlive | GetTtl | GetLeases
 
@@ -123,17 +124,23 @@ class Reads(Component):
     def serve_local(self, client: Hashable, request: Read) -> None:
         """Answer a read from this node's state. If no leader is known, say how many entries may be missing."""
         self._counters["reads"] += 1
-        self.serve(client, request, local=True)
+        self.serve(client, request, self._clock(), local=True)
 
-    def serve(self, client: Hashable, request: LinearizableRequest, local: bool = False) -> None:
+    def serve(self, client: Hashable, request: LinearizableRequest, now: float, local: bool = False) -> float:
         """Answer a request from this node's state, as soon as the client's connection is writable.
 
         More entries may be applied by then. This is correct, because the answer is never older than the request.
+
+        Returns the time afterward. It is the next read's `now`, so that each read of a batch reads the clock only once.
         """
-        if self._replies.may_make(client):
-            self._replies.answer(client, self._answer_to(request, local))
+        replies = self._replies
+        if replies.may_make(client, now):
+            replies.answer(client, self._answer_to(request, local))
         else:
-            self._replies.defer(client, request.id, partial(self._answer_to, request, local))
+            replies.defer(client, request.id, partial(self._answer_to, request, local))
+        if (ended := self._clock()) - now > REQUEST_S:
+            replies.count_work(client, ended - now)
+        return ended
 
     def _answer_to(self, request: LinearizableRequest, local: bool) -> Answer:
         try:
@@ -205,17 +212,19 @@ class Reads(Component):
 
     def _serve_confirmed(self) -> None:
         applied = self._node.last_applied
-        self._replies.begin_slice()
+        now = self._replies.begin_slice()
         waiting: list[tuple[int, list[WaitingRead]]] = []
         for index, reads in self._confirmed:
             if index <= applied:
                 self._counters["reads"] += len(reads)
                 for read in reads:
-                    client, request = read.client, read.request
-                    if not isinstance(request, KeepAlive):
-                        self.serve(client, request)
-                    elif later := self._settle(read, request):
-                        waiting.append((later, [read]))
+                    request = read.request
+                    if type(request) is KeepAlive:
+                        if later := self._settle(read, request):
+                            waiting.append((later, [read]))
+                        now = self._clock()
+                    else:
+                        now = self.serve(read.client, request, now)
             else:
                 waiting.append((index, reads))
         self._confirmed = waiting

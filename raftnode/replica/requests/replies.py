@@ -13,6 +13,7 @@ from raftnode.storage.segment import damage_summary
 from raftnode.wire.client import NOT_DONE, Answer, ErrorCode, Failed
 from raftnode.wire.codes import Refusal
 from raftnode.wire.limits import Limit
+from raftnode.wire.traffic import REQUEST_S, Traffic
 
 SLICE_SECONDS: Final = 0.01
 """How long each part of a turn may make answers. The rest waits for the next turn, so that heartbeats are sent."""
@@ -32,7 +33,10 @@ class Replies(Component):
     """
 
     def __init__(
-        self, context: ReplicaContext, on_unreadable: Callable[[StorageError], None] = lambda error: None
+        self,
+        context: ReplicaContext,
+        on_unreadable: Callable[[StorageError], None] = lambda error: None,
+        traffic_of: Callable[[Hashable], Traffic] = lambda client: Traffic(),
     ) -> None:
         """`on_unreadable(error)` is called if an answer needs data that the disk no longer has as it was written."""
         super().__init__(context)
@@ -40,6 +44,8 @@ class Replies(Component):
         """The answers to make later, for each client in the order of its requests."""
         self._followed: dict[tuple[Hashable, int], OnAnswer] = {}
         self._on_unreadable = on_unreadable
+        self.traffic_of = traffic_of
+        """Returns a client's row in `raftctl clients`."""
         self._slice_end = NEVER
         self.slice_count = 0
         """How many slices have begun. No request arrives during a slice, because each turn begins a new one."""
@@ -54,10 +60,12 @@ class Replies(Component):
     def __len__(self) -> int:
         return sum(map(len, self._deferred.values()))
 
-    def begin_slice(self, seconds: float = SLICE_SECONDS) -> None:
-        """Begin a slice of time, in which answers may be made."""
-        self._slice_end = self._clock() + seconds
+    def begin_slice(self, seconds: float = SLICE_SECONDS) -> float:
+        """Begin a slice of time, in which answers may be made. Return the present time."""
+        now = self._clock()
+        self._slice_end = now + seconds
         self.slice_count += 1
+        return now
 
     @property
     def slice_is_over(self) -> bool:
@@ -66,9 +74,9 @@ class Replies(Component):
 
     def answer_when_writable(self, client: Hashable, request_id: int, make: Make) -> None:
         """Answer with what `make` returns, once the client has read enough of its earlier answers."""
-        if not self.may_make(client):
+        if not self.may_make(client, self._clock()):
             self.defer(client, request_id, make)
-        elif (answer := self.made(request_id, make)) is not None:
+        elif (answer := self.made(client, request_id, make)) is not None:
             self.answer(client, answer)
 
     def answer_next_turn(self, client: Hashable, request_id: int, make: Make) -> None:
@@ -76,11 +84,11 @@ class Replies(Component):
         self.defer(client, request_id, make)
         self.has_work = True
 
-    def may_make(self, client: Hashable) -> bool:
-        """Return whether another answer to `client` may be made now. If not, call `defer()`."""
+    def may_make(self, client: Hashable, now: float) -> bool:
+        """Return whether another answer to `client` may be made `now`. If not, call `defer()`."""
         if client in self._deferred:
             return False
-        if self._clock() > self._slice_end:
+        if now > self._slice_end:
             self.has_work = True
             return False
         return self._transport.is_writable(client)
@@ -112,14 +120,15 @@ class Replies(Component):
                     # Put this client last, also for the next slice.
                     self._deferred[client] = requests
                     clients.append(client)
-                if (answer := self.made(request_id, make)) is not None:
+                if (answer := self.made(client, request_id, make)) is not None:
                     self.answer(client, answer)
 
-    def made(self, request_id: int, make: Make) -> Answer | None:
+    def made(self, client: Hashable, request_id: int, make: Make) -> Answer | None:
         """Return what `make` returns, or a failure if memory is short or the data is damaged.
 
         Both errors end only the request, not the node, because the node itself may never need this data again.
         """
+        began = self._clock()
         try:
             return make()
         except MemoryError:
@@ -127,6 +136,13 @@ class Replies(Component):
         except StorageError as error:
             self._on_unreadable(error)
             return unreadable(request_id, error)
+        finally:
+            self.count_work(client, self._clock() - began)
+
+    def count_work(self, client: Hashable, seconds: float) -> None:
+        """Count a step of a client's request, if it took longer than a small request does."""
+        if seconds > REQUEST_S:
+            self.traffic_of(client).work_s += seconds
 
     def forget(self, client: Hashable) -> None:
         """Drop the deferred answers of a disconnected client."""

@@ -75,7 +75,7 @@ class Router(Component):
         heard: Mapping[NodeId, float],
     ) -> None:
         super().__init__(context)
-        self.replies = replies = Replies(context, healer.read_failed)
+        self.replies = replies = Replies(context, healer.read_failed, process.traffic_of)
         self._caller = context.transport.caller
         self._freshness = freshness
         self._process = process
@@ -158,7 +158,7 @@ class Router(Component):
         """Return the function that answers each type of request, except the frequent types: see `_dispatch()`."""
         return {
             wire.OpenSession: self._open_session,
-            wire.Watch: self._watch,
+            wire.Watch: self.polls.watch,
             wire.AwaitLock: self.locks.wait,
             wire.GetStatus: self.searches.get,
             wire.GetLog: self.polls.log,
@@ -293,7 +293,7 @@ class Router(Component):
             return
         if request.needs_state and not self._require_state(client, request):
             return
-        if isinstance(request, wire.Write):
+        if type(request) is wire.Write:
             self._write(client, request, self._access.name_of(client))
         elif isinstance(request, wire.Read):
             self._read(client, request, since)
@@ -311,16 +311,14 @@ class Router(Component):
     def _open_session(self, client: Hashable, request: wire.OpenSession) -> None:
         self.writes.open_session(client, request, self._access.name_of(client))
 
-    def _watch(self, client: Hashable, request: wire.Watch) -> None:
-        self._process.count_poll(client)
-        self.polls.watch(client, request)
-
     def _get_caller(self, client: Hashable, request: wire.GetCaller) -> None:
         self.replies.answer(client, caller_result(request.id, self._caller(client)))
 
     def _get_details(self, client: Hashable, request: wire.GetDetails) -> None:
-        found = encode_details(self._process.details(request.log_lines))
-        self.replies.answer(client, wire.DetailsResult(request.id, found))
+        def make() -> wire.DetailsResult:
+            return wire.DetailsResult(request.id, encode_details(self._process.details(request.log_lines)))
+
+        self.replies.answer_when_writable(client, request.id, make)
 
     def _get_clients(self, client: Hashable, request: wire.GetClients) -> None:
         def make() -> wire.ClientsResult:

@@ -201,9 +201,10 @@ class SnapshotRequests(PendingRequests[PendingSnapshot]):
         """Answer the requests that this snapshot satisfies. Those that need later entries get the next snapshot."""
         # The file may have replaced a damaged one that a client had begun to read.
         self._unread.pop(stored.path, None)
-        for pending in self.waiting:
-            if pending.index <= stored.index:
-                self._answer(pending, wire.SnapshotTaken(pending.request_id, True, snapshot_info(stored)))
+        satisfied = [pending for pending in self.waiting if pending.index <= stored.index]
+        for pending in satisfied:
+            self._replies.count_work(pending.client, self._snapshots.taking_seconds / len(satisfied))
+            self._answer(pending, wire.SnapshotTaken(pending.request_id, True, snapshot_info(stored)))
         if self:
             self._snapshots.begin_taking()
 

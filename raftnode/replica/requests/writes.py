@@ -46,6 +46,7 @@ from raftnode.wire import client as wire
 from raftnode.wire.client import UNKNOWN, ErrorCode, session_full
 from raftnode.wire.codes import Refusal
 from raftnode.wire.limits import Limit
+from raftnode.wire.traffic import REQUEST_S
 
 UNCOMMITTED_BYTES_MAX: Final = 64 * 1024 * 1024
 """The most bytes of commands on a leader that may wait for a quorum. A node with little memory allows fewer."""
@@ -366,8 +367,8 @@ class Writes(Component):
             UNKNOWN,
         )
 
-    def applied(self, entry: LogEntry, applied: Applied | None) -> None:
-        """Answer the request that waits for `entry`; `applied` is None if the entry is not a command."""
+    def applied(self, entry: LogEntry, applied: Applied | None, seconds: float = 0.0) -> None:
+        """Answer the request that waits for `entry`, which took `seconds`. `applied` is None if it is not a command."""
         waiter = self._waiters.pop(entry.index)
         if waiter is None:
             return
@@ -376,6 +377,8 @@ class Writes(Component):
             message = f"entry {waiter.index} of term {waiter.term} was replaced by another leader's"
             self._replies.fail(client, request_id, ErrorCode.OVERWRITTEN, f"{message}: the write did not happen")
             return
+        if seconds > REQUEST_S:
+            self._replies.count_work(client, seconds)
         if entry.index == self.times.index:
             self.times.stop()
         if type(applied) is Result:

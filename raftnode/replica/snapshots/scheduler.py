@@ -119,6 +119,8 @@ class Snapshots(Component):
         self._not_before = 0.0
         self._costly_until = 0.0
         """Until this time, another snapshot would exceed COSTLY_SHARE."""
+        self.taking_seconds = 0.0
+        """How long this node has worked on the last snapshot that it took."""
         self._taking: SnapshotTaking | None = None
         self._sending: dict[NodeId, SnapshotSending] = {}
         self._receiving = SnapshotReceiving(self._store, machine.loader)
@@ -296,7 +298,8 @@ class Snapshots(Component):
         self._step_ended_at = self._clock()
         if stored is None:
             return not self._rest(began)
-        self._costly_until = self._clock() + self._taking.seconds / COSTLY_SHARE
+        self.taking_seconds = self._taking.seconds
+        self._costly_until = self._clock() + self.taking_seconds / COSTLY_SHARE
         self._taking = None
         self._not_before = 0.0
         self.bytes_since -= self._bytes_covered

@@ -159,13 +159,14 @@ def test_the_table_has_the_clients_of_all_nodes_and_gateways(staged, cli):
 
 
 def test_json_has_the_rates_the_totals_and_each_server(staged, cli):
-    staged.nodes[1].add("worker.py", "billing", requests=5, bytes_in=6, bytes_out=7)
+    staged.nodes[1].add("worker.py", "billing", requests=5, bytes_in=6, bytes_out=7, work_s=0.25).watches = 3
     got = cli("clients n1 -o json").json
     place = {"via": "n1", "member": "n1", "gateway": False}
     assert got["clients"] == [
         {"client": "billing", "program": "worker.py", "version": "1.0", "host": "10.0.0.31", **place}
         | {"connections": 1, "requests_per_second": 5, "bytes_in_per_second": 6, "bytes_out_per_second": 7}
         | {"seen_ms": 0, "opened": 1, "requests": 21, "bytes_in": 24, "bytes_out": 28}
+        | {"watches": 3, "work_ms_per_second": 250}
     ]
     (server,) = got["servers"]
     assert server.pop("started_at")[:18] <= server.pop("complete_since") < got["ts"]
@@ -179,6 +180,7 @@ def test_json_has_the_rates_the_totals_and_each_server(staged, cli):
         {"requests": 1, "bytes_out": MIB},
         {"requests": 1, "bytes_in": 5 * MIB},
         {"requests": 6, "opened": 3},
+        {"requests": 1, "work_s": 0.005},
     ],
 )
 @pytest.mark.parametrize("via", ["node", "gateway"])
@@ -217,6 +219,38 @@ def test_idle_clients_are_in_the_order_of_their_last_request_and_open_ones_first
         node.now += pause_s
     rows = [line.split() for line in cli("clients").out.splitlines()[1:]]
     assert [(row[1], row[-2]) for row in rows] == [("open", "1d"), ("late", "1m"), ("early", "2h")]
+
+
+def test_many_watches_show_in_a_pipe_without_a_new_column(staged, cli):
+    node = staged.nodes[1]
+    node.add("many", work_s=0).watches = 100
+    node.now += 3600
+    node.add("few").watches = 99
+    node.add("busy", requests=1, work_s=0.0123)
+    header, *rows = (line.split() for line in cli("clients").out.splitlines())
+    assert header[-1] == "SEEN"
+    assert [(row[1], " ".join(row[10:])) for row in rows] == [
+        ("busy", "now"),
+        ("many", "now, 100 watches"),
+        ("few", "4s ago"),
+    ]
+    header, *rows = (line.split() for line in cli("clients -o wide").out.splitlines())
+    assert (header[9:11], [row[11:13] for row in rows[:2]]) == (["WATCHES", "WORK/S"], [["0", "12ms"], ["100", "0ms"]])
+
+
+def test_the_watches_and_the_work_at_a_server_of_0_12_0_are_unknown(staged, cli):
+    def without_work(after, real=staged.nodes[2].page):
+        page = json.loads(real(after))
+        del page["has_work"], page["rows"][0]["watches"], page["rows"][0]["work_s"]
+        return json.dumps(page).encode()
+
+    staged.nodes[2].add("worker.py", requests=5)
+    staged.nodes[2].page = without_work
+    got = cli("clients -o json").json
+    ((row,), (warning,)) = got["clients"], got["warnings"]
+    assert (row["requests_per_second"], row["watches"], row["work_ms_per_second"]) == (5, None, None)
+    assert [name in warning for name in ("n1", "n2")] == [False, True]
+    assert cli("clients -o wide").out.splitlines()[1].split()[11:13] == ["-", "-"]
 
 
 def test_a_long_table_is_read_in_pages_and_dropped_rows_are_a_warning(staged, cli):
@@ -407,7 +441,10 @@ def durations(seconds, count=20):
 
 @pytest.mark.parametrize(
     ("load", "is_busy"),
-    [({"requests": 100}, True), ({"bytes_in": MIB}, True), ({"bytes_out": MIB}, True), ({"requests": 99}, False)],
+    [
+        *((load, True) for load in ({"requests": 100}, {"bytes_in": MIB}, {"bytes_out": MIB}, {"work_s": 0.1})),
+        ({"requests": 99, "work_s": 0.099}, False),
+    ],
 )
 @pytest.mark.parametrize(
     ("trouble", "code", "step"),

@@ -11,14 +11,16 @@ import threading
 import pytest
 
 from raftnode import __version__
-from raftnode.client import Client
+from raftnode.client import Client, Put
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.daemon.traffic_table import CLOSED_ROWS_MAX
+from raftnode.wire import kv
 from raftnode.wire.address import parse_address
-from raftnode.wire.client import GetClients, GetStatus
+from raftnode.wire.client import GetClients, GetStatus, Read
 from raftnode.wire.frame import encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello
 from raftnode.wire.traffic import decode_page
+from raftnode.wire.usage import MeasureKeys
 from tests.gateway.processes import running_gateway, wait_until
 from tests.support.certificates import authority
 from tests.support.processes import ProcessCluster
@@ -103,6 +105,24 @@ def test_the_culprit_is_in_the_first_row(site, load):
 
 
 @pytest.mark.parametrize("site", [False], indirect=True)
+def test_a_scan_at_a_gateway_and_one_at_a_node_count_as_work(site):
+    oldest = {"key": "AA==", "range_end": "AA==", "limit": 1, "sort_order": "ASCEND", "sort_target": "MOD"}
+    with Client(site.nodes.endpoints, timeout=60, program="scanner") as client:
+        for batch in range(100):
+            client.txn(then=[Put(b"jobs/%d/%d" % (batch, number), b"") for number in range(100)])
+
+        def scan():
+            assert site.gateway.post("/v3/kv/range", oldest)
+            client.call(Read(0, kv.encode(MeasureKeys(b"", b"/", 1))))
+
+        def works():
+            return {(row["via"], row["program"]) for row in site.clients()["clients"] if row["work_ms_per_second"]}
+
+        with repeated(scan):
+            wait_until(lambda: works() >= {("n1", "scanner"), ("n1 gateway", None)})
+
+
+@pytest.mark.parametrize("site", [False], indirect=True)
 def test_a_node_counts_the_watches_of_a_gateway_as_polls(site):
     with Client(site.nodes.endpoints) as client:
         client.put("a", "1")
@@ -128,14 +148,14 @@ def test_a_job_that_has_ended_has_a_row_even_if_its_name_is_not_utf_8(site):
 @pytest.mark.parametrize("site", [False], indirect=True)
 def test_each_way_to_start_a_job_gives_its_name_and_no_argument(site):
     job = (
-        "import atexit, sys\nfrom raftnode.client import Client\nsys.argv.pop(0)\n"
+        "import atexit, sys\nfrom raftnode.client import Client\nsys.argv = sys.argv[1:]\n"
         f"def work():\n    with Client({site.nodes.endpoints}, timeout=60) as client:\n        client.put('a', '1')\n"
     )
     (site.path / "package").mkdir()
     for name in ("script.py", "module.py", "package/__main__.py", "launched.py"):
         (site.path / name).write_text(job + "work()")
     (site.path / "late.py").write_text(job + "atexit.register(work)")
-    launcher = "import pathlib, runpy, sys; sys.argv[:] = 'a', 'b', 'c'; runpy.run_path(pathlib.Path('launched.py'), run_name='__main__')"
+    launcher = "import pathlib, runpy; runpy.run_path(pathlib.Path('launched.py'), run_name='__main__')"
     starts = ["script.py"], ["-m", "module"], ["-m", "package"], ["late.py"], ["-c", launcher], ["-"]
     for words in starts:
         subprocess.run([sys.executable, *words, "secret"], input=job + "work()", text=True, cwd=site.path, check=True)
@@ -175,6 +195,18 @@ def test_a_long_program_does_not_break_the_rows_on_a_terminal(cluster, output, p
         output == "table",
     )
     assert output == "wide" or [row.endswith(("now", "ago")) for row in rows[:2]] == [True, True]
+
+
+@pytest.mark.parametrize("watches", [99, 5000])
+@pytest.mark.parametrize("options", [(), ("--watch=100ms",)])
+def test_a_terminal_has_a_column_for_many_watches(cluster, watches, options):
+    cluster.traffic[1].join("billing", b"worker.py", b"", "10.0.0.31").watches = watches
+    with Terminal("clients", *options, columns=80) as terminal:
+        text = terminal.wait_for("0 B")
+        if options:
+            terminal.type("q")
+        assert terminal.end() == 0
+    assert ("WATCHES" in text, "5000" in text, "watches" in text) == (watches == 5000, watches == 5000, False)
 
 
 def test_the_live_screen_fits_and_survives_an_outage(cluster):
