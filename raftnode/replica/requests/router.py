@@ -45,6 +45,7 @@ from raftnode.wire.identity import Caller
 from raftnode.wire.traffic import encode_page
 
 _LINEARIZABLE: Final = Consistency.LINEARIZABLE
+_LOCAL: Final = Consistency.LOCAL
 
 REQUESTS_AT_ONCE: Final = 1000
 """After this many requests, a turn checks the time and may leave the others to the next turn."""
@@ -331,7 +332,7 @@ class Router(Component):
             self.writes.write(client, request, by)
 
     def _read(self, client: Hashable, request: wire.Read, since: float) -> None:
-        if request.consistency is Consistency.LOCAL:
+        if request.consistency is _LOCAL:
             if self._require_state(client, request):
                 self.reads.serve_local(client, request)
         elif self._require_leader(client, request):
