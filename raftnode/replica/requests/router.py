@@ -333,7 +333,7 @@ class Router(Component):
 
     def _read(self, client: Hashable, request: wire.Read, since: float) -> None:
         if request.consistency is _LOCAL:
-            if self._require_state(client, request):
+            if self._complete or self._require_state(client, request):
                 self.reads.serve_local(client, request)
         elif self._require_leader(client, request):
             self.reads.add(client, request, since)
