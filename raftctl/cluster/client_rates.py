@@ -9,6 +9,9 @@ from raftnode.wire.traffic import GATEWAY_PROGRAM, REQUEST_S, Traffic
 
 MANY_WATCHES: Final = 100
 
+GATEWAY_REQUEST_S: Final = 3 * REQUEST_S
+"""A small request at a gateway costs more than one at a node, because of HTTP and the gateway's own request."""
+
 
 class Rates(NamedTuple):
     """How much the totals of a `Traffic` have grown in a second."""
@@ -20,15 +23,14 @@ class Rates(NamedTuple):
     bytes_out: float
     work_s: float
 
-    @property
-    def load(self) -> float:
-        """A rough cost for the servers, in small requests.
+    def load(self, request_s: float) -> float:
+        """Return a rough cost for the servers, in small requests that each take `request_s`.
 
         Written bytes cost more than read ones, because each member stores them. Polls count only by their bytes, so
         that a writer comes before the clients that watch its writes.
         """
         sent = self.bytes_in / 1024 + self.bytes_out / 4096
-        return self.requests - self.polls + 20 * self.opened + sent + self.work_s / REQUEST_S
+        return self.requests - self.polls + 20 * self.opened + sent + self.work_s / request_s
 
 
 class ClientRow(NamedTuple):
@@ -82,7 +84,8 @@ def ranked(before: Sequence[Listing], now: Sequence[Listing]) -> list[ClientRow]
     listed = {each.member.name + GATEWAY_SUFFIX for each in now if each.url and not each.missing}
 
     def rank(client: ClientRow) -> tuple[bool, bool, float, int, bool, float]:
-        row, load = client.traffic, client.rates.load if client.rates else 0.0
+        row, request_s = client.traffic, GATEWAY_REQUEST_S if client.listing.url else REQUEST_S
+        load = client.rates.load(request_s) if client.rates else 0.0
         is_gateway = row.client in listed if row.client else bool(listed) and row.program == GATEWAY_PROGRAM
         watches = row.watches if row.watches >= MANY_WATCHES else 0
         return load <= 0, is_gateway, -load, -watches, not row.connections, client.seen_s

@@ -180,7 +180,7 @@ def test_json_has_the_rates_the_totals_and_each_server(staged, cli):
         {"requests": 1, "bytes_out": MIB},
         {"requests": 1, "bytes_in": 5 * MIB},
         {"requests": 6, "opened": 3},
-        {"requests": 1, "work_s": 0.005},
+        {"requests": 1, "work_s": 0.01},
     ],
 )
 @pytest.mark.parametrize("via", ["node", "gateway"])
@@ -197,6 +197,14 @@ def test_the_culprit_is_first_and_not_those_who_repeat_its_load(staged, cli, loa
     (gateway if via == "gateway" else node).add("culprit", **load)
     found = programs(cli("clients -o json"))
     assert (found[0], found[-2:]) == ("culprit", ["raftnode", "idle"])
+
+
+@pytest.mark.parametrize(("via", "first"), [("node", "scanner"), ("gateway", "reader")])
+def test_work_weighs_less_against_the_costlier_requests_of_a_gateway(staged, cli, via, first):
+    server = staged.gateway() if via == "gateway" else staged.nodes[1]
+    server.add("scanner", requests=9, work_s=0.011)
+    server.add("reader", requests=79)
+    assert programs(cli("clients -o json"))[0] == first
 
 
 def test_with_tls_only_its_name_makes_a_gateway_and_a_missing_one_stands_for_its_clients(secured, cli, tmp_path):
@@ -223,7 +231,7 @@ def test_idle_clients_are_in_the_order_of_their_last_request_and_open_ones_first
 
 def test_many_watches_show_in_a_pipe_without_a_new_column(staged, cli):
     node = staged.nodes[1]
-    node.add("many", work_s=0).watches = 100
+    node.add("many").watches = 100
     node.now += 3600
     node.add("few").watches = 99
     node.add("busy", requests=1, work_s=0.0123)
@@ -231,11 +239,11 @@ def test_many_watches_show_in_a_pipe_without_a_new_column(staged, cli):
     assert header[-1] == "SEEN"
     assert [(row[1], " ".join(row[10:])) for row in rows] == [
         ("busy", "now"),
-        ("many", "now, 100 watches"),
+        ("many", "1h ago, 100 watches"),
         ("few", "4s ago"),
     ]
     header, *rows = (line.split() for line in cli("clients -o wide").out.splitlines())
-    assert (header[9:11], [row[11:13] for row in rows[:2]]) == (["WATCHES", "WORK/S"], [["0", "12ms"], ["100", "0ms"]])
+    assert (header[9:11], rows[0][11:13], rows[1][12:14]) == (["WATCHES", "WORK/S"], ["0", "12ms"], ["100", "0ms"])
 
 
 def test_the_watches_and_the_work_at_a_server_of_0_12_0_are_unknown(staged, cli):
