@@ -77,7 +77,8 @@ def replace(
     In both cases it warns that it removes no member. An IP address as OLD never names NEW.
 
     A removed OLD also gives exit code 3 if the events show that another node has replaced it, or that it was an
-    observer, or a learner that left before NEW got its vote.
+    observer, or a learner that left before NEW got its vote. After `member remove OLD`, the events name no successor,
+    so any NEW is accepted.
 
     Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
     progress. With --timeout, the limit is for the whole command.

@@ -109,3 +109,10 @@ def test_a_refusal_names_the_successor_under_each_name_of_old(old):
 def test_events_without_an_index_name_no_successor(index):
     events = [event(index, "promoted", 4, "voter"), event(index, "changed", 3, "outgoing"), *removed(11, 3, "outgoing")]
     assert "do not show" in decide("n3", "learner", events)
+
+
+def test_a_removed_name_that_is_also_a_members_host_gets_a_hint():
+    members = [wire.MemberStatus(1, "n1", "n3:7001", "voter"), wire.MemberStatus(9, "n9", "10.0.0.9:7001", "learner")]
+    view = build_view([make_status(1, members)])
+    reasons = excuse_absence("n3", view.members[1], view.members, removals_in(removed(10, 3)))
+    assert reasons[-1].startswith("n3 is the host of n1")
