@@ -202,7 +202,7 @@ def test_a_long_program_does_not_break_the_rows_on_a_terminal(cluster, output, p
 def test_a_terminal_has_a_column_for_many_watches(cluster, watches, options):
     cluster.traffic[1].join("billing", b"worker.py", b"", "10.0.0.31").watches = watches
     with Terminal("clients", *options, columns=80) as terminal:
-        text = terminal.wait_for("0 B")
+        text = terminal.wait_for("5000" if watches == 5000 else "0 B")
         if options:
             terminal.type("q")
         assert terminal.end() == 0
