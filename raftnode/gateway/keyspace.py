@@ -2,10 +2,11 @@
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator, AsyncIterator
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing, closing, nullcontext
+from functools import partial
 from itertools import islice, repeat
-from typing import Final
+from typing import Final, TypeVar
 
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.aborts import abort_error
@@ -26,6 +27,8 @@ from raftnode.wire.txn import Assign, Cause, Decided, RequireRevision, Txn
 BULK_KEYS: Final = 100
 """Reads of more keys are paced, because one `sync()` wakes all of them in the same iteration of the event loop."""
 
+T = TypeVar("T")
+
 
 async def read(store: Store, caller: Caller, request: etcd.RangeRequest) -> etcd.RangeResponse:
     """Read keys. A serializable read is linearizable too, because only the leader can prove the mirror right."""
@@ -33,10 +36,15 @@ async def read(store: Store, caller: Caller, request: etcd.RangeRequest) -> etcd
     await store.sync()
     if scanned_by(request, store.mirror) <= BULK_KEYS:
         return _read_mirror(store, request)
+    return await _read_bulk(store, caller, partial(_read_mirror, store, request))
+
+
+async def _read_bulk(store: Store, caller: Caller, respond: Callable[[], T]) -> T:
+    """Build a response from many keys when the pacer allows it. It counts as the caller's work, even if it fails."""
     await store.pacer.wait()
     began = time.perf_counter()
     try:
-        return _read_mirror(store, request)
+        return respond()
     finally:
         caller.count_work(began)
 
@@ -86,12 +94,7 @@ async def _transact(store: Store, caller: Caller, request: etcd.TxnRequest) -> e
         await store.reach(done.revision)
         if scanned <= BULK_KEYS:
             return Outcome(store.mirror, store.header, done).txn(request)
-        await store.pacer.wait()
-        began = time.perf_counter()
-        try:
-            return Outcome(store.mirror, store.header, done).txn(request)
-        finally:
-            caller.count_work(began)
+        return await _read_bulk(store, caller, lambda: Outcome(store.mirror, store.header, done).txn(request))
 
 
 async def compact(store: Store, caller: Caller, request: etcd.CompactionRequest) -> etcd.Response:
