@@ -138,6 +138,7 @@ class Reads(Component):
             replies.answer(client, self._answer_to(request, local))
         else:
             replies.defer(client, request.id, partial(self._answer_to, request, local))
+        # `count_work()` checks this too, but every get comes through here.
         if (ended := self._clock()) - now > REQUEST_S:
             replies.count_work(client, ended - now)
         return ended

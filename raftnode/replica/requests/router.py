@@ -333,6 +333,7 @@ class Router(Component):
 
     def _read(self, client: Hashable, request: wire.Read, since: float) -> None:
         if request.consistency is _LOCAL:
+            # The first condition saves each local get a call.
             if self._complete or self._require_state(client, request):
                 self.reads.serve_local(client, request)
         elif self._require_leader(client, request):

@@ -377,6 +377,7 @@ class Writes(Component):
             message = f"entry {waiter.index} of term {waiter.term} was replaced by another leader's"
             self._replies.fail(client, request_id, ErrorCode.OVERWRITTEN, f"{message}: the write did not happen")
             return
+        # `count_work()` checks this too, but every write comes through here.
         if seconds > REQUEST_S:
             self._replies.count_work(client, seconds)
         if entry.index == self.times.index:
