@@ -1,17 +1,19 @@
 """Starts the gateways of `cluster up --gateway`.
 
-Each has the directory gateways/NODE beside the cluster file, with its log, its URL, and a lock like a node's.
+Each has the directory gateways/NODE beside the cluster file, with its log, its URL, its offset, and a lock like a
+node's.
 """
 
 import os
 import sys
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from itertools import chain, count
 from pathlib import Path
 from typing import Final
 
 from raftctl.local.atomic_write import whole_file
-from raftctl.local.processes import POLL_S, Child, check_alive, lock_held, raftnode_command, start_node
+from raftctl.local.processes import POLL_S, Child, check_alive, lock_held, locked_by, raftnode_command, start_node
 from raftnode.cli_common.errors import UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline
@@ -20,6 +22,10 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 URL_FILE: Final = "url"
+OFFSET_FILE: Final = "offset"
+"""How far a gateway's port is above --gateway-port. Unlike a node's place in the file, it stays as nodes leave."""
+
+FIRST_PORT: Final = 2379
 
 _LOCK_AND_RUN: Final = (
     f"import fcntl, os, sys; lock = os.open({data_files.LOCK!r}, os.O_RDWR | os.O_CREAT, 0o600); "
@@ -34,14 +40,50 @@ def gateway_of(file: ClusterFile, node: ClusterNode) -> ClusterNode:
     return replace(node, name=node.name + GATEWAY_SUFFIX, data_dir=directory)
 
 
+def gateway_ports(file: ClusterFile, first_port: int) -> dict[str, int]:
+    """Return the port of each node's gateway. A new one takes its node's place in the file, or the first free port."""
+    directories = {node.name: Path(gateway_of(file, node).data_path) for node in file.nodes}
+    # A node that has left the file may still have a running gateway.
+    everyone = directories[file.nodes[0].name].parent.glob("*")
+    ports = {path.name: port for path in everyone if locked_by(str(path)) and (port := _number_in(path / URL_FILE))}
+    for place, node in enumerate(file.nodes):
+        offset = _number_in(directories[node.name] / OFFSET_FILE)
+        if offset is None and (last := _number_in(directories[node.name] / URL_FILE)):
+            # 0.12.0 recorded no offset. The node's place can only have fallen since, and was below its id.
+            offset = last - first_port if place <= last - first_port < node.id else None
+        if offset is not None and first_port + offset not in ports.values():
+            ports.setdefault(node.name, first_port + offset)
+    for place, node in enumerate(file.nodes):
+        wanted = chain([first_port + place], count(first_port))
+        ports.setdefault(node.name, next(port for port in wanted if port not in ports.values()))
+    return ports
+
+
+def first_port_of(file: ClusterFile, node: ClusterNode, port: int | None = None) -> int | None:
+    """Return the --gateway-port that gives a node's gateway this port, or its last one; None if it never had one."""
+    directory = Path(gateway_of(file, node).data_path)
+    port, offset = port or _number_in(directory / URL_FILE), _number_in(directory / OFFSET_FILE)
+    if offset is None:
+        offset = next((place for place, each in enumerate(file.nodes) if each.name == node.name), node.id - 1)
+    return port and port - offset
+
+
+def _number_in(path: Path) -> int | None:
+    """Return the number at the end of a gateway's file; None if it is missing or damaged."""
+    try:
+        return int(path.read_text(encoding="utf-8").rpartition(":")[2])
+    except (OSError, ValueError):
+        return None
+
+
 def start_gateways(
     file: ClusterFile, nodes: Sequence[ClusterNode], first_port: int, credentials: Mapping[str, str]
 ) -> list[Child]:
-    """Start the gateways of these nodes. The file's first node has `first_port`. Raises CommandError.
+    """Start the gateways of these nodes. Raises CommandError.
 
     `credentials` has each gateway's directory of certificates by the name of its node. It is empty without TLS.
     """
-    ports = {node.name: first_port + index for index, node in enumerate(file.nodes)}
+    ports = gateway_ports(file, first_port)
     uses_tls = bool(credentials)
     children = []
     for node in nodes:
@@ -52,6 +94,8 @@ def start_gateways(
             raise UsageError(
                 f"cannot make {gateway.data_path}", error.strerror or str(error), "check the path and its permissions"
             ) from error
+        with whole_file(os.path.join(gateway.data_path, OFFSET_FILE), replace=True) as write:
+            write(b"%d\n" % (ports[node.name] - first_port))
         with whole_file(os.path.join(gateway.data_path, URL_FILE), replace=True) as write:
             write(f"{'https' if uses_tls else 'http'}://{listen}\n".encode())
         tls = ("--credentials", credentials[node.name]) if uses_tls else ()
