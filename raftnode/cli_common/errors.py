@@ -216,7 +216,10 @@ def settle_code(error: CommandError) -> None:
     """
     cause = system_error(error)
     if isinstance(error, _LOCAL) and cause in _CAUSES:
-        error.exit_code, error.code = _CAUSES[cause]
+        exit_code, error.code = _CAUSES[cause]
+        # After a change, the exit code must not say that nothing was done.
+        if error.exit_code != EXIT_UNKNOWN:
+            error.exit_code = exit_code
 
 
 def access_error(error: PermissionError) -> UsageError:
