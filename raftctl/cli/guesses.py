@@ -15,12 +15,19 @@ from typing import Any, Final, NamedTuple
 from raftctl.cli import registry
 from raftctl.cli.command import COMMON_PARAMS, CONNECT_PARAMS, Arg, Command, Opt, Param
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import FILE_ARGUMENT, ONLY_NODES, check_file_argument, directory_for, names_cluster_file
+from raftctl.cli.options import (
+    FILE_ARGUMENT,
+    ONLY_NODES,
+    check_file_argument,
+    cluster_file_at,
+    directory_for,
+    names_cluster_file,
+)
 from raftctl.cli.parser import fill_bare, parse, sort_words
 from raftctl.cli.time_range import parse_range
 from raftnode.cli_common.advice import advise, advise_shell, join
 from raftnode.cli_common.errors import UsageError
-from raftnode.cli_common.text import misspelled
+from raftnode.cli_common.text import misspelled, quote_path
 from raftnode.wire.address import correct_address
 
 OTHER_NAMES: Final = {
@@ -50,14 +57,18 @@ OTHER_NAMES: Final = {
     "whoami": ("auth whoami",),
     "doctor": ("alarm list", "cluster doctor"),
     "metrics": ("cluster metrics",),
-    "cluster": ("endpoint|endpoints", "restart cluster $"),
+    "cluster": ("endpoint|endpoints",),
     "cluster init": ("cluster create|new", "init", "create|init cluster"),
     "cluster up": ("cluster start|run", "start", "start cluster"),
     "cluster down": ("cluster stop", "stop", "stop cluster"),
     "cluster up --node *": ("start member|node|nodes *",),
     "cluster down --node *": ("stop member|node|nodes *",),
     "cluster scale": ("cluster resize|grow|expand",),
-    "cluster list": ("cluster ls",),
+    "cluster delete": ("cluster rm|del|destroy",),
+    "cluster restart": ("restart cluster $",),
+    "cluster restart *": ("restart cluster *",),
+    "cluster logs": ("cluster log",),
+    "cluster list": ("cluster ls|ps",),
     "cluster plan": ("cluster diff",),
     "cluster plan -f *": ("diff -f=*|--filename=*",),
     "cluster health": ("cluster health --cluster", "member health"),
@@ -73,7 +84,7 @@ OTHER_NAMES: Final = {
     ),
     "member add": ("add member|node",),
     "member add --address *": ("cluster add --address=*|--peer-urls=*",),
-    "member remove": ("member rm|delete|del", "cluster remove", "delete|remove member|node|nodes", "force-leave"),
+    "member remove": ("member rm|delete|del", "remove", "delete|remove member|node|nodes", "force-leave"),
     "member remove *": ("operator raft remove-peer -address=*|-id=*", "rm|del member|node *"),
     "member replace": ("replace member|node",),
     "member promote *": ("promote member|node|learner *",),
@@ -236,7 +247,7 @@ _MEMBER_NAMES: Final = ("--node=*", "--member=*")
 """Options that users try in place of the argument MEMBER."""
 
 _NAME_NAMES: Final = ("--node=*", "--name=*")
-"""Options that users try in place of the argument NAME of `cluster add`."""
+"""Options that users try in place of the argument NAME of `cluster add` and `cluster remove`."""
 
 _SIZE_NAMES: Final = ("--nodes=*", "--replicas=*", "--size=*", "--count=*")
 """Options that users try for the number of nodes."""
@@ -277,6 +288,8 @@ def guess(words: Sequence[str]) -> Guess:
     arguments = _valid_arguments(path, given, literal)
     if arguments is not None:
         return Guess(path, advise("did you mean", path, *arguments))
+    if path == "cluster remove":
+        return Guess(path, _delete_cluster(given, literal))
     if literal or path not in ("status", "cluster verify", *_OVERVIEWS):
         return Guess(path)
     if file := _take_cluster_file(path, given):
@@ -400,11 +413,68 @@ def _scale_cluster(given: list[str], _literal: Sequence[str]) -> str:
     return join("; ", (add, create) if exists else (create, add))
 
 
+def _file_and_nodes(given: list[str]) -> tuple[str, list[str]]:
+    """Return the existing cluster file in a task's words, or "", and the words that may be nodes."""
+    named, node = _take_option(_FILE_NAMES, given), _take_option(_NAME_NAMES, given)
+    words = [word for word in (named, *given, node) if word and not word.startswith("-")]
+    file = next(filter(names_cluster_file, words), "")
+    return file, [word for word in words if word != file]
+
+
+def _delete_cluster(given: list[str], literal: Sequence[str]) -> str:
+    """Return the advice for `cluster delete`, which may mean one node or the whole cluster."""
+    file, nodes = _file_and_nodes(list(given))
+    if nodes and (arguments := _valid_arguments("cluster remove", given, literal)) is not None:
+        return advise("did you mean", "cluster remove", *arguments)
+    # A single word that is no file may be a node, or a misspelled directory.
+    name = nodes[0] if len(nodes) == 1 and not file else "NAME"
+    steps = (
+        advise("to remove one node of a cluster on this machine", "cluster remove", file or "DIR", name),
+        advise("to remove a member of any cluster", "member remove", name),
+        advise("to delete a whole cluster on this machine, stop it", "cluster down", file or "DIR"),
+        "then delete its directory, which has all its data",
+    )
+    return join("; ", steps)
+
+
+def _restart_cluster(given: list[str], _literal: Sequence[str]) -> str:
+    file, nodes = _file_and_nodes(given)
+    which = [file or "DIR", *(word for node in nodes if file and not node[0].isdigit() for word in ("--node", node))]
+    steps = (
+        advise("to restart nodes on this machine, stop them", "cluster down", *which),
+        advise("then start them, with --gateway if they had gateways", "cluster up", *which),
+        advise("to restart a deployment one node at a time", "deploy FILE --restart"),
+    )
+    return join("; ", steps)
+
+
+def _show_logs(given: list[str], _literal: Sequence[str]) -> str:
+    """Return the advice for `cluster logs`, in which -f may mean --follow."""
+    from raftctl.local.cluster_files import load_cluster_file
+    from raftctl.local.processes import LOG_FILE
+
+    file, names = _file_and_nodes(given)
+    try:
+        listed = load_cluster_file(cluster_file_at(file or "."), warn=lambda *_: None).nodes
+    except UsageError:
+        listed = ()
+    chosen = [node for node in listed if node.name in names] or listed
+    logs = [quote_path(os.path.join(str(node.data_dir), LOG_FILE)) for node in chosen] or [f"DIR/data/NAME/{LOG_FILE}"]
+    steps = (
+        advise_shell("the nodes of cluster up log to files", f"tail -n 50 {' '.join(logs)}"),
+        advise("for the events of any cluster", "events tail"),
+    )
+    return join("; ", steps)
+
+
 TASKS: Final = {
     "snapshot create": _create_snapshot,
     "member restart": _restart_member,
     "member step-down": _step_down,
     "cluster scale": _scale_cluster,
+    "cluster delete": _delete_cluster,
+    "cluster restart": _restart_cluster,
+    "cluster logs": _show_logs,
 }
 """Guesses that no single command stands for. Each function returns its advice, or "" if the arguments do not fit."""
 
@@ -528,7 +598,7 @@ def _translate_options(command: Command, given: Sequence[str], literal: Sequence
     first = places[0].declaration.metavar if places else ""
     if first == "MEMBER" and (member := _take_option(_MEMBER_NAMES, words)):
         arguments.append(member)
-    if command.path == "cluster add" and (name := _take_option(_NAME_NAMES, words)):
+    if command.path in ("cluster add", "cluster remove") and (name := _take_option(_NAME_NAMES, words)):
         words.append(name)
     takes_range = first == "LO"
     lo, hi = (_take_index(_LO_NAMES, words), _take_index(_HI_NAMES, words)) if takes_range else ([], [])

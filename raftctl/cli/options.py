@@ -43,7 +43,7 @@ def directory_for(path: str) -> str:
 def check_file_argument(command: Command, raw: Mapping[str, RawValue]) -> None:
     """Raise UsageError if FILE_ARGUMENT names no file, or another file than FILE_OPTION."""
     given = {param.declaration: str(raw[param.name]) for param in command.own_params if param.name in raw}
-    # `deploy` has an equal declaration, but its file may be missing.
+    # `deploy` has its own declaration, because its file may be missing. It must not be equal: `Annotated` has a cache.
     if not any(declaration is FILE_ARGUMENT for declaration in given):
         return
     path = cluster_file_at(given[FILE_ARGUMENT])
@@ -56,8 +56,10 @@ def check_file_argument(command: Command, raw: Mapping[str, RawValue]) -> None:
 
 
 def _missing_file_advice(command: Command, path: str) -> str:
-    if command.path not in ("cluster up", "cluster add"):
+    if command.path not in ("cluster up", "cluster add", "cluster remove"):
         return "check the path"
+    if command.path == "cluster remove":
+        return advise("check the path; a node's name follows the cluster's directory", "cluster remove DIR NAME")
     if names_cluster_file("cluster.toml"):
         return "check the path, or leave it out to use cluster.toml in this directory"
     create = advise("check the path and the working directory, or create it", "cluster init", directory_for(path))

@@ -43,7 +43,7 @@ EXCLUSIONS: Final = {
 @command("deploy", timed=True, timeout=300.0)
 def deploy(
     ctx: CommandContext,
-    file: Annotated[str, Arg("FILE", CLUSTER_FILE.help, convert=CLUSTER_FILE.convert)],
+    file: Annotated[str, Arg("FILE", f"{CLUSTER_FILE.help} --adopt writes it.", convert=CLUSTER_FILE.convert)],
     *,
     gateway: Annotated[
         bool | None, Opt("--gateway", "Run etcd gateways from now on, or stop them.", negative="--no-gateway")

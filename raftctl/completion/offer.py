@@ -114,11 +114,12 @@ def _nodes(line: Line, _begun: str) -> Iterable[str]:
 
 
 def _newcomers(line: Line, begun: str) -> Iterable[str]:
-    """Return the names that `cluster add` can continue with. For other commands, a NAME is new."""
-    if line.command is None or line.command.path != "cluster add":
+    """Return the names that `cluster add` and `cluster remove` know. For other commands, a NAME is new."""
+    if line.command is None or line.command.path not in ("cluster add", "cluster remove"):
         return ()
     data = Path(cluster_file_at(line.arguments[0])).with_name(data_files.LOCAL_DATA)
-    return [*_nodes(line, begun), *(path.parent.name for path in data.glob(f"*/{data_files.IDENTITY}"))]
+    beside = (path.parent.name for path in data.glob(f"*/{data_files.IDENTITY}"))
+    return [*_nodes(line, begun), *(name for name in beside if ".removed-" not in name)]
 
 
 def _holders(line: Line, _begun: str) -> Iterable[str]:

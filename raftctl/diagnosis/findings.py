@@ -135,7 +135,8 @@ class Facts:
     def target(self, name: str) -> Target:
         """Return a member as a remedy needs it."""
         wants_vote = name in self.processes and self.processes[name].wants_vote
-        return Target(name, self.data_dir(name), self.machine_of(name), wants_vote)
+        member = self.member(name)
+        return Target(name, self.data_dir(name), self.machine_of(name), wants_vote, member.kind if member else "")
 
     def change_settings(self, name: str, *, needs_restart: bool = False) -> Step:
         """Return the step that changes the settings of a node that gave its details."""

@@ -251,7 +251,7 @@ def _finding(facts: Facts, name: str, problems: Sequence[Problem]) -> Finding:
     if word == DOWN and (member.has_run or (is_awaited and member.address not in facts.not_listening)):
         text += f": {_why_down(facts, member)}"
     if word == DOWN and is_awaited:
-        evidence += facts.remedies.join(_not_joined(facts, member))
+        evidence += facts.remedies.join(facts.target(name), _not_joined(facts, member))
     if word == DOWN and member.has_run and member.drained:
         evidence.append(f"{name} is drained, so it may have been stopped for maintenance")
     evidence += _last_heard(facts, member)

@@ -1,13 +1,13 @@
 """The remedies that `status` and `doctor` advise: a method for each remedy, and a class for each way to run a node.
 
-    remedy           Manual                   Local       Embedded     Deployed               Kubernetes
-    examine          doctor --data-dir        <           <            <                      kubectl logs
-    start, restart   systemctl, raftnode run  cluster up  its program  deploy [--restart]     delete the pod
-    replace          member replace           <           <            deploy --remove        the guide
-    rebuild          member remove, join      <           <            deploy --remove        delete the claim
-    recover          recover                  <           the manual   deploy --recover       the guide
-    renew            tls renew                <           <            deploy, tls --install  tls renew, Secrets
-    change_settings  edit the node's file     <           <            edit, deploy           helm upgrade
+    remedy           Manual                   Local        Embedded     Deployed               Kubernetes
+    examine          doctor --data-dir        <            <            <                      kubectl logs
+    start, restart   systemctl, raftnode run  cluster up   its program  deploy [--restart]     delete the pod
+    replace          member replace           cluster add  <            deploy --remove        the guide
+    rebuild          member remove, join      cluster add  <            deploy --remove        delete the claim
+    recover          recover                  <            the manual   deploy --recover       the guide
+    renew            tls renew                <            <            deploy, tls --install  tls renew, Secrets
+    change_settings  edit the node's file     <            <            edit, deploy           helm upgrade
 
 `<` stands for the form of `Manual`. The table has the main remedies. A check calls a method, and never asks for the
 class.
@@ -16,11 +16,19 @@ class.
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import ClassVar, Final, NamedTuple
 
 from raftctl.cli.context import CommandContext
-from raftctl.cluster.fetch import ROUND_S, NodeReport, ask_details, known_directories, known_tls_directories
+from raftctl.cluster.fetch import (
+    ROUND_S,
+    UNKNOWN_DIR,
+    NodeReport,
+    ask_details,
+    known_directories,
+    known_tls_directories,
+)
 from raftctl.cluster.health import SAVE_FIRST
 from raftctl.cluster.problems import REPLACED, Problem
 from raftctl.cluster.view import REJECTED, View
@@ -28,15 +36,19 @@ from raftctl.cluster.waiting import FORMING, JOINING
 from raftctl.diagnosis.healing import REPLACE_DAMAGED
 from raftctl.diagnosis.local_gateways import started_gateways
 from raftctl.local import node as installed
-from raftctl.local.cluster_files import holder_of
+from raftctl.local.cluster_files import cluster_id_here, holder_of
 from raftctl.local.deployment import local_cluster_of, ran_under_cluster_up
+from raftctl.local.file_advice import FileAdvice
+from raftctl.local.gateways import first_port_of
+from raftctl.local.newcomer import directory_of
 from raftctl.local.processes import locked_by
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, completed, raftctl
 from raftnode.cli_common.text import path_word, quote, quote_path
 from raftnode.config import data_files
-from raftnode.config.cluster_file import ClusterFile, move_away
+from raftnode.config.cluster_file import ClusterFile, ClusterNode, move_away
 from raftnode.config.deployed import deployed_from
 from raftnode.config.tls_path import tls_dir_of
+from raftnode.provisioning.peer_records import readable_identity
 from raftnode.wire.tolerance import MemberState
 
 MANUAL_PAGE: Final = "raft-operations(7)"
@@ -70,6 +82,8 @@ class Target(NamedTuple):
     """Its name, unless it is on this machine."""
     wants_vote: bool = False
     """Whether its directory shows a join by the boot line that has not ended."""
+    kind: str = ""
+    """Its kind of member, if that is known."""
 
     @property
     def is_service(self) -> bool:
@@ -173,7 +187,7 @@ class Manual:
         """Return another way to start a gateway, for a cluster on one machine."""
         return ["in a test cluster, start it by cluster up with --gateway"]
 
-    def join(self, by_hand: Iterable[str]) -> list[str]:
+    def join(self, node: Target, by_hand: Iterable[str]) -> list[str]:
         """Return the advice for a member that was added, and has never answered."""
         return list(by_hand)
 
@@ -287,8 +301,61 @@ class Local(Manual):
         # `cluster down` would also stop the node's gateway.
         return super().restart(node, pid or self._process(node))
 
+    @cached_property
+    def _advice(self) -> FileAdvice:
+        return FileAdvice(self.file)
+
+    def _node(self, name: str, data_dir: str = "", kind: str = "") -> ClusterNode | None:
+        """Return a node with its kind, if `cluster add` and `cluster remove` would take it with this directory."""
+        if not self._advice.is_local:
+            return None
+        table, path = self.file.node(name), directory_of(self.file, name)
+        identity = readable_identity(path)
+        if identity is not None and (identity.cluster_id, identity.node_name) != (cluster_id_here(self.file), name):
+            return None
+        is_elsewhere = data_dir not in ("", UNKNOWN_DIR) and os.path.realpath(data_dir) != os.path.realpath(path)
+        if is_elsewhere or not (table or identity):
+            return None
+        return ClusterNode(0, name, "", path, kind or (table.kind if table else "voter"))
+
+    def join(self, node: Target, by_hand: Iterable[str]) -> list[str]:
+        if known := self._node(node.name, node.data_dir):
+            return ["let it join, and start it: " + self._advice.add(known)]
+        return super().join(node, by_hand)
+
+    def remove_unwanted(self, name: str) -> Advice:
+        if self._node(name):
+            return f"if {name} is no longer wanted, remove it instead: " + self._advice.remove(name)
+        return super().remove_unwanted(name)
+
+    def replace(self, name: str, new: str = "") -> Advice:
+        if not self._node(name):
+            return super().replace(name, new)
+        return "replace it: " + self._advice.replace(name) if new else "remove it: " + self._advice.remove(name)
+
+    def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
+        if (known := self._node(node.name, node.data_dir, node.kind)) is None:
+            return super().rebuild(node, join, reach)
+        if known.kind == "voter":
+            return Step(self._advice.replace(node.name))
+        return Step(self._advice.remove(node.name), "", ("then add it again: " + self._advice.add(known),))
+
     def stop_removed(self, node: Target, pid: int = 0, rejoining: Iterable[str] = ()) -> Step:
+        if self._node(node.name, node.data_dir):
+            return self.rejoin_removed(node, rejoining)
         return super().stop_removed(node, pid or self._process(node), rejoining)
+
+    def rejoin_removed(self, node: Target, rejoining: Iterable[str]) -> Step:
+        if (known := self._node(node.name, node.data_dir)) is None:
+            return super().rejoin_removed(node, rejoining)
+        again = "after the next command, it can return as a new member: " + self._advice.add(known)
+        return Step(self._advice.remove(node.name), "", (again,))
+
+    def adapt(self, problem: Problem) -> Problem:
+        if problem.code.endswith(".rejected") and problem.command and self._node(problem.subject):
+            node = Target(problem.subject, "", kind=problem.code.partition(".")[0])
+            return problem._replace(advice="it cannot return under its id", command=self.rebuild(node, "").command)
+        return problem
 
     def _process(self, node: Target) -> int:
         if node.on or node.is_service or not ran_under_cluster_up(node.data_dir):
@@ -307,9 +374,8 @@ class Local(Manual):
         gateway, known = started_gateways(self.file).get(node.name), self.file.node(node.name)
         if gateway is None or known is None or not (port := gateway.port_in(url)):
             return super().start_gateway(node, url)
-        # The option is the port of the file's first node. Clients must find the gateway at its former URL.
-        first_port = port - self.file.nodes.index(known)
-        options = ("--node", node.name, "--gateway", "--gateway-port", str(first_port))
+        # Clients must find the gateway at its former URL.
+        options = ("--node", node.name, "--gateway", "--gateway-port", first_port_of(self.file, known, port))
         return Step(raftctl("cluster up -f", self.file.path, *options))
 
     def start_test_gateway(self, node: Target) -> list[str]:
@@ -376,7 +442,7 @@ class Deployed(Manual):
     def start_test_gateway(self, node: Target) -> list[str]:
         return []
 
-    def join(self, by_hand: Iterable[str]) -> list[str]:
+    def join(self, node: Target, by_hand: Iterable[str]) -> list[str]:
         # The next deployment lets it join.
         return []
 
@@ -573,7 +639,7 @@ class Kubernetes(Manual):
     def start_test_gateway(self, node: Target) -> list[str]:
         return []
 
-    def join(self, by_hand: Iterable[str]) -> list[str]:
+    def join(self, node: Target, by_hand: Iterable[str]) -> list[str]:
         return [advise_shell("its pod joins when it starts; check that it exists", self._kubectl("get", "pods"))]
 
     def fill_empty_directory(self, by_hand: Iterable[str]) -> list[str]:

@@ -8,11 +8,14 @@ from raftctl.cluster.certificates import access_problem, client_problems, inheri
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.nodes import find_slow_links
 from raftctl.diagnosis.remedies import Step
-from raftctl.members.plan import plan_steps
+from raftctl.local.file_advice import FileAdvice
+from raftctl.local.roster import leaders_roster, nodes_beside
+from raftctl.members.plan import by_member_name, plan_steps
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.text import quote
+from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.settings import SETTINGS, TIMES_MAX
 from raftnode.findings import long_settings, setting_seconds
 from raftnode.wire.address import is_loopback, parse_address
@@ -204,5 +207,19 @@ def find_wrong_cluster_file(facts: Facts) -> Iterator[Finding]:
     if steps:
         text = f"{path} does not match the cluster's members; the steps to match the file: {', '.join(steps)}"
         look = facts.remedies.compare_members(path).command
-        right = "if the current members are correct, update the file instead"
-        yield Finding(Severity.WARNING, "cluster-file.differs", "", text, look, evidence=(right,))
+        right = _corrections(facts, file) or ["if the current members are correct, update the file instead"]
+        yield Finding(Severity.WARNING, "cluster-file.differs", "", text, look, evidence=tuple(right))
+
+
+def _corrections(facts: Facts, file: ClusterFile) -> list[str]:
+    """Return the commands that make a local file match the members."""
+    advice, leader = FileAdvice(file), facts.view.leader
+    # `facts.machine` is empty for a bundle.
+    if leader is None or not facts.machine or not advice.is_local:
+        return []
+    roster, members = leaders_roster(leader), by_member_name(file.nodes, facts.view)
+    return [
+        *(advice.for_non_member(node) for name, node in members.items() if roster.named(name) is None),
+        *advice.for_unlisted(nodes_beside(file), roster),
+        *advice.for_promoted(roster.members),
+    ]

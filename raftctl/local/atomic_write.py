@@ -220,6 +220,13 @@ def whole_directory(path: str, *, replace: bool = False) -> Iterator[str]:
             shutil.rmtree(old, ignore_errors=True)
 
 
+def rename(path: str, new: str) -> None:
+    """Give a file or a directory another name in the same directory, durably. Raises CommandError."""
+    with _errors_of(new):
+        os.rename(path, new)
+        _sync_directory(os.path.dirname(new))
+
+
 @contextmanager
 def locked(path: str) -> Iterator[None]:
     """Lock the file `path` against other commands that use this block. Its directory is created if it is missing."""

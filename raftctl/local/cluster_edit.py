@@ -1,8 +1,8 @@
-"""Writes ids and new nodes into a cluster file. Its comments stay."""
+"""Writes ids and new nodes into a cluster file, and deletes nodes from it. Its comments stay."""
 
 import os
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from itertools import count
 from typing import Any
 
@@ -59,6 +59,23 @@ def text_with_node(file: ClusterFile, cluster_id: str, node: ClusterNode) -> str
             "correct or delete that [[node]], then repeat the command",
         ) from error
     return changed
+
+
+def text_without_node(file: ClusterFile, cluster_id: str, name: str, voters: Collection[str]) -> str | None:
+    """Return the file's text with the cluster's id, and without this node; None if it would have none of the `voters`.
+
+    A file needs a voter. If no table would say so, those of the `voters` are corrected.
+    """
+    text, document = _read(file)
+    document["node"] = [table for table in document["node"] if table["name"] != name]
+    text = change_toml(text, document)
+    if all(table.get("kind", "voter") != "voter" for table in document["node"]):
+        if not (promoted := [table for table in document["node"] if table["name"] in voters]):
+            return None
+        for table in promoted:
+            table["kind"] = "voter"
+    _set_ids(document, cluster_id, {})
+    return change_toml(text, document)
 
 
 def write_text(file: ClusterFile, text: str) -> None:

@@ -17,13 +17,13 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.config.paths import exists, is_directory
+from raftnode.config.paths import exists
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.format import existing_identity
-from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S, LostData, no_data_advice
+from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S, LostData
 from raftnode.provisioning.peer_query import Caller, ask_nodes, caller_for
-from raftnode.provisioning.peer_records import cluster_beside, is_without_data, readable_identity
+from raftnode.provisioning.peer_records import readable_identity
 from raftnode.storage.address_overrides import own_address, read_overrides
 from raftnode.storage.data_dir import DataDirError, read_identity
 from raftnode.storage.inspect import StorageError
@@ -264,11 +264,3 @@ def usable_credentials(file: ClusterFile) -> TlsConfig | None:
     if problem:
         note(f"warning: nodes with TLS are skipped, because the credentials cannot be used: {problem}")
     return None
-
-
-def explain_missing_data(path: Path) -> tuple[str, str] | None:
-    """If this directory is missing or empty, return why no node can start there, and what to do."""
-    if not is_without_data(path) or (exists(path) and not is_directory(path)):
-        return None
-    found = cluster_beside(path)
-    return no_data_advice(path, None if found is None else find_lost_data(*found))

@@ -13,13 +13,13 @@ from typing import Final, NamedTuple
 
 from raftctl.cluster.view import View
 from raftctl.local.cluster_files import cluster_id_here, is_taken
-from raftctl.local.growth import file_word, is_local
+from raftctl.local.file_advice import FileAdvice, file_word, is_local
 from raftctl.local.removed_nodes import non_members
 from raftctl.local.roster import Roster, directories_beside, own_directories
 from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import ConflictError, RefusedError
 from raftnode.cli_common.text import quote_path
-from raftnode.config.cluster_file import ClusterFile, ClusterNode, move_away
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.data_files import LOCAL_DATA
 from raftnode.provisioning.format import data_dir_problem, existing_identity, has_data
 from raftnode.provisioning.join import has_had_data
@@ -76,25 +76,37 @@ def _identities(file: ClusterFile) -> list[NodeIdentity]:
     return list(filter(None, map(readable_identity, paths)))
 
 
-def find_newcomer(file: ClusterFile, name: str, roster: Roster | None) -> Newcomer:
-    """Return the node with this name. Raises CommandError if it cannot run in its directory on this machine."""
-    known = [*file.nodes, *(roster.members if roster else ())]
-    for other in known:
+def directory_of(file: ClusterFile, name: str) -> Path:
+    """Return the data directory of a node's table, or else data/NAME."""
+    table = file.node(name)
+    path = file.path.parent / LOCAL_DATA / name if table is None else table.data_dir
+    assert path is not None, "the file was read with its data directories"
+    return path
+
+
+def check_case(file: ClusterFile, name: str, roster: Roster | None) -> None:
+    """Raise ConflictError if a table or a member has this name in another case."""
+    for other in (*file.nodes, *(roster.members if roster else ())):
         if other.name != name and other.name.casefold() == name.casefold():
             advice = f"write {other.name} both in the command and in {file.path}, or choose another name"
             raise ConflictError(f"the cluster has {other.name}", f"{name} differs from it only by case", advice)
-    table, member = file.node(name), roster.named(name) if roster else None
-    path = file.path.parent / LOCAL_DATA / name if table is None else table.data_dir
-    assert path is not None, "the file was read with its data directories"
+
+
+def find_newcomer(file: ClusterFile, name: str, roster: Roster | None) -> Newcomer:
+    """Return the node with this name. Raises CommandError if it cannot run in its directory on this machine."""
+    check_case(file, name, roster)
+    table, member, path = file.node(name), roster.named(name) if roster else None, directory_of(file, name)
     identity = existing_identity(path) if has_data(path) else None
     if identity is not None:
         stored = ClusterNode(identity.node_id, name, identity.address, path, identity.capacity)
-        _check_owner(file, stored, identity, roster)
+        check_owner(file, stored, identity)
+        _check_not_removed(file, stored, roster)
         # A roster from the directories may be older than this node, and have an earlier member with its name.
         node = member if member is not None and member.id == stored.id else stored
     elif member is not None:
         node = member if table is None else replace(member, address=table.address)
     else:
+        known = [*file.nodes, *(roster.members if roster else ())]
         node = table or ClusterNode(max(other.id for other in known) + 1, name, free_address(file, roster), path)
     if not is_local(file, node.address):
         advice = "start it on its own machine; or choose another name for a new node"
@@ -102,9 +114,8 @@ def find_newcomer(file: ClusterFile, name: str, roster: Roster | None) -> Newcom
     return Newcomer(replace(node, data_dir=path), bool(identity or member), identity is not None)
 
 
-def _check_owner(file: ClusterFile, node: ClusterNode, identity: NodeIdentity, roster: Roster | None) -> None:
-    """Raise CommandError unless a directory with data belongs to the member `node`."""
-    assert node.data_dir is not None, "it has the identity"
+def check_owner(file: ClusterFile, node: ClusterNode, identity: NodeIdentity) -> None:
+    """Raise ConflictError unless the identity in a node's directory has the file's cluster and the node's name."""
     if (identity.cluster_id, identity.node_name) != (cluster_id_here(file), node.name):
         raise ConflictError(
             f"{node.data_dir} is the data directory of another node",
@@ -112,13 +123,16 @@ def _check_owner(file: ClusterFile, node: ClusterNode, identity: NodeIdentity, r
             "move it away, or choose another name; never start a copy of a data directory",
             code="E_DATA_DIR",
         )
+
+
+def _check_not_removed(file: ClusterFile, node: ClusterNode, roster: Roster | None) -> None:
     if non_members(file, [node], roster):
         raise RefusedError(
             f"{node.name} was removed from the cluster, and {node.data_dir} holds its old data",
             f"node {node.id} cannot rejoin",
             advise("add a node with a new name", "cluster add", file_word(file))
-            + advise(f"; or stop {node.name} if it runs", "cluster down", file_word(file), "--node", node.name)
-            + advise_shell("; move its data away", move_away(node.data_dir))
+            + f"; or clean up after {node.name}: "
+            + FileAdvice(file).remove(node.name)
             + "; then repeat this command",
             code="E_MEMBER_REMOVED",
         )
@@ -154,7 +168,7 @@ def copy_error(node: ClusterNode, original: str) -> ConflictError:
     )
 
 
-def check_never_had_data(node: ClusterNode, view: View, neighbors: Sequence[ClusterNode], again: str) -> None:
+def check_never_had_data(node: ClusterNode, view: View, neighbors: Sequence[ClusterNode], advice: FileAdvice) -> None:
     """Raise CommandError unless an empty directory may get the id of the member `node`, as after an interrupted join.
 
     The directories of the `neighbors` also show what the stopped members know.
@@ -177,9 +191,6 @@ def check_never_had_data(node: ClusterNode, view: View, neighbors: Sequence[Clus
         raise RefusedError(
             f"{node.name} is a member, and {node.data_dir} has no data",
             "a member that has lost its data directory cannot rejoin under its old id",
-            f"if its data is elsewhere, move it there; {MOUNT}; "
-            + advise("if the data is lost", "member remove", node.name, "--yes")
-            + "; then: "
-            + again,
+            f"if its data is elsewhere, move it there; {MOUNT}; if the data is lost, " + advice.rebuild(node),
             code="E_MEMBER_WIPED",
         )

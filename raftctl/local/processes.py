@@ -44,6 +44,7 @@ from raftnode.client.errors import ConnectionDenied, denied_error
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterNode
 from raftnode.provisioning.ownership import denials_explained
+from raftnode.storage.data_dir import IF_REPLACED
 from raftnode.storage.directory import pass_to_owner
 from raftnode.wire.client import GetStatus, NodeStatus
 
@@ -372,7 +373,7 @@ def check_identity(node: ClusterNode, cluster_id: str, status: NodeStatus) -> No
         raise ConflictError(
             f"{node.address} is not {node.name}",
             f"node {status.node_id} of cluster {status.cluster_name} ({status.cluster_id}) listens there",
-            f"stop that node, or {HOW_TO_MOVE}",
+            f"{IF_REPLACED}; otherwise stop it, or {HOW_TO_MOVE}",
             code="E_ADDRESS_TAKEN",
         )
 

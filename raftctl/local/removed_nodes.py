@@ -10,10 +10,10 @@ from pathlib import Path
 
 from raftctl.local.cluster_files import cluster_id_here
 from raftctl.local.processes import locked_by
-from raftctl.local.roster import Roster, own_directories
+from raftctl.local.roster import Roster, directories_beside, own_directories
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
-from raftnode.provisioning.peer_records import has_recorded_removal
+from raftnode.provisioning.peer_records import has_recorded_removal, recorded_events
 
 
 def non_members(file: ClusterFile, nodes: Sequence[ClusterNode], roster: Roster | None) -> list[ClusterNode]:
@@ -28,6 +28,22 @@ def non_members(file: ClusterFile, nodes: Sequence[ClusterNode], roster: Roster 
     # Starting a node whose directory is damaged, or of another cluster, reports that.
     judged = [n for n in nodes if n.data_path in own or not os.path.exists(Path(n.data_path, data_files.IDENTITY))]
     return list(filter(is_removed, judged))
+
+
+def former_member(file: ClusterFile, name: str) -> ClusterNode | None:
+    """Return the last node that had this name, which no member has now; None if the directories here show none.
+
+    Its own directory shows it, also after it was renamed. If that is lost, the events of the others do.
+    """
+    listed = [node for node in file.nodes if node.data_dir is not None]
+    beside = [ClusterNode(0, "", "", path) for path in directories_beside(file)]
+    own = own_directories([*listed, *beside], cluster_id_here(file))
+    found = {identity.node_id: identity.address for identity in own.values() if identity.node_name == name}
+    for directory in own:
+        for event in recorded_events(directory, "member.removed"):
+            if event.data.get("member") == name and isinstance(node_id := event.data.get("id"), int):
+                found[node_id] = str(event.data.get("address") or found.get(node_id, ""))
+    return ClusterNode(max(found), name, found[max(found)], None) if found else None
 
 
 def outlives_removal(node: ClusterNode) -> bool:

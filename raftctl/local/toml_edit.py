@@ -1,14 +1,14 @@
 """Changes values in a TOML file that people also edit: comments, order and layout stay."""
 
 import tomllib
-from collections.abc import Mapping, MutableMapping
+from collections.abc import Mapping, MutableMapping, Sequence
 from itertools import takewhile
 from typing import Any
 
 import tomli_w
 import tomlkit
 from tomlkit.exceptions import TOMLKitError
-from tomlkit.items import AoT, Array, Item, Table
+from tomlkit.items import AoT, Array, Item, Table, Whitespace
 
 
 def change_toml(text: str, wanted: Mapping[str, Any]) -> str:
@@ -36,7 +36,8 @@ def _update(table: MutableMapping[str, Any], wanted: Mapping[str, Any]) -> None:
     for key, value in wanted.items():
         if isinstance(value, dict) and isinstance(table.get(key), dict):
             _update(table[key], value)
-        elif _are_tables(table.get(key)) and _are_tables(value) and len(value) >= len(table[key]):
+        elif _are_tables(table.get(key)) and _are_tables(value):
+            _drop_surplus(table[key], value)
             for old, new in zip(table[key], value, strict=False):
                 _update(old, new)
             for new in value[len(table[key]) :]:
@@ -80,11 +81,30 @@ def _append(tables: AoT | Array, values: Mapping[str, Any]) -> None:
     tables.append(table)
 
 
+def _drop_surplus(tables: AoT | Array, wanted: Sequence[Mapping[str, Any]]) -> None:
+    """Delete the tables that a shorter array lacks. The comments around one stay."""
+    for index in reversed(range(len(tables))):
+        if len(tables) <= len(wanted) or tables[index] in wanted:
+            continue
+        if isinstance(tables, AoT) and index == 0:
+            _pass_comments_on(tables[0], tables[1])
+        elif isinstance(tables, AoT):
+            body = tables[index - 1].value.body
+            while body and isinstance(body[-1][1], Whitespace):
+                body.pop()
+            body += [(None, item) for item in _ending(tables[index])]
+        del tables[index]
+
+
+def _pass_comments_on(deleted: Table, following: Table) -> None:
+    """Keep the comments at the end of a deleted table, because they describe the next table."""
+    comments = "".join(item.as_string() for item in _ending(deleted))
+    following.trivia.indent = comments.lstrip("\n") + following.trivia.indent
+
+
 def _delete(table: MutableMapping[str, Any], key: str) -> None:
-    """Delete a key. The comments at the end of a deleted table stay, because they describe the next table."""
     keys = list(table)
     deleted, *following = (table[name] for name in keys[keys.index(key) :])
     if isinstance(deleted, Table) and following and isinstance(following[0], Table):
-        comments = "".join(item.as_string() for item in _ending(deleted))
-        following[0].trivia.indent = comments.lstrip("\n") + following[0].trivia.indent
+        _pass_comments_on(deleted, following[0])
     del table[key]

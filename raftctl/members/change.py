@@ -78,15 +78,19 @@ class MemberChange(NamedTuple):
         """
         if yes and not dry_run:
             return True
-        # In a dry run, `force` and `wait_ms` have the leader assume that the learner has caught up.
-        force = self.checks.force or self.waits
-        effect = self.cluster.call_leader(self._request(dry_run=True, force=force, wait_ms=int(self.waits)))
+        effect = self.evaluate()
         if dry_run:
             emit_evaluation(self.ctx, self.schema, self.member, effect, **more)
             return False
         confirm(f"{question}: {effect_text(effect)}{besides}?")
         self.cluster.deadline = Deadline(self.ctx.timeout)
         return True
+
+    def evaluate(self) -> MembersChanged:
+        """Let the leader check the change and the caller's rights, and return its effect. Raises CommandError."""
+        # In a dry run, `force` and `wait_ms` have the leader assume that the learner has caught up.
+        force = self.checks.force or self.waits
+        return self.cluster.call_leader(self._request(dry_run=True, force=force, wait_ms=int(self.waits)))
 
     def _request(self, *, dry_run: bool = False, force: bool = False, wait_ms: int = 0) -> ChangeMembers:
         return ChangeMembers(0, list(self.operations), dry_run, force, wait_ms, self.checks.accept_quorum_loss)

@@ -1,6 +1,8 @@
-"""The running nodes of a cluster file on this machine, as `cluster add` asks them."""
+"""The running nodes of a cluster file on this machine, as `cluster add` and `cluster remove` ask them."""
 
 import os
+from dataclasses import replace
+from pathlib import Path
 from typing import Self
 
 from raftctl.cli.context import CommandContext
@@ -8,7 +10,7 @@ from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, fetch_view, know
 from raftctl.cluster.health import count_up
 from raftctl.cluster.view import View
 from raftctl.local.cluster_files import chosen_credentials, cluster_id_here, listening_address, load_cluster_file
-from raftctl.local.growth import AddAdvice, add_elsewhere, file_word
+from raftctl.local.file_advice import FileAdvice, file_word
 from raftctl.local.processes import locked_by
 from raftctl.local.roster import Roster, leaders_roster, nodes_beside, own_directories, stored_roster, unlisted_nodes
 from raftctl.local.target import Target
@@ -18,29 +20,31 @@ from raftnode.cli_common.errors import CommandError, NoLeaderError, NotFound, Un
 from raftnode.client.dispatch.dispatcher import EXPLAIN_S
 from raftnode.client.dispatch.leader_search import settled_leader
 from raftnode.client.errors import WrongCluster
-from raftnode.config.cluster_file import ClusterFile
-from raftnode.storage.data_dir import MOUNT
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.storage.data_dir import IF_REPLACED, MOUNT
 from raftnode.wire.files import expand_home
 
 
 class LocalCluster:
     """Reads the file, and makes its nodes the command's target. Only nodes with the id of its directories count.
 
-    `credentials` is the option. Raises CommandError.
+    `credentials` is the option. The certificate of a node that is `leaving` is the last choice, because the command
+    revokes it. Raises CommandError.
     """
 
-    def __init__(self, ctx: CommandContext, path: str, credentials: str | None) -> None:
+    def __init__(self, ctx: CommandContext, path: str, credentials: str | None, leaving: str | None = None) -> None:
         self.ctx, self._credentials, self._path = ctx, credentials, path
         self.read_file()
         self.id = cluster_id_here(self.file)
         if not own_directories(self.nodes, self.id):
             raise _no_data(self.file)
         endpoints = tuple(dict.fromkeys(map(listening_address, self.nodes)))
-        directory = credentials or chosen_credentials(self.file)
+        staying = replace(self.file, nodes=tuple(node for node in self.nodes if node.name != leaving))
+        directory = credentials or chosen_credentials(staying) or chosen_credentials(self.file)
         token_file = expand_home(os.environ.get("RAFTCTL_TOKEN_FILE", ""))
         ctx.use_target(Target(endpoints, cluster_id=self.id, credentials=directory, token_file=token_file))
         self.cluster = ctx.cluster()
-        self.cluster.deadline = self.patience = ctx.patience()
+        self.restart_timeout()
         self.view: View | None = None
         """The result of the last `look()`; None if no node answered."""
 
@@ -50,12 +54,15 @@ class LocalCluster:
     def __exit__(self, *_: object) -> None:
         self.cluster.close()
 
+    def restart_timeout(self) -> None:
+        self.cluster.deadline = self.patience = self.ctx.patience()
+
     def read_file(self) -> None:
         """Read the file and the directories beside it. The caller has reported the file's flaws."""
         self.file = load_cluster_file(self._path, warn=lambda *_: None)
         self._beside = nodes_beside(self.file)
         self.nodes = [*self.file.nodes, *self._beside]
-        self.advice = AddAdvice(self.file, self._credentials)
+        self.advice = FileAdvice(self.file, self._credentials)
 
     def look(self) -> View | None:
         """Return the view once a leader can change the members; None if too few voters run, or at the deadline."""
@@ -68,6 +75,12 @@ class LocalCluster:
                 if not self._may_elect() or not self.patience.pause(POLL_S):
                     return None
 
+    def with_leader(self) -> View:
+        """Return the result of `look()`. Raises CommandError if there is no leader."""
+        if (view := self.look()) is None:
+            raise self.no_leader()
+        return view
+
     def _fetch_view(self) -> View | None:
         try:
             return fetch_view(self.cluster, ROUND_S, at_least=EXPLAIN_S)
@@ -77,7 +90,8 @@ class LocalCluster:
             if isinstance(error.__cause__, WrongCluster):
                 error.what = f"another cluster answers at the addresses of {self.file.path}"
                 error.why += f"; the data directories belong to {self.file.name} ({self.id})"
-                error.next_step = advise("stop that cluster, and start this one", "cluster up", file_word(self.file))
+                otherwise = f"{IF_REPLACED}; otherwise stop that cluster, and start this one"
+                error.next_step = advise(otherwise, "cluster up", file_word(self.file))
                 error.code = "E_WRONG_CLUSTER"
             raise
 
@@ -104,6 +118,16 @@ class LocalCluster:
         details = {member: found[route].details for member, route in routes.items() if route in found}
         return [*running, *known_directories(details).values()]
 
+    def members_here(self, view: View) -> list[ClusterNode]:
+        """Return the members that have a directory in the file or beside it, or run on this machine."""
+        members = {member.id: member for member in view.members}
+        found = own_directories([*self.nodes, *unlisted_nodes(self.file)], self.id).items()
+        return [
+            ClusterNode(member.id, member.name, member.address, Path(path), member.kind)
+            for path, identity in found
+            if (member := members.get(identity.node_id)) is not None
+        ]
+
     def no_leader(self) -> CommandError:
         """Return the error after a `look()` that has found no leader."""
         file, view = self.file, self.view
@@ -116,7 +140,7 @@ class LocalCluster:
         why = f"{count_up(view.voters_up)}, {view.quorum} are needed"
         if view.voters_up >= view.quorum:
             why = join("; ", view.reasons) or "another change of the members is still in progress"
-        return NoLeaderError(f"cluster {file.name} has no leader that can add a member", why, join("; ", steps))
+        return NoLeaderError(f"cluster {file.name} has no leader that can change the members", why, join("; ", steps))
 
 
 def _is_settled(view: View) -> bool:
@@ -129,6 +153,6 @@ def _no_data(file: ClusterFile) -> NotFound:
     return NotFound(
         f"no data directory of {file.path} belongs to cluster {file.title}",
         "without one, the command cannot tell the cluster's nodes from others at these addresses",
-        f"check the file; {MOUNT}; for a cluster on other machines, " + add_elsewhere(file),
+        f"check the file; {MOUNT}; for a cluster on other machines, " + FileAdvice(file).for_other_machines(),
         code="E_NO_DATA_DIR",
     )

@@ -1,10 +1,11 @@
-"""Operations on one member: change its kind or address, transfer leadership, or remove it."""
+"""Operations on one member: change its kind or address, transfer leadership, remove it, or replace it."""
 
 import enum
-from typing import Final
+from typing import Any, Final
 
 from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
+from raftctl.cli.options import require_yes
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
 from raftctl.cluster.health import build_view
@@ -68,6 +69,41 @@ def change_of(
 def removal_question(view: View, member: Member) -> str:
     """Return the question to ask before a removal."""
     return f"remove {member.name} (id {member.id}, {member.role}) from cluster {view.name}"
+
+
+def is_removal_wanted(change: MemberChange, view: View, member: Member, *, yes: bool, dry_run: bool) -> bool:
+    """Ask before a removal, as `MemberChange.is_wanted()` does. Raises UsageError if it cannot ask."""
+    require_yes(
+        yes or dry_run,
+        "removing a member needs --yes without a terminal",
+        "see what it would do with --dry-run; then pass --yes",
+    )
+    leads = "; it is the leader, so another voter takes over" if member.role == "leader" else ""
+    return change.is_wanted(removal_question(view, member), yes=yes, dry_run=dry_run, besides=leads)
+
+
+def swap_of(
+    ctx: CommandContext, cluster: Cluster, old: str, leaver: Member | None, new: str, joins: MemberOperation
+) -> MemberChange:
+    """Return the change in which the member `new` gets its vote, and the `leaver` is removed. `old` names that."""
+
+    def holds(view: View) -> bool:
+        joined = any(m.name == new and m.kind == "voter" for m in view.members)
+        return not view.joint and joined and (leaver is None or all(m.id != leaver.id for m in view.members))
+
+    leaves = [] if leaver is None else [MemberOperation(MemberAction.REMOVE, node_id=leaver.id)]
+    what = f"the replacement of {old} with {new}"
+    return MemberChange(ctx, cluster, "member.replace", new, what, [joins, *leaves], holds, waits=True)
+
+
+def swap_question(view: View, leaver: Member, new: str) -> str:
+    return f"replace {leaver.name} (id {leaver.id}, {leaver.role}) of cluster {view.name} with {new}"
+
+
+def is_swap_wanted(change: MemberChange, question: str, again: str, *, yes: bool, dry_run: bool, **more: Any) -> bool:
+    """Ask before a swap, as `MemberChange.is_wanted()` does. `again` is the command with --yes."""
+    require_yes(yes or dry_run, "replacing a member removes one, so without a terminal it needs --yes", again)
+    return change.is_wanted(question, yes=yes, dry_run=dry_run, **more)
 
 
 CHECK_LEADER: Final = advise("check which node is the leader", "status")

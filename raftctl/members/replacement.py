@@ -1,17 +1,17 @@
-"""Decides whether `member replace` may continue although OLD is not a member. It does no I/O.
+"""Decides whether NEW may replace OLD, also if OLD is not a member. It does no I/O.
 
-The command must be repeatable, and must work after `member remove OLD`. But if OLD is only a name from the shell's
+A replacement must be repeatable, and must work after `member remove OLD`. But if OLD is only a name from the shell's
 history, NEW would get a vote, and the member that was meant would keep its own.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from raftctl.cluster.view import Member, find_member, host_hint, is_ip_address, no_member
+from raftctl.cluster.view import Member, View, find_member, host_hint, is_ip_address, no_member
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import NotFound
+from raftnode.cli_common.errors import NotFound, RefusedError, UsageError
 from raftnode.cli_common.text import name_list
 
 
@@ -38,6 +38,33 @@ class Removals:
     """Whether `nodes` has every removal since the successor got its vote."""
     unread: list[str] = field(default_factory=list)
     """A sentence for each member whose events could not be read to their end."""
+
+
+def check_swap(view: View, old: Member, new: Member | None, remove: Callable[[str], str], *, is_joining: bool) -> None:
+    """Raise CommandError unless NEW may replace a member. It is None if it has not joined.
+
+    `remove` returns the command that only removes a member. `is_joining`: OLD is a learner that waits for its vote.
+    """
+    if new is not None and new.id == old.id:
+        raise UsageError(
+            f"{old.name} cannot replace itself",
+            "OLD and NEW are the same member",
+            "choose another name and address for NEW; or, if OLD is a removed member, give its id",
+        )
+    if old.kind not in ("voter", "outgoing") and not is_joining:
+        advice = "remove it, and add the other: " + remove(old.name)
+        raise RefusedError(f"{old.name} is {with_article(old.kind)}", "only a voter can be replaced", advice)
+    # If an odd number is left, member add or the boot line has given the new member its vote: remove only the old one.
+    left = view.voters - (old.kind == "voter")
+    if new is not None and new.kind == "voter" and old.kind != "outgoing" and left % 2 == 0:
+        raise RefusedError(
+            f"{new.name} is already a voter, so it cannot replace {old.name}",
+            f"{left} of {view.voters} voters would be left",
+            "specify a new member; or, if that is what you want: " + remove(old.name),
+        )
+    if new is not None and new.kind == "observer":
+        advice = "remove it first: " + remove(new.name)
+        raise RefusedError(f"{new.name} is an observer", "an observer never has a vote", advice)
 
 
 def excuse_absence(old: str, new: Member, members: Sequence[Member], removals: Removals) -> list[str]:

@@ -1,10 +1,11 @@
 """Makes the certificates of a cluster, and keeps them in its pki directory. Begin with directory.py.
 
-directory.py       the CA's directory, with everything that it has issued
-certificates.py    makes and reads certificates
-rules.py           lifetimes, due dates, hosts, and the guard against a lockout
-rotation.py        the steps that replace the CA
-local_cluster.py   sets up TLS for a cluster on this machine
+directory.py          the CA's directory, with everything that it has issued
+certificates.py       makes and reads certificates
+rules.py              lifetimes, due dates, hosts, and the guard against a lockout
+rotation.py           the steps that replace the CA
+local_cluster.py      sets up TLS for a cluster on this machine
+local_revocation.py   revokes the certificates of a node that leaves it
 """
 
 import os

@@ -65,12 +65,14 @@ def needs_certificate(file: ClusterFile, node: ClusterNode, *, is_new: bool) -> 
     """Return whether a node lacks the certificate that its cluster needs. Raises CommandError if it cannot get one.
 
     A node that `is_new` may have the revoked or expired certificate of a former member, which does not count. A member
-    keeps such a certificate, because it may have been locked out on purpose.
+    keeps such a certificate, because it may have been locked out on purpose. The same goes for its gateway's.
     """
     if not tls_data_dirs(file):
         return False
     directory, pki = tls_dir_of(node.data_path), open_pki_beside(str(file.path))
     installed = directory / f"{NODE}.crt"
+    if is_new and pki.exists and _has_revoked_gateway(pki, node) and pki.can_sign:
+        return True
     if exists(installed) and not (is_new and pki.exists and not pki.is_usable(pki.certificates_in(installed)[0])):
         return False
     if pki.exists and _is_issued(pki, node):
@@ -86,6 +88,15 @@ def needs_certificate(file: ClusterFile, node: ClusterNode, *, is_new: bool) -> 
     return True
 
 
+def _has_revoked_gateway(pki: "Pki", node: ClusterNode) -> bool:
+    current = pki.gateways.get(gateway_identity(pki.cluster, node.name).name)
+    return current is not None and pki.is_revoked(current)
+
+
+def _issue_gateway(pki: "Pki", node: ClusterNode) -> None:
+    pki.issue(gateway_identity(pki.cluster, node.name), NODE_DAYS, pki.signer, node.address.rpartition(":")[0])
+
+
 def _is_issued(pki: "Pki", node: ClusterNode) -> bool:
     """Return whether the CA's directory has a usable certificate for a node. Raises if another holder has its name."""
     current = pki.current.get(node.name)
@@ -98,10 +109,12 @@ def _is_issued(pki: "Pki", node: ClusterNode) -> bool:
     return pki.is_usable(current)
 
 
-def give_certificate(ctx: CommandContext, file: ClusterFile, node: ClusterNode) -> None:
+def give_certificate(ctx: CommandContext, file: ClusterFile, node: ClusterNode, *, is_new: bool) -> None:
     """Put a certificate into the data directory of a node that `needs_certificate()`."""
     pki = open_pki_beside(str(file.path))
     with pki.changing(), formatting(Path(node.data_path)):
+        if is_new and _has_revoked_gateway(pki, node) and pki.can_sign:
+            _issue_gateway(pki, node)
         if not _is_issued(pki, node):
             if (old := pki.current.get(node.name)) is not None and pki.is_revoked(old):
                 ctx.output.warn(f"warning: the last certificate of {node.name} was revoked, so it gets a new one")
@@ -118,7 +131,7 @@ def gateway_credentials(file: ClusterFile, nodes: Sequence[ClusterNode]) -> Mapp
             identity = gateway_identity(pki.cluster, node.name)
             if identity.name not in pki.gateways:
                 pki.check_name(identity.name)
-                pki.issue(identity, NODE_DAYS, pki.signer, node.address.rpartition(":")[0])
+                _issue_gateway(pki, node)
             directories[node.name] = os.path.abspath(pki.directory / identity.name)
     return directories
 

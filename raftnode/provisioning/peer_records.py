@@ -18,7 +18,7 @@ from raftnode.storage.data_dir import (
     read_identity,
     read_instances,
 )
-from raftnode.storage.event_files import EventFiles
+from raftnode.storage.event_files import EventFiles, StoredEvent
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.inspect import DataDirReader
 
@@ -43,8 +43,13 @@ def is_without_data(path: Path) -> bool:
 
 def has_recorded_removal(data_dir: str) -> bool:
     """Return whether the node of a directory has learned that it was removed from its cluster."""
+    return bool(recorded_events(data_dir, "node.removed"))
+
+
+def recorded_events(data_dir: str, event_type: str) -> list[StoredEvent]:
+    """Return the events of one type in a data directory, the newest first."""
     events = EventFiles(os.path.join(data_dir, data_files.EVENTS), RealFilesystem())
-    return any(event.type == "node.removed" for event in events.newest_first())
+    return [kept.event for kept in events.newest_first() if kept.type == event_type]
 
 
 def cluster_beside(path: Path) -> tuple[ClusterFile, ClusterNode] | None:

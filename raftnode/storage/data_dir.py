@@ -56,6 +56,11 @@ FORMAT_EMBEDDED: Final = 3
 CAPACITIES: Final = ("voter", "learner", "observer")
 
 MOUNT: Final = "if its disk is not mounted, mount it"
+IF_REPLACED: Final = (
+    "if that is a node that has replaced this one, as after a recovery, leave it running, and never start this "
+    "one again"
+)
+"""Must precede the advice to free a node's address, because the node may have data that a restore has discarded."""
 _CHECK_PATH: Final = "check the path, and whether its disk is mounted"
 
 _ORIGIN_INDEX: Final = re.compile(r"[0-9]{1,19}")

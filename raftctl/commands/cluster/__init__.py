@@ -2,7 +2,7 @@
 
 init.py     init: writes a cluster file, and formats data directories on this machine
 up.py       up: starts those nodes
-add.py      add: gives that cluster another node
+members.py  add and remove: change the nodes of that cluster
 local.py    down and list: finds them by the locks on their data directories
 apply.py    plan and apply: changes the members to those of the file
 health.py   health: a verdict for scripts and monitors

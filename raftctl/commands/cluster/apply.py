@@ -14,9 +14,10 @@ from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, YES, require_yes
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import POLL_S, view_with_leader
 from raftctl.cluster.quota import falling_quota
-from raftctl.cluster.view import DOWN, Member, View, find_one_member
+from raftctl.cluster.view import DOWN, Member, View, find_member, find_one_member
 from raftctl.local.cluster_files import data_dir_of
-from raftctl.local.removed_nodes import outlives_removal
+from raftctl.local.file_advice import FileAdvice
+from raftctl.local.removed_nodes import former_member, outlives_removal
 from raftctl.local.roster import unlisted_nodes
 from raftctl.members.catch_up import certificate_hint, change_when_caught_up
 from raftctl.members.change import effect_text, say_how_to_revoke, say_if_access_differs
@@ -36,7 +37,7 @@ from raftctl.members.operations import (
 from raftctl.members.plan import Action, Step, by_member_name, plan_steps, wrong_names_and_ids
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
-from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.advice import advise, command_lines, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.text import printable, quote
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
@@ -104,6 +105,8 @@ def plan_text(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequenc
             lines.append(f"   the data takes {format_bytes(view.quota.data_bytes)}, and must fit into the new quota")
         if step.action is Action.JOIN:
             lines += [f"   {line}" for line in joining_lines(ctx, file, view, step)]
+        elif step.action is Action.REMOVE and (removal := _removal(ctx, file, view, step)):
+            lines.append(f"     {removal}")
         else:
             lines += [f"     {line}" for line in step_commands(ctx, file, view, step)]
     return "\n".join([*lines, *(printable(f"note: {note}") for note in wrong_names_and_ids(file, view))])
@@ -122,14 +125,31 @@ def joining_lines(ctx: CommandContext, file: ClusterFile, view: View, step: Step
     """Return the instructions and commands for the machine of a new node."""
     node = file.node(step.member)
     assert node is not None, "only nodes of the file join"
+    advice = _advice(ctx, file, view)
+    if join := advice and advice.to_join(node):
+        is_returning = find_member(view.members, node.name) or former_member(file, node.name)
+        return command_lines(ctx.render(advice.for_removed(node) if is_returning else "run: " + join))
     unknown = "" if data_dir_of(file, node) else ", with its data directory in place of DIR"
     machine = f"on the machine of {step.member}{unknown} (if there is old data, joining explains how to move it):"
     certificate = certificate_hint(ctx, step.member, file.path)
     return [machine, *certificate, *(f"  {line}" for line in step_commands(ctx, file, view, step))]
 
 
+def _advice(ctx: CommandContext, file: ClusterFile, view: View) -> FileAdvice | None:
+    """Return the advice for a file; None if this machine's files say nothing about the nodes."""
+    return None if view.is_embedded or ctx.recording is not None else FileAdvice(file, ctx.flags.credentials)
+
+
+def _removal(ctx: CommandContext, file: ClusterFile, view: View, step: Step) -> str:
+    """Return the command that also cleans up after a member; "" if there is none, or its table must stay."""
+    advice = _advice(ctx, file, view)
+    if advice is None or step.member in by_member_name(file.nodes, view):
+        return ""
+    return ctx.render(advice.to_remove(step.member, step.address))
+
+
 def step_commands(ctx: CommandContext, file: ClusterFile, view: View, step: Step) -> list[str]:
-    """Return the commands that take a step, to be pasted."""
+    """Return the commands that take only this step in any cluster, to be pasted."""
     if step.action is Action.JOIN:
         node = file.node(step.member)
         assert node is not None, "only nodes of the file join"
@@ -153,7 +173,8 @@ def plan(
     """Show the steps that make the cluster's members match the cluster file.
 
     Each step has its command and its effect on voters, quorum and fault tolerance. New voters are added before others
-    are removed.
+    are removed. For a local cluster or a deployment, the text has the commands that also start and stop the nodes. In
+    JSON, `commands` always has those that take only the step.
 
     Nodes in the file are matched to members by name. The command asks the nodes in the file, unless an option, a
     variable or a current context of that cluster names others. The exit code is 0 even if there are steps; in a script,
@@ -184,7 +205,8 @@ def apply(
 ) -> None:
     """Change the cluster's members to match the cluster file, with the steps of `raftctl cluster plan`.
 
-    Repeating the command continues where it stopped. Removing a member needs confirmation.
+    Repeating the command continues where it stopped. Removing a member needs confirmation. A demotion needs none, but
+    causes a warning if it lowers the fault tolerance.
 
     Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
     progress. With --timeout, the limit is for the whole command.
@@ -200,6 +222,7 @@ def apply(
     cluster_file = path or cluster_file
     file = open_cluster_file(ctx, cluster_file)
     done: list[Step] = []
+    to_revoke: list[str] = []
     with ctx.cluster() as cluster:
         view = settled_view(ctx, cluster, file)
         steps = plan_steps(file.nodes, view)
@@ -218,12 +241,18 @@ def apply(
                         "removing members needs --yes without a terminal",
                         advise("see the steps", "cluster plan -f", cluster_file) + "; then pass --yes",
                     )
+                _warn_of_demotion(ctx, file, view, steps[0])
                 _take(ctx, cluster, file, view, steps[0], yes=yes)
                 done.append(steps[0])
                 ctx.note(f"done: {steps[0]}")
                 if steps[0].action is Action.REMOVE:
                     removed = find_one_member(view, steps[0].member)
-                    _say_if_it_runs(ctx, file, removed, unlisted.get(removed.id))
+                    if _removal(ctx, file, view, steps[0]):
+                        clean_up = FileAdvice(file, ctx.flags.credentials).to_clean_up(removed.name)
+                        ctx.note(f"to stop {removed.name}, and clean up after it: " + clean_up)
+                    else:
+                        _say_if_it_runs(ctx, file, removed, unlisted.get(removed.id))
+                        to_revoke.append(removed.name)
                 view = settled_view(ctx, cluster, file)
                 steps = plan_steps(file.nodes, view)
         except CommandError as error:
@@ -238,9 +267,18 @@ def apply(
     record, line = ctx.changed(bool(done), plan_text(ctx, file, view, steps), done=names)
     ctx.output.emit(Report("cluster.apply", {**plan_record(ctx, file, view, steps), **record}, line, names=names))
     say_if_access_differs(ctx, view)
-    for step in done:
-        if step.action is Action.REMOVE:
-            say_how_to_revoke(ctx, step.member)
+    for name in to_revoke:
+        say_how_to_revoke(ctx, name)
+
+
+def _warn_of_demotion(ctx: CommandContext, file: ClusterFile, view: View, step: Step) -> None:
+    """The file may be out of date, as after `member replace`. A question would block scripts."""
+    if step.action is not Action.DEMOTE or step.after.tolerates >= step.before.tolerates:
+        return
+    advice, voter = _advice(ctx, file, view), ClusterNode(0, step.member, step.address, None)
+    undo = advice.add(voter) if advice and advice.is_local else raftctl("member promote", step.member)
+    what = f"warning: {file.path} calls {step.member} a learner, and taking its vote lowers the fault tolerance"
+    ctx.output.warn(ctx.render(f"{what}{arithmetic(step)}; to give the vote back: " + undo))
 
 
 def _say_if_it_runs(ctx: CommandContext, file: ClusterFile, removed: Member, local: ClusterNode | None) -> None:

@@ -2,34 +2,33 @@
 
 import signal
 from collections.abc import Sequence
-from operator import itemgetter
+from dataclasses import replace
 from typing import Annotated, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, ONLY_NODES
 from raftctl.local.cluster_files import (
+    cluster_id_here,
     is_surely_here,
     load_cluster_file,
     nodes_here,
     usable_credentials,
 )
+from raftctl.local.file_advice import FileAdvice
 from raftctl.local.gateways import gateway_of
 from raftctl.local.processes import (
-    POLL_S,
     lock_held,
     locked_by,
     send_signal,
 )
-from raftctl.local.removed_nodes import non_members
-from raftctl.local.roster import find_roster, unlisted_nodes
+from raftctl.local.removed_nodes import former_member, non_members
+from raftctl.local.roster import find_roster, nodes_beside, own_directories, unlisted_nodes
+from raftctl.local.stopping import check_processes_seen, wait_for_end
 from raftctl.output.output import note
 from raftctl.output.report import Column, Report, list_report
 from raftnode.cli_common.advice import advise_shell
-from raftnode.cli_common.errors import (
-    RefusedError,
-    UnknownOutcomeError,
-)
+from raftnode.cli_common.errors import UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
@@ -62,7 +61,7 @@ def down(
     gateways = {n.name: gateway_of(file, n) for n in chosen}
     running = [n for n in (*gateways.values(), *chosen) if lock_held(n.data_path)]
     names = [n.name for n in running]
-    check_processes_seen(running)
+    check_processes_seen(running, "choose the nodes to stop here with --node")
     if dry_run:
         would = f"would stop: {', '.join(names) or 'nothing'}"
         ctx.output.emit(Report("cluster.down", *ctx.changed(bool(names), would=would, would_stop=names), names=names))
@@ -103,31 +102,14 @@ def _to_stop(ctx: CommandContext, file: ClusterFile, names: Sequence[str]) -> li
     return [*(nodes_here(file, file.pick(listed, suggest=False)) if listed or not names else ()), *removed]
 
 
-def check_processes_seen(running: Sequence[ClusterNode]) -> None:
-    """Raise RefusedError for a running node whose process is not visible from here."""
-    hidden = [n for n in running if locked_by(n.data_path) is None and lock_held(n.data_path)]
-    if hidden:
-        raise RefusedError(
-            f"cannot stop {', '.join(n.name for n in hidden)}: the process is not visible from here",
-            f"{hidden[0].data_path} is locked, by a process in another container or on another machine",
-            "stop it there; choose the nodes to stop here with --node",
-            code="E_PROCESS_HIDDEN",
-        )
-
-
-def wait_for_end(nodes: Sequence[ClusterNode], deadline: Deadline) -> list[ClusterNode]:
-    """Wait until the nodes have ended, and return those that still run at the deadline."""
-    while True:
-        left = [n for n in nodes if lock_held(n.data_path)]
-        if not left or not deadline.pause(POLL_S):
-            return left
-
+_REMOVED: Final = "  (node removed)"
+"""A table in a pipe keeps its columns, so this ends the last one."""
 
 COLUMNS: Final = (
     *map(Column, ("NAME", "ID", "ADDRESS")),
     Column("RUNS", of=lambda node: ("yes" if node["running"] else "no") if node["here"] else None),
     Column("PID"),
-    Column("DATA DIRECTORY", of=itemgetter("data_dir")),
+    Column("DATA DIRECTORY", of=lambda node: node["data_dir"] + _REMOVED if node["removed"] else node["data_dir"]),
 )
 
 
@@ -140,7 +122,8 @@ def list_nodes(
 ) -> None:
     """List the nodes of a cluster file and the processes that run for them on this machine.
 
-    RUNS is "-" for a node of another machine.
+    RUNS is "-" for a node of another machine. A node of this machine is marked if it was removed from the cluster. The
+    leader tells that, or else the data directories do. In JSON, `removed` is null for the other nodes.
 
     Example: raftctl cluster list demo
     """
@@ -148,6 +131,7 @@ def list_nodes(
     here = nodes_here(file, [n for n in file.nodes if n.data_dir])
     running = {n.name for n in here if lock_held(n.data_path)}
     pids = {n.name: locked_by(n.data_path) if n.name in running else None for n in file.nodes}
+    removed = _removed(file, here)
     nodes = [
         {
             "id": n.id,
@@ -158,8 +142,20 @@ def list_nodes(
             "pid": pids[n.name],
             "running": n.name in running,
             "here": n in here or is_surely_here(n.address),
+            "removed": n in removed if n in here else None,
         }
         for n in file.nodes
     ]
     data = {"cluster": {"id": file.given_id, "name": file.name, "effective_id": file.id}, "nodes": nodes}
     ctx.output.emit(list_report("cluster.list", data, "nodes", "cluster.node", COLUMNS, name="name"))
+    for node in removed:
+        ctx.note(FileAdvice(file).for_non_member(node))
+
+
+def _removed(file: ClusterFile, here: Sequence[ClusterNode]) -> list[ClusterNode]:
+    """Return those of these nodes that have been members, and no longer are."""
+    local = replace(file, nodes=tuple(here))
+    if not own_directories(here, cluster_id_here(local)):
+        return []
+    roster = find_roster(local, nodes_beside(file), usable_credentials(local))
+    return [node for node in non_members(local, here, roster) if former_member(local, node.name)]

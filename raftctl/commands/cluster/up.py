@@ -18,7 +18,6 @@ from raftctl.local.cluster_files import (
     answering_for,
     chosen_credentials,
     cluster_id_here,
-    find_lost_data,
     is_surely_here,
     is_taken,
     listening_address,
@@ -29,8 +28,9 @@ from raftctl.local.cluster_files import (
     usable_credentials,
 )
 from raftctl.local.credentials import load_credentials
-from raftctl.local.gateways import gateway_of, start_gateways, url_of, wait_for_gateways, without_gateway
-from raftctl.local.growth import AddAdvice, file_word
+from raftctl.local.endpoints import export_line
+from raftctl.local.file_advice import FileAdvice, file_word
+from raftctl.local.gateways import FIRST_PORT, gateway_of, start_gateways, url_of, wait_for_gateways, without_gateway
 from raftctl.local.processes import (
     HOW_TO_MOVE,
     Child,
@@ -49,7 +49,7 @@ from raftctl.local.taken_ports import init_command, is_unused
 from raftctl.output.progress import reported
 from raftctl.output.report import Report
 from raftctl.pki.local_cluster import gateway_credentials
-from raftnode.cli_common.advice import Arguments, advise, advise_shell, join, raftctl
+from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise, advise_shell, join, raftctl
 from raftnode.cli_common.errors import (
     EXIT_CONFLICT,
     EXIT_UNKNOWN,
@@ -70,7 +70,7 @@ from raftnode.config.settings import NodeSettings
 from raftnode.provisioning.lost_data import AS_NEW_MEMBER, format_command
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.provisioning.peer_records import is_without_data
-from raftnode.storage.data_dir import MOUNT
+from raftnode.storage.data_dir import IF_REPLACED, MOUNT
 from raftnode.wire.address import same_address
 from raftnode.wire.files import expand_home
 
@@ -88,7 +88,7 @@ def up(
     gateway: Annotated[bool, Opt("--gateway", "Also start an etcd gateway beside each node.")] = False,
     gateway_port: Annotated[
         int, Opt("--gateway-port", "The first gateway's port; the others follow.", "PORT", bounds=(1, 65535))
-    ] = 2379,
+    ] = FIRST_PORT,
     credentials: Annotated[str | None, CREDENTIALS] = None,
     dry_run: Annotated[bool, Opt("--dry-run", "Show what would be started, and start nothing.")] = False,
 ) -> None:
@@ -107,14 +107,15 @@ def up(
 
     With --no-wait, it returns when the nodes answer, or after three seconds if they are still reading their logs.
 
-    Gateways log to gateways/NODE next to the cluster file. With TLS, their certificates come from pki.
+    Gateways log to gateways/NODE next to the cluster file. With TLS, their certificates come from pki. With the same
+    --gateway-port, a gateway keeps its port while other nodes come and go.
 
     Example: raftctl cluster up demo
     """
     cluster_file = path or cluster_file
     file = load_cluster_file(cluster_file, warn=ctx.note)
-    advice = AddAdvice(file, credentials)
-    picked = _on_this_machine(ctx, file, _pick(file, node, advice), is_named=bool(node))
+    advice = FileAdvice(file, credentials)
+    picked = _on_this_machine(ctx, file, _pick(file, node, advice), advice, is_named=bool(node))
     chosen = _startable(picked)
     deadline, loading = ctx.patience(), ctx.patience()
     credentials = credentials or chosen_credentials(file)
@@ -131,6 +132,9 @@ def up(
     started = [n.name for n in (*stopped, *(gateway_of(file, n) for n in lacking))]
     _check_data(file, stopped, advice)
     _check_not_running(stopped, deadline, trust)
+    if dry_run or not wait:
+        for line in advice.for_promoted(roster.members if roster else ()):
+            ctx.note(line)
     if dry_run:
         would = f"would start: {', '.join(started) or 'nothing'}"
         record = ctx.changed(bool(started), would=would, would_start=started, not_members=removed)
@@ -183,7 +187,7 @@ def up(
         ctx.note(_etcdctl_line([gateway_of(file, n) for n in chosen], credentials))
     for n in picked:
         if n.name not in here and n.name not in removed:
-            ctx.note(f"{n.name} has not joined yet: " + (advice.command(n) or file.join_command(n)))
+            ctx.note(f"{n.name} has not joined yet: " + (advice.to_join(n) or file.join_command(n)))
     were_running = [n.name for n in chosen if n.name not in started]
     said = f"started: {', '.join(started) or 'nothing'}"
     result, title = ctx.changed(bool(children), said, started=started, running=were_running, not_members=removed)
@@ -196,11 +200,18 @@ def up(
     ctx.output.emit(
         Report("cluster.up", result, shown.title, shown.columns, shown.rows, names=started, highlights=shown.highlights)
     )
-    _say_who_moved(ctx, file, {member["name"]: member["address"] for member in report.data["members"]})
-    ctx.note(_export_line(addresses, credentials, report))
+    members = {
+        m["name"]: ClusterNode(m["id"], m["name"], m["address"], None, m["kind"]) for m in report.data["members"]
+    }
+    _say_who_moved(ctx, file, {name: member.address for name, member in members.items()})
+    for line in advice.for_promoted(members.values()):
+        ctx.note(line)
+    # The cluster file may still have members that were removed.
+    current = [address for name, address in addresses.items() if name in members]
+    ctx.note(export_line(current or list(addresses.values()), credentials))
 
 
-def _pick(file: ClusterFile, names: Sequence[str], advice: AddAdvice) -> tuple[ClusterNode, ...]:
+def _pick(file: ClusterFile, names: Sequence[str], advice: FileAdvice) -> tuple[ClusterNode, ...]:
     """Return the nodes of --node. Raises NotFound, with advice for a member that the file lacks."""
     try:
         return file.pick(names)
@@ -213,27 +224,25 @@ def _pick(file: ClusterFile, names: Sequence[str], advice: AddAdvice) -> tuple[C
 
 
 def _skip_removed(
-    ctx: CommandContext, file: ClusterFile, chosen: Sequence[ClusterNode], found: Sequence[ClusterNode], add: AddAdvice
+    ctx: CommandContext,
+    file: ClusterFile,
+    chosen: Sequence[ClusterNode],
+    found: Sequence[ClusterNode],
+    advice: FileAdvice,
 ) -> list[str]:
     """Name the nodes `found` not to be members, and return those among `chosen`. Raises RefusedError if all are."""
     skipped = [node for node in found if node in chosen]
     for node in found:
         state = "is not a member" if is_without_data(Path(node.data_path)) else "was removed from the cluster"
-        if lock_held(node.data_path):
-            ctx.note(
-                advise(f"{node.name} {state}, but runs; stop it", "cluster down -f", file.path, "--node", node.name)
-            )
-        else:
+        if not lock_held(node.data_path):
             ctx.note(f"{node.name} {state}, and is not started")
+        elif advice.is_local and node in skipped:
+            ctx.note(f"{node.name} {state}, but runs")
+        else:
+            ctx.note(f"{node.name} {state}, but runs; stop it: " + advice.to_stop(node.name))
     if not skipped:
         return []
-    names = [node.name for node in skipped]
-    delete = f"delete {name_list(names)} from {file.path}"
-    joining = advise("see how a node joins as a new member", "cluster plan -f", file.path)
-    may_be_new = [node for node in skipped if is_without_data(Path(node.data_path))]
-    if may_be_new and add.is_possible:
-        joining = join("; ", (f"add {node.name}: " + add.command(node) for node in may_be_new))
-    next_step = join("; or ", [joining, delete] if may_be_new else [delete, joining])
+    names, next_step = [node.name for node in skipped], join("; ", map(advice.for_non_member, skipped))
     if len(skipped) == len(chosen):
         what = f"{name_list(names)} cannot start"
         raise RefusedError(
@@ -261,7 +270,7 @@ def _offer_other_addresses(
     blocked = [node for node in started if not lock_held(node.data_path) and is_taken(node.address)]
     if not blocked:
         return
-    free = f"stop the program that has {name_list(node.address for node in blocked)}"
+    free = f"{IF_REPLACED}; otherwise stop the program that has {name_list(node.address for node in blocked)}"
     if not file.is_on_one_machine or any(map(_has_listen, blocked)):
         error.next_step = f"{free}, or {HOW_TO_MOVE}"
         return
@@ -306,18 +315,6 @@ def _left_running(children: Sequence[Child], cluster_file: str, reach: Arguments
     )
 
 
-def _export_line(addresses: Mapping[str, str], credentials: str, report: Report) -> str:
-    """Return the shell command that makes later commands talk to this cluster."""
-    used = f" RAFTCTL_CREDENTIALS={quote(os.path.abspath(credentials))}" if credentials else ""
-    if not credentials and os.environ.get("RAFTCTL_CREDENTIALS"):
-        # These credentials are for another cluster, because these nodes do not use TLS.
-        used = " RAFTCTL_CREDENTIALS="
-    # The cluster file may still have members that were removed.
-    members = {member["name"] for member in report.data["members"]}
-    current = [address for name, address in addresses.items() if name in members]
-    return f"export RAFTCTL_ENDPOINTS={quote(','.join(current or addresses.values()))}{used}"
-
-
 def _etcdctl_line(gateways: Sequence[ClusterNode], credentials: str) -> str:
     """Return the shell command that makes etcdctl talk to these gateways."""
     files = {"CACERT": "ca.crt", "CERT": "client.crt", "KEY": "client.key"} if credentials else {}
@@ -334,7 +331,7 @@ def _startable(nodes: Sequence[ClusterNode]) -> list[ClusterNode]:
 
 
 def _on_this_machine(
-    ctx: CommandContext, file: ClusterFile, picked: Sequence[ClusterNode], *, is_named: bool
+    ctx: CommandContext, file: ClusterFile, picked: Sequence[ClusterNode], advice: FileAdvice, *, is_named: bool
 ) -> tuple[ClusterNode, ...]:
     """Return the nodes that this machine can start. Raises NotFound if there are none, or a named one is not here."""
     copies = [n for n in made_for_other_machines(file) if n in picked and not lock_held(n.data_path)]
@@ -347,12 +344,12 @@ def _on_this_machine(
     if away and (is_named or not here):
         if copies:
             why = f"{copies[0].data_path} is for {copies[0].address}, and this machine does not have that address"
-            advice = f"; if {copies[0].name} has moved here, {HOW_TO_MOVE}"
+            otherwise = f"; if {copies[0].name} has moved here, {HOW_TO_MOVE}"
         else:
             why = f"{away[0].data_path} has no data for {'it' if len(away) == 1 else 'them'}"
-            advice = _if_it_is_here(file, away[0])
+            otherwise = _if_it_is_here(file, away[0], advice)
         what = f"{', '.join(n.name for n in away)} {'is' if len(away) == 1 else 'are'} not on this machine"
-        raise NotFound(what, why, "start each node on its own machine" + advice, code="E_NO_NODE")
+        raise NotFound(what, why, "start each node on its own machine" + otherwise, code="E_NO_NODE")
     for node in lost:
         look = raftctl("doctor --data-dir", node.data_path)
         ctx.note(
@@ -363,12 +360,12 @@ def _on_this_machine(
     return here
 
 
-def _if_it_is_here(file: ClusterFile, node: ClusterNode) -> str:
+def _if_it_is_here(file: ClusterFile, node: ClusterNode, advice: FileAdvice) -> str:
     """Return the advice for a node without a data directory: where it runs, or what to do if it belongs here."""
     here = f"; if this is the machine of {node.name}"
     if node.kind != "voter":
-        return advise_shell(f"{here}, first", file.join_command(node))
-    lost = find_lost_data(file, node)
+        return f"{here}, first: " + (advice.to_join(node) or Advice(ShellCommand(file.join_command(node))))
+    lost = advice.lost_data(node)
     if node.id in lost.peer_records:
         return f"; {node.name} runs at {node.address}"
     if lost.is_certain:
@@ -379,16 +376,16 @@ def _if_it_is_here(file: ClusterFile, node: ClusterNode) -> str:
     return new + f"; if it had data there, {MOUNT}, or {AS_NEW_MEMBER}"
 
 
-def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode], advice: AddAdvice) -> None:
+def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode], advice: FileAdvice) -> None:
     """Raise NotFound for a node that has no data directory, before any is started."""
     with denials_explained():
         node = next((n for n in nodes if is_without_data(Path(n.data_path))), None)
     if node is None:
         return
-    lost = find_lost_data(file, node)
+    lost = advice.lost_data(node)
     what = f"{node.name} cannot start: there is no data in {node.data_path}"
-    if lost.has_not_joined and advice.is_possible:
-        steps = ["add it: " + advice.command(node)]
+    if lost.has_not_joined and advice.is_local:
+        steps = ["add it: " + advice.add(node) if lost.is_member else advice.for_non_member(node)]
         if others := [word for n in nodes if not is_without_data(Path(n.data_path)) for word in ("--node", n.name)]:
             steps.insert(0, advise("first start the others", "cluster up", file_word(file), *others))
         raise NotFound(what, "it has not joined the cluster", join("; then ", steps), code="E_NO_DATA_DIR")

@@ -25,7 +25,7 @@ from raftctl.members.operations import (
     MEMBER,
     change_of,
     hand_over,
-    removal_question,
+    is_removal_wanted,
     wait_for_new_leader,
 )
 from raftctl.members.stop import check_stop, evaluate_stop
@@ -176,14 +176,8 @@ def remove(
                 ctx.output.warn(printable(f"warning: no member was removed: {error.why}"))
             emit_change(ctx, "member.remove", member, changed=False, text=f"there is no member {member}")
             return
-        require_yes(
-            yes or dry_run,
-            "removing a member needs --yes without a terminal",
-            "see what it would do with --dry-run; then pass --yes",
-        )
         change = change_of(ctx, cluster, found, MemberAction.REMOVE, Checks(force, accept_quorum_loss))
-        leads = "; it is the leader, so another voter takes over" if found.role == "leader" else ""
-        if not change.is_wanted(removal_question(view, found), yes=yes, dry_run=dry_run, besides=leads):
+        if not is_removal_wanted(change, view, found, yes=yes, dry_run=dry_run):
             return
         _, changed = change.make(view)
         if wait:

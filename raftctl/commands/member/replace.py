@@ -5,7 +5,7 @@ from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.options import YES, require_yes
+from raftctl.cli.options import YES
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import POLL_S, ROUND_S, as_leader_sees, fetch_view, view_with_leader
 from raftctl.cluster.view import (
@@ -37,10 +37,10 @@ from raftctl.members.change import (
     say_how_to_revoke,
     say_if_access_differs,
 )
-from raftctl.members.replacement import excuse_absence
-from raftctl.output.text import with_article
+from raftctl.members.operations import is_swap_wanted, swap_of, swap_question
+from raftctl.members.replacement import check_swap, excuse_absence
 from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import NoLeaderError, RefusedError, UsageError
+from raftnode.cli_common.errors import NoLeaderError, UsageError
 from raftnode.cli_common.text import printable
 from raftnode.wire.client import MemberAction, MemberOperation
 
@@ -94,7 +94,7 @@ def replace(
         check_member_address(address)
     with ctx.cluster() as cluster:
         view = wait_for_leader(ctx, cluster)
-        address = address or _address_of(view, old, new)
+        address = address or _address_of(ctx, view, new)
         again = raftctl("member replace", old, new, "--address", address, "--yes")
         view = _settled(cluster, view, old, new, address)
         member = existing(view, new, address)
@@ -102,24 +102,15 @@ def replace(
         replaced = None if leaver is None else {"id": leaver.id, "name": leaver.name}
         if member is None:
             check_newcomer(view, new, address, ctx.trust)
-        yes = yes or leaver is None
-        require_yes(yes or dry_run, "replacing a member removes one, so without a terminal it needs --yes", again)
-
-        def exchange(joins: MemberOperation) -> MemberChange:
-            """Return the change in which the new member gets its vote, and the old one is removed."""
-            leaves = [] if leaver is None else [MemberOperation(MemberAction.REMOVE, node_id=leaver.id)]
-            what = f"the replacement of {old} with {new}"
-            is_done = partial(_done, new=new, leaver=leaver)
-            return MemberChange(ctx, cluster, "member.replace", new, what, [joins, *leaves], is_done, waits=True)
+        exchange = partial(swap_of, ctx, cluster, old, leaver, new)
 
         def swap(learner: Member) -> MemberChange:
             return exchange(MemberOperation(MemberAction.PROMOTE, node_id=learner.id))
 
         addition = MemberOperation(MemberAction.ADD_VOTER, name=new, address=address)
         asked = exchange(addition) if member is None else swap(member)
-        who = "" if leaver is None else f"{leaver.name} (id {leaver.id}, {leaver.role})"
-        question = f"replace {who} of cluster {view.name} with {new}"
-        if not asked.is_wanted(question, yes=yes, dry_run=dry_run, replaced=replaced):
+        question = "" if leaver is None else swap_question(view, leaver, new)
+        if not is_swap_wanted(asked, question, again, yes=yes or leaver is None, dry_run=dry_run, replaced=replaced):
             if dry_run and leaver is not None:
                 ctx.note(f"it would {question} at {address}")
             return
@@ -161,7 +152,7 @@ def _emit_begun(
     ctx.note(FOLLOW + "; continue when its lag is small: " + again)
 
 
-def _address_of(view: View, old: str, new: str) -> str:
+def _address_of(ctx: CommandContext, view: View, new: str) -> str:
     """Return the address of the member with this name. Raises UsageError if it has not joined."""
     for member in view.members:
         if member.name == new:
@@ -169,7 +160,7 @@ def _address_of(view: View, old: str, new: str) -> str:
     raise UsageError(
         f"{new!r} has not joined, so --address is required",
         f"the cluster has: {with_addresses(view.members)}",
-        advise("correct NEW, or give its address", "member replace", old, new, "--address", "HOST:PORT"),
+        "correct NEW, or give its address: " + ctx.command_line(address="HOST:PORT"),
     )
 
 
@@ -206,40 +197,11 @@ def _leaver(ctx: CommandContext, cluster: Cluster, view: View, old: str, present
         reasons = excuse_absence(old, present, view.members, read_removals(cluster, view, present))
         ctx.output.warn(printable("warning: this command removes no member: " + "; ".join(reasons)))
         return None
-    if present is not None and present.id == leaver.id:
-        raise UsageError(
-            f"{leaver.name} cannot replace itself",
-            "OLD and NEW are the same member",
-            "choose another name and address for NEW; or, if OLD is a removed member, give its id",
-        )
-    if leaver.kind not in ("voter", "outgoing") and not _awaits_vote(cluster, leaver):
-        raise RefusedError(
-            f"{leaver.name} is {with_article(leaver.kind)}",
-            "only a voter can be replaced",
-            advise("remove it, and add the other", "member remove", leaver.name),
-        )
-    # If an odd number is left, member add or the boot line has given the new member its vote: remove only the old one.
-    left = view.voters - (leaver.kind == "voter")
-    if present is not None and present.kind == "voter" and leaver.kind != "outgoing" and left % 2 == 0:
-        raise RefusedError(
-            f"{present.name} is already a voter, so it cannot replace {leaver.name}",
-            f"{left} of {view.voters} voters would be left",
-            advise("specify a new member; or, if that is what you want", "member remove", leaver.name),
-        )
-    if present is not None and present.kind == "observer":
-        raise RefusedError(
-            f"{present.name} is an observer",
-            "an observer never has a vote",
-            advise("remove it first", "member remove", present.name),
-        )
+    is_joining = leaver.kind not in ("voter", "outgoing") and _awaits_vote(cluster, leaver)
+    check_swap(view, leaver, present, partial(raftctl, "member remove"), is_joining=is_joining)
     return leaver
 
 
 def _awaits_vote(cluster: Cluster, member: Member) -> bool:
     """Ask the member itself, because the leader does not know."""
     return any(m.id == member.id and m.awaits_vote for m in fetch_view(cluster, ROUND_S).members)
-
-
-def _done(view: View, new: str, leaver: Member | None) -> bool:
-    joined = any(m.name == new and m.kind == "voter" for m in view.members)
-    return not view.joint and joined and (leaver is None or all(m.id != leaver.id for m in view.members))

@@ -17,6 +17,7 @@ from raftnode.client.connections.sockets import os_reason
 from raftnode.config import data_files
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.network.connections import address_text
+from raftnode.storage.data_dir import IF_REPLACED
 from raftnode.storage.forks import keep_from_children
 from raftnode.wire.address import is_loopback, parse_address
 
@@ -170,8 +171,8 @@ def listen_problem(listen: str, error: OSError, section: str = "node") -> Comman
         return ConflictError(
             what,
             "the address is already in use by another process",
-            "if that is a node that has replaced this one, as after a recovery, leave it running, and never start this "
-            f"one again; otherwise stop it, or set {section}.listen in {data_files.SETTINGS}; find it with: ss -ltnp",
+            f"{IF_REPLACED}; otherwise stop it, or set {section}.listen in {data_files.SETTINGS}; "
+            "find it with: ss -ltnp",
             code="E_ADDRESS_IN_USE",
         )
     return ConflictError(

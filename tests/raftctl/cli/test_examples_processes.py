@@ -105,6 +105,7 @@ ORDER = (
     "member remove",
     "member replace",
     "cluster add",
+    "cluster remove",
     "cluster bench",
     "cluster down",
 )

@@ -163,7 +163,6 @@ OTHERS = {
     "cluster status": "status",
     "-e 127.0.0.1:1 cluster status": "status -e 127.0.0.1:1",
     "cluster members": "member list",
-    "cluster restart": "cluster --help",
     "leader": "status",
     "health": "cluster health",
     "node list": "member list",

@@ -31,6 +31,7 @@ from tests.support.paths import ROOT
     [
         ("cluster add demo", 2),
         ("cluster down demo", 2),
+        ("cluster remove demo n1 --yes", 2),
         ("cluster up demo --dry-run", 2),
         ("snapshot rehearse backup.snap", 2),
         ("elect k -- true", 125),

@@ -12,13 +12,13 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.health import build_view
 from raftctl.completion.offer import offer
 from raftctl.local.atomic_write import locked
-from raftctl.local.cluster_edit import text_with_node
+from raftctl.local.cluster_edit import text_with_node, text_without_node
 from raftctl.local.cluster_files import cluster_id_here, load_cluster_file
-from raftctl.local.growth import AddAdvice, refusal
+from raftctl.local.file_advice import FileAdvice
 from raftctl.local.newcomer import find_newcomer, free_address, free_name
 from raftctl.local.roster import Roster, nodes_beside
-from raftctl.members.local_addition import LocalAddition
 from raftctl.members.local_cluster import LocalCluster
+from raftctl.members.local_steps import Steps
 from raftctl.pki.directory import Pki
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterNode
@@ -141,7 +141,7 @@ REFUSALS = {
     "a path as the name": (None, "../n4", "E_USAGE", ""),
     "a name in another case": (None, "N1", "E_CONFLICT", ""),
     "both kinds": (None, "n4 --learner --observer", "E_USAGE", ""),
-    "a voter as an observer": (None, "n1 --observer", "E_CONFLICT", "member remove n1"),
+    "a voter as an observer": (None, "n1 --observer", "E_CONFLICT", "cluster remove demo n1"),
     "a copy of another node": (copy_of_n3, "n4", "E_DATA_DIR", ""),
     "a node of another cluster": (of_another_cluster, "n4", "E_DATA_DIR", ""),
     "the address of a table": (at_the_address_of_n3, "n4", "E_CONFLICT", ""),
@@ -220,7 +220,7 @@ def test_only_members_of_this_machine_are_advised_and_with_their_present_kind(po
         ClusterNode(6, "n6", "192.0.2.6:7001", None),
         ClusterNode(7, "N1", f"127.0.0.1:{port + 6}", None),
     )
-    (line,) = AddAdvice(demo()).for_unlisted(nodes_beside(demo()), members)
+    (line,) = FileAdvice(demo()).for_unlisted(nodes_beside(demo()), members)
     assert line.endswith(": raftctl cluster add demo n4")
 
 
@@ -234,7 +234,7 @@ def test_up_advises_the_command_for_a_new_voter_of_a_stopped_cluster(cli, port):
 
 def test_several_loopback_addresses_are_one_machine():
     edit("127.0.0.1", "127.0.0.2", 1)(None)
-    assert refusal(demo()) is None
+    assert FileAdvice(demo()).refusal() is None
 
 
 NODE = 'id = 1  # one\nname = "n1"\naddress = "127.0.0.1:1"\ndata_dir = "data/n1"'
@@ -264,6 +264,32 @@ def test_a_node_and_the_clusters_id_are_written_and_the_comments_stay(layout):
     assert text_with_node(demo(), cluster_id, node) is None
 
 
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_deleting_a_node_undoes_its_addition(layout):
+    FILE.write_bytes(LAYOUTS[layout].encode())
+    before = text_with_node(demo(), "c", demo().nodes[0])
+    FILE.write_bytes(text_with_node(demo(), "c", ClusterNode(7, "n4", "127.0.0.1:4", Path("demo/data/n4"))).encode())
+    assert text_without_node(demo(), "c", "n4", ()).split() == before.split()
+
+
+@pytest.mark.parametrize("number", [1, 2, 3])
+def test_deleting_a_node_keeps_the_comments_around_it(number):
+    tables = {
+        i: f'[[node]]\nid = {i}  # in {i}\nname = "n{i}"\naddress = "h:{i}"\ndata_dir = "n{i}"\n' for i in (1, 2, 3)
+    }
+    text = (
+        '[cluster]\nname = "demo"\nid = "c"\n' + "".join(f"\n# before {i}\n{tables[i]}" for i in tables) + "\n# end\n"
+    )
+    FILE.write_text(text)
+    assert text_without_node(demo(), "c", f"n{number}", ()).split() == text.replace(tables[number], "").split()
+
+
+def test_the_file_of_cluster_init_is_the_same_after_a_node_has_come_and_gone():
+    before = FILE.read_text()
+    FILE.write_text(text_with_node(demo(), demo().id, ClusterNode(7, "n4", "127.0.0.1:4", Path("demo/data/n4"))))
+    assert text_without_node(demo(), demo().id, "n4", ()) == before
+
+
 def test_the_id_does_not_part_a_comment_from_its_table():
     FILE.write_text(LAYOUTS["comments"])
     assert '# name\nid = "c"\n\n# first\n[[node]]\n' in text_with_node(demo(), "c", demo().nodes[0])
@@ -279,6 +305,9 @@ def test_completion_offers_the_tables_and_the_directories(port):
     assert offer("raftctl", ["cluster", "add", "de"]).files
     assert offer("raftctl", ["cluster", "add", "demo", ""]).words == ["n1", "n2", "n3", "n4"]
     assert offer("raftctl", ["member", "add", ""]).words == []
+    Path("demo/data/n4").rename("demo/data/n4.removed-4")
+    for words in (["remove", "demo"], ["add", "demo", "--replace"]):
+        assert offer("raftctl", ["cluster", *words, ""]).words == ["n1", "n2", "n3"]
 
 
 def test_a_dry_run_has_the_leaders_evaluation(cli, monkeypatch):
@@ -290,6 +319,6 @@ def test_a_dry_run_has_the_leaders_evaluation(cli, monkeypatch):
 
 
 def test_a_member_that_starts_without_a_leader_gets_a_warning(cli, monkeypatch):
-    monkeypatch.setattr(LocalAddition, "_start", Mock())
+    monkeypatch.setattr(Steps, "_start", Mock())
     (warning,) = cli("cluster add demo n1 -o json").json["warnings"]
     assert ("no leader" in warning, "cluster up demo" in warning) == (True, True)

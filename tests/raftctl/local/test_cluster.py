@@ -258,7 +258,7 @@ def test_only_the_holder_of_the_lock_is_signalled(tmp_path: Path) -> None:
 
 def test_down_stops_nothing_if_a_process_cannot_be_seen(cli: Cli, made: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """As that of a node in another container, which has the same data directory: exit 6."""
-    monkeypatch.setattr("raftctl.commands.cluster.local.locked_by", lambda _: None)
+    monkeypatch.setattr("raftctl.local.stopping.locked_by", lambda _: None)
     with (made.parent / "data" / "n2" / "LOCK").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         got = cli("cluster down -f", str(made))

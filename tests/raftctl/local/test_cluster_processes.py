@@ -39,7 +39,7 @@ def test_a_running_cluster_keeps_a_file_that_cannot_form_one(cli: Cli, made: Pat
     assert cli("cluster plan -f", str(made)).code == 3
 
 
-def test_up_leaves_out_who_has_not_joined_yet(cli: Cli, made: Path) -> None:
+def test_up_leaves_out_who_has_not_joined_yet(cli: Cli, made: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Learners and observers join a cluster that runs: the command for that is printed."""
     with made.open("a") as file:
         file.write('[[node]]\nid = 4\nname = "n4"\naddress = "127.0.0.1:9"\ndata_dir = "d 4"\nkind = "observer"\n')
@@ -49,6 +49,10 @@ def test_up_leaves_out_who_has_not_joined_yet(cli: Cli, made: Path) -> None:
 
     (made.parent / "deployed").mkdir()
     (made.parent / "deployed" / "state.json").write_text("{}")
+    assert cli("cluster up -f", str(made)).err.splitlines()[0] == f"n4 has not joined yet: raftctl deploy '{made}'"
+
+    (made.parent / "deployed" / "state.json").unlink()
+    monkeypatch.setattr("raftctl.local.file_advice.is_local", lambda _, address: address != "127.0.0.1:9")
     voters = ",".join(n.address for n in load_cluster_file(str(made)).voters)
     join = f"raftnode join --cluster {voters} --name n4 --address 127.0.0.1:9 --data-dir '{made.parent}/d 4' --observer"
     assert cli("cluster up -f", str(made)).err.splitlines()[0] == f"n4 has not joined yet: {join}"

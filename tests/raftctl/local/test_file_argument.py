@@ -62,8 +62,6 @@ def test_a_word_without_a_cluster_file_may_be_a_node(cli: Cli, line: str, meant:
 @pytest.mark.parametrize(
     ("line", "meant"),
     [
-        ("cluster remove n1", "member remove n1"),
-        ("cluster remove demo", "member remove --help"),
         ("restart demo", "member --help"),
         ("logs demo", "events tail --help"),
         ("wait demo", "wait --help"),
@@ -71,6 +69,39 @@ def test_a_word_without_a_cluster_file_may_be_a_node(cli: Cli, line: str, meant:
 )
 def test_no_guess_takes_the_directory_of_a_cluster_for_a_member(cli: Cli, line: str, meant: str) -> None:
     assert cli(line).advice == [meant]
+
+
+DELETING = ["cluster remove demo NAME", "member remove NAME", "cluster down demo"]
+
+
+@pytest.mark.parametrize(
+    ("line", "advice"),
+    [
+        *((f"{verb} demo", DELETING) for verb in ("rm", "delete", "destroy", "remove")),
+        ("delete -f demo --yes", DELETING),
+        ("destroy", [command.replace("demo", "DIR") for command in DELETING]),
+        ("remove n1", ["cluster remove DIR n1", "member remove n1", "cluster down DIR"]),
+        ("rm demo n1 --yes", ["cluster remove demo n1 --yes"]),
+        ("remove n1 demo", ["cluster remove demo n1"]),
+        ("remove -f demo n1", ["cluster remove demo n1"]),
+        ("delete demo --node n1", ["cluster remove demo n1"]),
+        ("restart", ["cluster down DIR", "cluster up DIR", "deploy FILE --restart"]),
+        ("restart demo", ["cluster down demo", "cluster up demo", "deploy FILE --restart"]),
+        ("restart demo n2", ["cluster down demo --node n2", "cluster up demo --node n2", "deploy FILE --restart"]),
+        ("ps demo", ["cluster list demo"]),
+    ],
+)
+def test_the_verbs_of_other_tools_lead_to_our_commands_and_do_nothing(cli, line, advice):
+    got = cli(f"cluster {line}")
+    assert (got.error, got.advice) == ("E_USAGE", advice)
+
+
+@pytest.mark.parametrize(
+    ("line", "names"), [("logs demo", "n1 n2 n3"), ("logs -f demo", "n1 n2 n3"), ("log demo n2", "n2"), ("logs", "")]
+)
+def test_cluster_logs_leads_to_the_files(cli, line, names):
+    files = " ".join(f"demo/data/{name}/raftnode.log" for name in names.split()) or "DIR/data/NAME/raftnode.log"
+    assert f"tail -n 50 {files};" in cli(f"cluster {line}").err
 
 
 @pytest.mark.parametrize(

@@ -126,7 +126,7 @@ def test_a_removed_node_is_not_started(cli: Cli, made: Path, witness: str) -> No
         deadline = Deadline(READY_SECONDS)
         while "node.removed" not in (made.parent / "data" / "n3" / "raftnode.log").read_text():
             assert deadline.pause()
-        assert "n3 was removed from the cluster, but runs; stop it" in cli("cluster up -f", str(made)).err
+        assert "n3 was removed from the cluster, but runs\nclean up after n3" in cli("cluster up -f", str(made)).err
     if witness != "the leader":
         assert cli("cluster down -f", str(made)).code == 0
     if witness == "no data":
@@ -152,7 +152,7 @@ def test_down_stops_a_node_that_apply_has_removed(cli: Cli, made: Path) -> None:
     got = cli("cluster down --dry-run -f", str(made))
     assert ("would stop: n1, n2\n" in got.out, "n3 is not in" in got.err) == (True, True), got
     got = cli("cluster apply --yes -f", str(made))
-    assert f"n3 keeps running; stop it: raftctl cluster down -f '{made}' --node n3" in got.err
+    assert f"to stop n3, and clean up after it: raftctl cluster remove '{made.parent}' n3\n" in got.err
     assert "n3 was removed from the cluster, but runs" in cli("cluster up -f", str(made)).err
     assert cli("cluster down --dry-run -o json --node n3 -f", str(made)).json["would_stop"] == ["n3"]
     assert cli("cluster down -o json --node n1 --node n2 -f", str(made)).json["stopped"] == ["n1", "n2"]

@@ -1,6 +1,5 @@
 """raftctl cluster add on real nodes."""
 
-import itertools
 import json
 import os
 import shutil
@@ -8,104 +7,17 @@ import signal
 import socket
 import subprocess
 import sys
-import threading
-from contextlib import contextmanager
 from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
 
-from raftctl.commands.cluster.local import wait_for_end
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.processes import locked_directories, raftnode_command, send_signal, start_node
-from raftnode.client import Client, NotDone, OutcomeUnknown
-from raftnode.client.deadline import Deadline
-from raftnode.config.cluster_file import ClusterNode, move_away
-from raftnode.storage.data_dir import read_identity
-from tests.support.processes import READY_SECONDS, neighboring_ports, python_module
-
-FILE = Path("demo/cluster.toml")
-
-
-class Demo:
-    """The cluster in the directory demo. Contexts and RAFTCTL_ENDPOINTS do not lead to it."""
-
-    def __init__(self, cli):
-        self.cli, self.port = cli, neighboring_ports(12)
-
-    def start(self, options=""):
-        self.run(f"cluster init demo --base-port {self.port} {options}")
-        self.run("cluster up demo")
-
-    def address(self, number):
-        return f"127.0.0.1:{self.port + number - 1}"
-
-    @property
-    def credentials(self):
-        return "demo/pki/admin" if Path("demo/pki").exists() else None
-
-    @property
-    def options(self):
-        endpoints = ",".join(map(self.address, range(1, 8)))
-        return f"-e {endpoints}" + (f" --credentials {self.credentials}" if self.credentials else "")
-
-    def run(self, line):
-        done = self.cli(line)
-        assert done.code == 0, (line, done.err)
-        return done
-
-    def ask(self, line):
-        return self.run(f"{line} {self.options} --timeout 60s")
-
-    def add(self, words=""):
-        return self.run(f"cluster add demo {words} -o json").json
-
-    def members(self):
-        return {m["name"]: (m["id"], m["kind"]) for m in self.ask("member list -o json").json["members"]}
-
-    def check_fits(self):
-        """The file has the members with their ids and kinds, and all run."""
-        plan = self.ask("cluster plan demo -o json").json
-        assert (plan["steps"], plan["notes"]) == ([], [])
-        assert all(node["running"] for node in self.run("cluster list demo -o json").json["nodes"])
-
-    def join_by_hand(self, number, directory=""):
-        directory = directory or f"demo/data/n{number}"
-        options = ["--name", f"n{number}", "--address", self.address(number), "--data-dir", directory]
-        options += ["--credentials", self.credentials] if self.credentials else []
-        join = python_module("raftnode", "join", "--cluster", self.address(1), "--timeout", "60s", *options)
-        subprocess.run(join, check=True, capture_output=True)
-
-    def run_by_hand(self, number, directory=""):
-        self.join_by_hand(number, directory)
-        path = os.path.abspath(directory or f"demo/data/n{number}")
-        start_node(f"n{number}", path, raftnode_command("run", "--data-dir", path))
-        self.ask(f"member add n{number} --address {self.address(number)}")
-
-    def write_table(self, number, more="", node_id=0):
-        table = f'id = {node_id or number}\nname = "n{number}"\naddress = "{self.address(number)}"\n'
-        FILE.write_text(f'{FILE.read_text()}\n[[node]]  # mine\n{table}data_dir = "data/n{number}"\n{more}\n')
-
-    def refused(self, words, directory="demo"):
-        """Return the outcome of a command that fails, and changes neither a file nor a process."""
-
-        def state():
-            return Path(directory, "cluster.toml").read_text(), sorted(Path(directory).glob("*/*")), running()
-
-        before = state()
-        planned, done = (self.cli(f"cluster add {directory} {words} {more}") for more in ("--dry-run", ""))
-        assert (done.code != 0, planned.error, state()) == (True, done.error, before), done.err
-        return done
-
-
-def running():
-    return [path for path in locked_directories() if Path(path).is_relative_to(Path.cwd())]
-
-
-def kill(*directories):
-    for directory in directories:
-        send_signal(directory, signal.SIGKILL)
-    assert not wait_for_end([ClusterNode(0, "", "", Path(path)) for path in directories], Deadline(READY_SECONDS))
+from raftnode.client import Client
+from raftnode.config.cluster_file import move_away
+from raftnode.storage.data_dir import IF_REPLACED, read_identity
+from tests.raftctl.members.real_demo import FILE, KILLED_AT_A_RENAME, Demo, kill, running, writer
+from tests.support.processes import python_module
 
 
 @pytest.fixture
@@ -116,33 +28,6 @@ def demo(cli, tmp_path, monkeypatch):
     monkeypatch.setenv("RAFTCTL_CONTEXT", "missing")
     yield demo
     kill(*running())
-
-
-@contextmanager
-def writer(demo):
-    """Write during the block. At its end, every acknowledged write must be there."""
-    acknowledged, is_over = [], threading.Event()
-
-    def write():
-        for number in itertools.takewhile(lambda _: not is_over.is_set(), itertools.count()):
-            try:
-                client.put(f"w/{number}", "v", timeout=1)
-            except (NotDone, OutcomeUnknown):
-                continue
-            acknowledged.append(f"w/{number}".encode())
-            is_over.wait(0.005)
-
-    with Client(list(map(demo.address, range(1, 7))), credentials=demo.credentials, timeout=60) as client:
-        thread = threading.Thread(target=write)
-        thread.start()
-        try:
-            yield
-            assert thread.is_alive()
-        finally:
-            is_over.set()
-            thread.join()
-        assert acknowledged
-        assert set(acknowledged) <= {found.key for found in client.list("w/", keys_only=True)}
 
 
 @pytest.mark.parametrize("tls", ["", "--tls"])
@@ -176,11 +61,11 @@ def test_a_cluster_grows_returns_and_shrinks_under_a_writer(demo, tls):
 
 STEPS = (
     "raftctl.pki.directory.Pki.install",
-    "raftctl.members.local_addition.join",
+    "raftctl.members.local_steps.join",
     "raftnode.provisioning.join.format_data_dir",
-    "raftctl.members.local_addition.write_text",
-    "raftctl.members.local_addition.start_node",
-    "raftctl.members.local_addition.change_when_caught_up",
+    "raftctl.members.local_steps.write_text",
+    "raftctl.members.local_steps.start_node",
+    "raftctl.members.local_steps.change_when_caught_up",
 )
 
 
@@ -197,23 +82,6 @@ def test_the_advised_command_continues_after_an_interruption_before_any_step(dem
         assert demo.members() == {"n1": (1, "voter"), f"n{number}": (number, "voter")}
         demo.ask(f"member remove n{number} --yes")
         demo.run(f"cluster down demo --node n{number}")
-
-
-KILLED_AT_A_RENAME = """
-import os, sys
-from raftctl.main import run
-
-left, rename = int(sys.argv[1]), os.replace
-
-def killed(*arguments, **options):
-    global left
-    if (left := left - 1) == 0:
-        os.kill(os.getpid(), 9)
-    rename(*arguments, **options)
-
-os.replace = os.rename = killed
-sys.exit(run(sys.argv[2:]))
-"""
 
 
 @pytest.mark.parametrize("tls", ["--tls", "--no-tls"])
@@ -358,8 +226,15 @@ def test_another_cluster_on_the_same_ports_gets_no_member(demo):
     other = Path("other/cluster.toml")
     for text in (other.read_text(), other.read_text().replace('id = "', '# id = "')):
         other.write_text(text)
-        for name in ("", "n1"):
-            assert demo.refused(name, "other").error == "E_WRONG_CLUSTER"
+        for name in ("", "n1", "--replace n1 --yes"):
+            refused = demo.refused(name, "other")
+            assert (refused.error, IF_REPLACED in refused.err) == ("E_WRONG_CLUSTER", True)
+    demo.ask("kv put key value")
+    demo.run("cluster down demo")
+    demo.run("cluster up other")
+    assert f"{IF_REPLACED}; otherwise stop" in demo.cli("cluster up demo").err.splitlines()[-1]
+    demo.run("cluster down other")
+    demo.run("cluster up demo")
     assert list(demo.members()) == ["n1"]
 
 
@@ -396,15 +271,19 @@ def test_an_empty_directory_gets_only_a_new_id(demo, kind):
     demo.check_fits()
 
 
-def test_a_removed_node_returns_without_its_data_and_its_revoked_certificate(demo):
+@pytest.mark.parametrize("is_by_hand", [False, True])
+def test_a_removed_node_returns_without_its_data_and_its_revoked_certificate(demo, is_by_hand):
     demo.start("--tls --nodes 1")
     demo.add()
     demo.ask("member remove n2 --yes")
     demo.ask("tls revoke n2 -f demo")
     removed = demo.refused("n2")
-    assert (removed.error, move_away(Path("demo/data/n2")) in removed.err) == ("E_MEMBER_REMOVED", True)
-    demo.run("cluster down demo --node n2")
-    subprocess.run(["sh", "-c", move_away(Path("demo/data/n2"))], check=True)
+    assert (removed.error, removed.advice[-1]) == ("E_MEMBER_REMOVED", "cluster remove demo n2")
+    if is_by_hand:
+        demo.run("cluster down demo --node n2")
+        subprocess.run(["sh", "-c", move_away(Path("demo/data/n2"))], check=True)
+    else:
+        demo.run(removed.advice[-1])
     added = demo.add("n2")
     assert (added["id"], added["steps"][0], "revoked" in added["warnings"][0]) == (3, "certificate", True)
     demo.check_fits()

@@ -18,6 +18,8 @@ def test_three_nodes_become_another_three(tmp_path: Path) -> None:
         new = ClusterNode(4, "n4", f"127.0.0.1:{free_ports(1)[0]}", tmp_path / "data" / "n4")
         path = tmp_path / "wanted.toml"
         path.write_text(render(file.name, file.id, [*(n for n in file.nodes if n.name != leader), new]))
+        # Without the directories of the others, the file is not one for `cluster add`.
+        path.write_text(path.read_text().replace("data_dir =", "# data_dir =", 2))
         apply = ["cluster", "apply", "-f", str(path), "--yes"]
         stopped = cluster.raftctl(*apply, check=False)
         assert stopped.returncode == 7

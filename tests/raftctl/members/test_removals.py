@@ -83,7 +83,7 @@ def test_a_member_that_another_has_replaced_changes_nothing(cluster, cli: Cli, o
 
 def test_the_address_is_optional_once_new_has_joined(cluster, cli: Cli):
     got = cli("member replace n3 n4 --yes")
-    assert (got.code, got.advice) == (2, ["member replace n3 n4 --address HOST:PORT"])
+    assert (got.code, got.advice) == (2, ["member replace --address HOST:PORT --yes n3 n4"])
     join(cluster, "learner")
     for words in ("4", "127.0.0.3:9", "n4 --address ''"):
         assert cli(f"member replace n3 {words} --yes").code == 2

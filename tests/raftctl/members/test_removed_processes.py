@@ -19,6 +19,9 @@ def test_a_removed_node_says_so_everywhere(tmp_path: Path, cli: Cli) -> None:
         )
         assert "warning: n3 was removed" in cli("status -e", cluster.addresses["n3"]).err
         directory = str(cluster.data_dir("n3"))
+        (local,) = cli("doctor -o json --data-dir", directory).json["findings"]
+        assert (local["code"], local["next"]) == ("node.removed", f"raftctl cluster remove {tmp_path} n3")
+        cluster.cluster_file.rename(tmp_path / "cluster.unused")
         (running,) = cli("doctor -o json --data-dir", directory).json["findings"]
         assert (running["code"], running["next"]) == ("node.removed", f"kill {cluster.pid('n3')}")
         assert "stop it, and move its data away" in running["evidence"][0]

@@ -1,0 +1,126 @@
+"""A local cluster in the directory demo, whose nodes are scripted. This process holds their directories' locks."""
+
+import fcntl
+import os
+import signal
+from contextlib import ExitStack
+from pathlib import Path
+from uuid import uuid4
+
+from msgspec.structs import replace
+
+from raftctl.local.cluster_files import load_cluster_file
+from raftctl.local.contexts import config_path, load_contexts
+from raftctl.pki.directory import Pki
+from raftctl.pki.local_cluster import issue_all
+from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
+from raftnode.daemon.reload import Reloaded
+from raftnode.storage.data_dir import format_data_dir
+from raftnode.storage.event_files import EventFiles, StoredEvent
+from raftnode.storage.filesystem import RealFilesystem
+from tests.support.fake_node import FakeCluster
+
+FILE = Path("demo/cluster.toml")
+
+
+class ScriptedDemo(ExitStack):
+    """Nodes n1 to n`count`, of which n1 leads. The last `learners` have no vote, and the file says so."""
+
+    def __init__(self, monkeypatch, count=4, *, learners=0, tls=False):
+        super().__init__()
+        self.patch = monkeypatch.setattr
+        self.locks, self.signals, self.reloaded = {}, [], []
+        # Commands see the locks of all tests that run at the same time.
+        self.id = uuid4().hex
+        numbers = range(1, count + 1)
+        kinds = {i: "learner" if i > count - learners else "voter" for i in numbers}
+        nodes = [ClusterNode(i, f"n{i}", f"127.0.0.1:{i}", Path(f"data/n{i}"), kinds[i]) for i in numbers]
+        for node in nodes:
+            (FILE.parent / node.data_dir).mkdir(parents=True)
+        if tls:
+            issue_all(Pki("demo/pki"), ClusterFile(FILE, "demo", self.id, self.id, tuple(nodes)))
+        credentials = {i: Path(f"demo/pki/n{i}") for i in numbers if tls}
+        self.nodes = self.enter_context(FakeCluster(count, cluster_id=self.id, credentials=credentials))
+        self.nodes.name = "demo"
+        self.nodes.members = [replace(member, kind=kinds[member.id]) for member in self.nodes.members]
+        tables = [ClusterNode(n.id, n.name, self.address(n.id), n.data_dir, n.kind) for n in nodes]
+        FILE.write_text(render("demo", self.id, tables))
+        for node in tables:
+            self.format(f"demo/data/{node.name}", node.id)
+            self.lock(f"demo/data/{node.name}")
+        self.callback(lambda: [lock.close() for lock in self.locks.values()])
+        monkeypatch.setattr("raftctl.members.local_steps.send_signal", self._signal)
+        monkeypatch.setattr("raftnode.daemon.reload.request_reload", self._reload)
+
+    def address(self, number):
+        return self.nodes.nodes[number].address
+
+    def addresses(self, *numbers):
+        return tuple(map(self.address, numbers))
+
+    def format(self, path, number, **changes):
+        identity = {"cluster_id": self.id, "cluster_name": "demo", "node_id": number, "node_name": f"n{number}"}
+        configuration = self.file().configuration()
+        format_data_dir(
+            path, address=self.address(number), configuration=configuration, capacity="voter", **identity | changes
+        )
+
+    def lock(self, directory):
+        os.makedirs(directory, exist_ok=True)
+        self.locks[os.path.abspath(directory)] = lock = open(f"{directory}/LOCK", "w")  # noqa: SIM115
+        fcntl.flock(lock, fcntl.LOCK_EX)
+
+    def start_gateway(self, name, port, offset=None):
+        self.lock(f"demo/gateways/{name}")
+        Path(f"demo/gateways/{name}/url").write_text(f"http://127.0.0.1:{port}\n")
+        if offset is not None:
+            Path(f"demo/gateways/{name}/offset").write_text(f"{offset}\n")
+
+    def stop(self, directory):
+        path = Path(directory).absolute()
+        self.locks.pop(str(path)).close()
+        if path.parent.name != "gateways":
+            self.nodes.stop(int(path.name[1:]))
+
+    def _signal(self, directory, number):
+        self.signals.append((os.path.relpath(directory), number))
+        if number == signal.SIGTERM:
+            self.stop(directory)
+
+    def _reload(self, directory, _seconds):
+        self.reloaded.append(directory.name)
+        return Reloaded()
+
+    def remove_by_hand(self, number):
+        """Do what `member remove` does. n1 records it."""
+        self.nodes.members = [member for member in self.nodes.members if member.id != number]
+        self.record_removal(number)
+
+    def record_removal(self, number):
+        data = {"member": f"n{number}", "id": number, "kind": "voter", "address": self.address(number), "index": 1}
+        events = EventFiles("demo/data/n1/events", RealFilesystem())
+        cursor = f"1:{events.last_sequence + 1}"
+        events.append(StoredEvent(cursor, "2026-11-23T03:10:12.677Z", "n1", "member.removed", 1, data))
+
+    def promote(self, number):
+        self.nodes.members = [replace(m, kind="voter") if m.id == number else m for m in self.nodes.members]
+
+    def members(self):
+        return [member.name for member in self.nodes.members]
+
+    def file(self):
+        return load_cluster_file(str(FILE))
+
+    def tables(self):
+        return [node.name for node in self.file().nodes]
+
+    def delete_table(self, name):
+        FILE.write_text("[[node]]".join(t for t in FILE.read_text().split("[[node]]") if f'"{name}"' not in t))
+
+    def contexts(self):
+        return {name: saved.endpoints for name, saved in load_contexts(config_path()).saved.items()}
+
+    def state(self):
+        """Return all that a command could change."""
+        files = {path: path.read_bytes() if path.is_file() else None for path in Path().rglob("*")}
+        return files, list(self.nodes.members), sorted(self.locks)
