@@ -16,7 +16,7 @@ print(functools.reduce(lambda value, key: value[key], sys.argv[1:], json.load(sy
 
 say "Make a cluster of three nodes and start it."
 run raftctl cluster init demo --name demo --nodes 3 --base-port "$port"
-run raftctl cluster up -f demo/cluster.toml
+run raftctl cluster up demo
 
 say "Every command finds the cluster through RAFTCTL_ENDPOINTS (or -e, or a saved context)."
 run export RAFTCTL_ENDPOINTS="127.0.0.1:$port,127.0.0.1:$((port + 1)),127.0.0.1:$((port + 2))"
@@ -32,12 +32,7 @@ say "Look into the replicated log."
 run raftctl log range 1 20
 
 say "Take in a fourth node: a learner first, a voter when it has caught up."
-n4="127.0.0.1:$((port + 3))"
-run raftnode join --cluster "$RAFTCTL_ENDPOINTS" --name n4 --address "$n4" --data-dir demo/data/n4
-echo "\$ raftnode run --data-dir demo/data/n4 &"
-raftnode run --data-dir demo/data/n4 2>demo/data/n4/raftnode.log &
-background=$!
-run raftctl member add n4 --address "$n4"
+run raftctl cluster add demo
 run raftctl member list
 
 say "Hand leadership to n4."
@@ -49,12 +44,7 @@ run raftctl snapshot list
 run raftctl events list --type 'member.*'
 
 say "Remove the fourth node again. It leads: another node takes over."
-run raftctl member remove n4 --yes
-run raftctl wait --leader --voters 3 --timeout 10s
-echo "\$ kill $background"
-kill "$background"
-wait "$background" || true
-background=
+run raftctl cluster remove demo n4 --yes
 
 say "Kill the leader's process without a warning."
 leader=$(status_field leader name)
@@ -71,18 +61,18 @@ expect "greeting" "hello, raft" "$(raftctl kv get greeting -e "$other_address")"
 expect "color" "blue" "$(raftctl kv get color -e "$other_address")"
 
 say "Start the killed node again."
-run raftctl cluster up -f demo/cluster.toml --node "$leader"
+run raftctl cluster up demo --node "$leader"
 run raftctl wait --health healthy --timeout 20s
 run raftctl status
 expect "the health" "healthy" "$(status_field health)"
 
 say "Stop the cluster."
-run raftctl cluster down -f demo/cluster.toml
+run raftctl cluster down demo
 
 say "The same with TLS: each node and client gets a certificate, and a context has the admin's."
 unset RAFTCTL_ENDPOINTS
 run raftctl cluster init secure --name secure --nodes 3 --base-port "$port" --tls
-run raftctl cluster up -f secure/cluster.toml
+run raftctl cluster up secure
 run raftctl whoami
 run raftctl tls status --timeout 10s
 run raftctl kv put greeting "hello, nobody else"
@@ -99,4 +89,4 @@ status=0
 run raftctl context set plain -e "127.0.0.1:$port"
 run raftctl kv get greeting --context plain || status=$?
 expect "the exit code" 9 "$status"
-run raftctl cluster down -f secure/cluster.toml
+run raftctl cluster down secure
