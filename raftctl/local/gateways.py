@@ -49,8 +49,7 @@ def gateway_ports(file: ClusterFile, first_port: int) -> dict[str, int]:
     for place, node in enumerate(file.nodes):
         offset = _number_in(directories[node.name] / OFFSET_FILE)
         if offset is None and (last := _number_in(directories[node.name] / URL_FILE)):
-            # 0.12.0 recorded no offset. The node's place can only have fallen since, and was below its id.
-            offset = last - first_port if place <= last - first_port < node.id else None
+            offset = last - first_port if last - first_port in _earlier_places(place, node) else None
         if offset is not None and first_port + offset not in ports.values():
             ports.setdefault(node.name, first_port + offset)
     for place, node in enumerate(file.nodes):
@@ -62,10 +61,26 @@ def gateway_ports(file: ClusterFile, first_port: int) -> dict[str, int]:
 def first_port_of(file: ClusterFile, node: ClusterNode, port: int | None = None) -> int | None:
     """Return the --gateway-port that gives a node's gateway this port, or its last one; None if it never had one."""
     directory = Path(gateway_of(file, node).data_path)
-    port, offset = port or _number_in(directory / URL_FILE), _number_in(directory / OFFSET_FILE)
-    if offset is None:
-        offset = next((place for place, each in enumerate(file.nodes) if each.name == node.name), node.id - 1)
-    return port and port - offset
+    if (port := port or _number_in(directory / URL_FILE)) is None:
+        return None
+    if (offset := _number_in(directory / OFFSET_FILE)) is not None:
+        return port - offset
+    # The other gateways show how many nodes before this one have left.
+    places = {each.name: place for place, each in enumerate(file.nodes)}
+    place, found = places.get(node.name, node.id - 1), []
+    for other in directory.parent.iterdir():
+        offset = _number_in(other / OFFSET_FILE)
+        if (last := _number_in(other / URL_FILE)) is not None:
+            found.append(last - (places.get(other.name, 0) if offset is None else offset))
+    return min([port - place, *(first for first in found if port - first in _earlier_places(place, node))])
+
+
+def _earlier_places(place: int, node: ClusterNode) -> range:
+    """Return the possible offsets of a gateway of 0.12.0, which used its node's place in the file, and kept no record.
+
+    That place can only have fallen since, and was below the node's id.
+    """
+    return range(place, node.id)
 
 
 def _number_in(path: Path) -> int | None:

@@ -78,3 +78,12 @@ def test_the_first_port_is_found_again(by_0_12):
     *_, n3, n4 = file_of(1, 2, 3, 4).nodes
     assert [first_port_of(file_of(*ids), n3) for ids in ((1, 2, 3), (1, 2))] == [100, 100]
     assert (first_port_of(file_of(1, 2, 3), n3, 202), first_port_of(file_of(1, 2, 3, 4), n4)) == (200, None)
+
+
+@pytest.mark.parametrize(("left", "is_first_kept"), [((2, 3), True), ((3,), True), ((1, 3), True), ((2, 3, 4), False)])
+def test_the_first_port_of_0_12_is_found_after_other_nodes_have_left(left, is_first_kept):
+    start(1, 2, 3, by_0_12=True)
+    if not is_first_kept:
+        start_gateways(file_of(*left), file_of(4).nodes, 100, {})
+        Path("gateways/n1/url").unlink()
+    assert first_port_of(file_of(*left), file_of(3).nodes[0]) == 100
