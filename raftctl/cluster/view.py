@@ -108,6 +108,11 @@ class Member(NamedTuple):
         return "out of disk space" if self.state == FULL else self.state
 
     @property
+    def has_lost_data(self) -> bool:
+        """Whether it answers, but can get no entries, because its directory was formatted again or rolled back."""
+        return self.state in (REJECTED, MemberState.LOST_LOG)
+
+    @property
     def is_damaged(self) -> bool:
         """Whether it reports damaged files, with which it could not start again."""
         return self.status is not None and bool(self.status.damaged_files)

@@ -211,7 +211,7 @@ def wait_everywhere(
                 ) from error
             else:
                 view = view_of(statuses, asked)
-                members = {m.id: m.name for m in view.members}
+                members = {m.id: m.name for m in view.members if not m.has_lost_data}
                 behind = [members[s.node_id] for s in statuses if s.node_id in members and not holds(s)]
                 if behind:
                     waiting = f"not yet on {', '.join(behind)}"
