@@ -31,7 +31,7 @@ from raftctl.cluster.fetch import (
 )
 from raftctl.cluster.health import SAVE_FIRST
 from raftctl.cluster.problems import REPLACED, Problem
-from raftctl.cluster.view import REJECTED, View
+from raftctl.cluster.view import View
 from raftctl.cluster.waiting import FORMING, JOINING
 from raftctl.diagnosis.healing import REPLACE_DAMAGED
 from raftctl.diagnosis.local_gateways import started_gateways
@@ -49,7 +49,7 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode, move_away
 from raftnode.config.deployed import deployed_from
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.peer_records import readable_identity
-from raftnode.wire.tolerance import MemberState
+from raftnode.storage.damage import ONLY_WITH_QUORUM
 
 MANUAL_PAGE: Final = "raft-operations(7)"
 LOST_DIRECTORY: Final = "A LOST DIRECTORY in raftnode-embedded(7)"
@@ -143,6 +143,9 @@ class Manual:
 
     def change_voters(self, by_hand: Step) -> Step:
         return by_hand
+
+    def add_voter(self, by_hand: Step) -> Step:
+        return self.change_voters(by_hand)
 
     def spread_voters(self, by_hand: Step) -> Step:
         return by_hand
@@ -318,6 +321,9 @@ class Local(Manual):
             return None
         return ClusterNode(0, name, "", path, kind or (table.kind if table else "voter"))
 
+    def add_voter(self, by_hand: Step) -> Step:
+        return Step(self._advice.grow()) if self._advice.is_local else by_hand
+
     def join(self, node: Target, by_hand: Iterable[str]) -> list[str]:
         if known := self._node(node.name, node.data_dir):
             return ["let it join, and start it: " + self._advice.add(known)]
@@ -332,6 +338,11 @@ class Local(Manual):
         if not self._node(name):
             return super().replace(name, new)
         return "replace it: " + self._advice.replace(name) if new else "remove it: " + self._advice.remove(name)
+
+    def replace_damaged(self, name: str) -> str:
+        if (known := self._node(name)) is None:
+            return super().replace_damaged(name)
+        return f"{ONLY_WITH_QUORUM}, " + self._advice.for_lost_data(known)
 
     def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
         if (known := self._node(node.name, node.data_dir, node.kind)) is None:
@@ -735,7 +746,7 @@ def _in_pod(view: View | None) -> Kubernetes | None:
     waiting = frozenset(node.node_name for node in without_data if not node.is_cause_known)
     replaceable = _replaceable_members(view)
     # A waiting node already has an empty volume.
-    lost = frozenset(m.name for m in view.members if m.state in (REJECTED, MemberState.LOST_LOG) and not m.waiting)
+    lost = frozenset(m.name for m in view.members if m.has_lost_data and not m.waiting)
     return Kubernetes(namespace, release, name, lost & replaceable, waiting, replaceable)
 
 

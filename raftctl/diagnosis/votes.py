@@ -25,7 +25,7 @@ def find_missing_votes(facts: Facts) -> Iterator[Finding]:
     if view.voters < 3:
         severity = Severity.NOTE if facts.is_on_one_machine else Severity.WARNING
         count = "1 voter tolerates" if view.voters == 1 else "2 voters tolerate"
-        step = facts.remedies.change_voters(Step(MANUAL))
+        step = facts.remedies.add_voter(Step(MANUAL))
         yield Finding(severity, "voters.few", "", f"{count} no failure; 3 tolerate one").with_step(step)
     elif view.voters % 2 == 0 and view.voters_up == view.voters:
         last = next(m for m in reversed(view.members) if m.kind == "voter" and m.role != "leader")

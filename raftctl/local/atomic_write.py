@@ -260,6 +260,9 @@ def cannot_write(path: str, error: OSError) -> CommandError:
             "free some space, or write to another disk",
             code="E_NO_SPACE",
         )
+    if isinstance(error, TimeoutError) and error.errno is None:
+        wait = "another command may be changing it, or waiting for an answer; repeat this one afterward"
+        return UsageError(f"cannot write {path}", reason, wait, code="E_FILE")
     if error.errno == errno.EISDIR:
         return UsageError(f"cannot write {path}", reason, "specify a file name", code="E_FILE")
     # Do not suggest creating the directory: that could hide that a disk is not mounted.

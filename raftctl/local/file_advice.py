@@ -87,6 +87,9 @@ class FileAdvice:
         options = [] if node.kind == "voter" else [f"--{node.kind}"]
         return raftctl("cluster add", file_word(self._file), node.name, *options, *self._options)
 
+    def grow(self) -> Advice:
+        return raftctl("cluster add", file_word(self._file), *self._options)
+
     def remove(self, name: str, *options: str) -> Advice:
         return raftctl("cluster remove", file_word(self._file), name, *options, *self._options)
 

@@ -179,6 +179,9 @@ def _plan_join(local: LocalCluster, view: View | None, name: str | None, asked: 
     _check_no_copy(local, node)
     if found.is_member:
         check_no_other_directory(file, found, local.used_directories(), again)
+    if found.has_data and view is not None and any(m.id == now.id and m.has_lost_data for m in view.members):
+        why = "a member whose directory was formatted again, or rolled back, cannot rejoin under its old id"
+        raise RefusedError(f"{now.name} has lost its data", why, advice.rebuild(now), code="E_MEMBER_WIPED")
     if not found.has_data:
         if view is None:
             raise local.no_leader()

@@ -107,11 +107,15 @@ class Steps:
         if "file" in steps or "join" in steps:
             self._write(self.node)
 
-    def finish(self) -> None:
-        """Take the other steps. They may wait for long, so the file is locked only while it changes."""
-        view = self._remove() if self.node is None else self._bring_in(self.node)
-        if view is None:
-            return
+    def change_members(self) -> View | None:
+        """Start the new node, and change the votes. Return the leader's view; None if there is no leader.
+
+        If a node leaves, the caller keeps the lock. Otherwise two replacements of one node could both give a vote.
+        """
+        return self._remove() if self.node is None else self._bring_in(self.node)
+
+    def finish(self, view: View) -> None:
+        """Let this machine follow the members. The caller has no lock, because the contexts may be beside the file."""
         self.follow([member.address for member in view.members], dry_run=False)
         if self._plan.leaver is None:
             say_if_access_differs(self._ctx, view)
@@ -179,6 +183,15 @@ class Steps:
             with locked(str(local.file.path)):
                 local.read_file()
                 self._write(node)
+        if (old := plan.outgoing) is not None and all(each.id != old.id for each in view.members):
+            raise ConflictError(
+                f"{old.name} is no longer a member, and {node.name} has not replaced it",
+                "another command has removed it, and may have given its vote to another node",
+                f"if {node.name} is still to vote: "
+                + local.advice.add(node)
+                + "; clean up: "
+                + local.advice.remove(old.name),
+            )
         if node.kind != member.kind:
             change_when_caught_up(self._promotion, view, member, plan.again, added=False, data_dir=node.data_dir)
             self.done.append("promote")

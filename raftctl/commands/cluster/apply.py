@@ -109,6 +109,8 @@ def plan_text(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequenc
             lines.append(f"     {removal}")
         else:
             lines += [f"     {line}" for line in step_commands(ctx, file, view, step)]
+        if step.action is Action.DEMOTE and (keep := _local_promotion(ctx, file, view, step)):
+            lines += ["   or, if it is to keep its vote, correct the file:", f"     {keep}"]
     return "\n".join([*lines, *(printable(f"note: {note}") for note in wrong_names_and_ids(file, view))])
 
 
@@ -146,6 +148,12 @@ def _removal(ctx: CommandContext, file: ClusterFile, view: View, step: Step) -> 
     if advice is None or step.member in by_member_name(file.nodes, view):
         return ""
     return ctx.render(advice.to_remove(step.member, step.address))
+
+
+def _local_promotion(ctx: CommandContext, file: ClusterFile, view: View, step: Step) -> str:
+    """Return the command that makes a member a voter, also in a local file; "" for other files."""
+    advice = _advice(ctx, file, view)
+    return advice.add(ClusterNode(0, step.member, step.address, None)) if advice and advice.is_local else ""
 
 
 def step_commands(ctx: CommandContext, file: ClusterFile, view: View, step: Step) -> list[str]:
@@ -275,8 +283,7 @@ def _warn_of_demotion(ctx: CommandContext, file: ClusterFile, view: View, step: 
     """The file may be out of date, as after `member replace`. A question would block scripts."""
     if step.action is not Action.DEMOTE or step.after.tolerates >= step.before.tolerates:
         return
-    advice, voter = _advice(ctx, file, view), ClusterNode(0, step.member, step.address, None)
-    undo = advice.add(voter) if advice and advice.is_local else raftctl("member promote", step.member)
+    undo = _local_promotion(ctx, file, view, step) or raftctl("member promote", step.member)
     what = f"warning: {file.path} calls {step.member} a learner, and taking its vote lowers the fault tolerance"
     ctx.output.warn(ctx.render(f"{what}{arithmetic(step)}; to give the vote back: " + undo))
 

@@ -21,7 +21,7 @@ from raftctl.members.local_plan import Plan, plan_addition, plan_removal, plan_r
 from raftctl.members.local_steps import Steps
 from raftctl.output.report import Report
 from raftctl.output.text import with_article
-from raftnode.cli_common.advice import advise
+from raftnode.cli_common.advice import advise, completed
 from raftnode.cli_common.errors import UsageError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
@@ -72,9 +72,8 @@ def add(
     Example: raftctl cluster add demo
     """
     asked = asked_kind(learner=learner, observer=observer)
-    for given in (name, old):
-        if given is not None:
-            check_name(given)
+    if name is not None:
+        check_name(name)
     make_plan = partial(plan_addition, name=name, asked=asked)
     if old is not None:
         if asked != "voter":
@@ -114,7 +113,6 @@ def remove(
 
     Example: raftctl cluster remove demo n4 --yes
     """
-    check_name(name)
     _run(ctx, path, credentials, partial(plan_removal, name=name), name, yes=yes, dry_run=dry_run)
 
 
@@ -143,8 +141,13 @@ def _run(
             steps.confirm(yes=yes)
             with steps.explained():
                 steps.begin()
+                if plan.leaver is None:
+                    # Catching up may take long.
+                    lock.close()
+                view = steps.change_members()
                 lock.close()
-                steps.finish()
+                if view is not None:
+                    steps.finish(view)
     _emit(local, plan, steps, _outcome(plan, steps.node))
     for line in _closing_lines(local, plan, steps, first_file):
         ctx.note(line)
@@ -200,7 +203,8 @@ def _closing_lines(local: LocalCluster, plan: Plan, steps: Steps, first_file: Cl
         old, new, place = plan.leaver.node, steps.node, plan.leaver.find_data(local.file)
         yield f"the data of {old.name} is in {place}" if place else f"{old.name} has no data on this machine"
         if (roster := local.roster()) is not None:
-            yield from local.advice.for_promoted(roster.members)
+            # `cluster apply` finds the nodes by the file, and needs no options.
+            yield from map(completed, local.advice.for_promoted(roster.members))
         if new and (first_port := first_port_of(first_file, old)) and without_gateway(local.file, [new]):
             port = () if first_port == FIRST_PORT else ("--gateway-port", first_port)
             reason = f"{old.name} had a gateway; start one for {new.name}"

@@ -12,12 +12,14 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
+from raftctl.local.atomic_write import locked
 from raftctl.local.contexts import config_path
 from raftctl.members import local_steps
 from raftctl.pki.directory import Pki
-from raftnode.cli_common.errors import Unreachable
+from raftnode.cli_common.errors import CommandError, Unreachable
 from raftnode.config.access_file import AccessList, render_revoked
 from raftnode.daemon.reload import Reloaded
+from raftnode.wire import client as wire
 from raftnode.wire.client import ChangeMembers, ErrorCode, Failed, MemberStatus
 from tests.raftctl.members.scripted_demo import FILE, ScriptedDemo
 from tests.support.printed_commands import commands_in
@@ -208,8 +210,9 @@ def denied(demo):
 
 REFUSALS = {
     "a typo": ([], "demo n9", "E_NOT_FOUND", "cluster list demo"),
-    "an id": ([], "demo 4", "E_USAGE", ""),
-    "an empty name": ([], "demo ''", "E_USAGE", ""),
+    "an id": ([], "demo 4", "E_NOT_FOUND", ""),
+    "an empty name": ([], "demo ''", "E_NOT_FOUND", ""),
+    "a path": ([], "demo ../data/n4", "E_NOT_FOUND", ""),
     "another case": ([], "demo N4", "E_NOT_FOUND", ""),
     "a table in another case": ([in_another_case], "demo n4", "E_CONFLICT", ""),
     "a table that has never joined": ([written_only], "demo n9", "E_NOT_FOUND", "cluster add demo n9"),
@@ -340,6 +343,55 @@ def test_a_replacement_swaps_the_votes_in_one_change_and_cleans_up(cli, start, i
     requests = demo.nodes.nodes[1].requests
     assert [len(r.operations) for r in requests if isinstance(r, ChangeMembers) and not r.dry_run] == [2]
     assert take(cli, "cluster add demo n4 --replace n2")["changed"] is False
+
+
+@pytest.mark.parametrize("line", ["add demo n4 --replace n2", "remove demo n2"])
+def test_the_file_stays_locked_until_the_old_member_is_gone(cli, start, monkeypatch, line):
+    """Otherwise two replacements of one node would both give a vote."""
+    demo, answers = start(learners=1), []
+    monkeypatch.setattr("raftnode.config.system.LOCK_TIMEOUT_S", 0.0)
+
+    def try_lock(_, request):
+        if isinstance(request, ChangeMembers) and not request.dry_run:
+            try:
+                with locked(str(FILE)):
+                    answers.append("unlocked")
+            except CommandError as error:
+                answers.append(error.next_step)
+
+    demo.nodes.interfere = try_lock
+    assert cli(f"cluster {line} --yes").code == 0
+    assert answers == ["another command may be changing it, or waiting for an answer; repeat this one afterward"]
+
+
+def test_no_vote_is_given_if_the_old_member_has_left_since_the_plan(cli, start, monkeypatch):
+    demo = start(learners=1)
+    monkeypatch.setattr(local_steps.Steps, "confirm", lambda *_, **__: demo.remove_by_hand(2))
+    failed = cli("cluster add demo n4 --replace n2")
+    assert (failed.code, failed.error, demo.nodes.members[-1].kind) == (7, "E_CONFLICT", "learner")
+    assert failed.advice[-2:] == ["cluster add demo n4", "cluster remove demo n2"]
+
+
+def reject(demo, number):
+    """Let a node answer like one that was formatted again."""
+    own = replace(demo.nodes.status(number), leader_id=None)
+
+    def answer(node, request):
+        if not isinstance(request, wire.GetStatus):
+            return None
+        status = own if node == number else demo.nodes.status(node)
+        members = [replace(m, state="rejected") if m.id == number else m for m in status.members]
+        return wire.StatusResult(0, replace(status, members=members))
+
+    demo.nodes.interfere = answer
+
+
+def test_a_member_that_can_get_no_entries_is_not_waited_for_and_cannot_be_added_again(cli, start):
+    demo = start(6, learners=1)
+    reject(demo, 5)
+    assert [m["state"] for m in cli(f"member list -e {demo.address(1)} -o json").json["members"]][4] == "rejected"
+    check_refusal(cli, demo, "cluster add demo n5", "E_MEMBER_WIPED", "cluster remove demo n5")
+    assert cli("cluster add demo n6 --replace n2 --yes").code == 0
 
 
 def test_a_new_node_that_has_its_vote_already_only_removes_the_old_one(cli, demo):
@@ -651,14 +703,22 @@ def test_a_lost_directory_leads_to_the_files_own_commands(cli, start, learners, 
 
 
 @pytest.mark.parametrize(
-    "line", ["cluster up demo", "cluster up demo --dry-run", "cluster remove demo n3 --yes", "doctor -f demo"]
+    "line",
+    [
+        "cluster up demo",
+        "cluster up demo --dry-run",
+        "cluster remove demo n3 --yes",
+        "doctor -f demo",
+        "cluster plan demo",
+    ],
 )
 def test_a_voter_that_the_file_calls_a_learner_is_named_with_both_ways(cli, start, line):
     demo = start(learners=1)
     assert "calls it a learner" not in cli("cluster up demo").err
     demo.promote(4)
     commands = shown(cli(line))
-    assert [command for command in commands if command.startswith(("cluster add", "cluster apply"))] == PROMOTED
+    both = ["member demote n4", PROMOTED[0]] if "plan" in line else PROMOTED
+    assert [command for command in commands if command in ("member demote n4", *PROMOTED)] == both
     assert demo.file().node("n4").kind == "learner"
 
 

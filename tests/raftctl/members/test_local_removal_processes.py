@@ -192,3 +192,12 @@ def test_two_commands_at_once_remove_two_nodes(demo):
     commands = [subprocess.Popen(python_module("raftctl", *line)) for line in lines]
     assert [command.wait() for command in commands] == [0, 0]
     check(demo, "n1", "n2", "n3")
+
+
+def test_of_two_replacements_of_one_node_at_once_only_one_adds_a_voter(demo):
+    start(demo, "")
+    lines = (shlex.split(f"cluster add demo {name} --replace n3 --yes") for name in ("a", "b"))
+    commands = [subprocess.Popen(python_module("raftctl", *line)) for line in lines]
+    codes = [command.wait() for command in commands]
+    assert (codes.count(0), 7 in codes) == (1, False)
+    check(demo, "n1", "n2", "ab"[codes.index(0)])
