@@ -98,7 +98,7 @@ class ScriptedDemo(ExitStack):
 
     def record_removal(self, number):
         data = {"member": f"n{number}", "id": number, "kind": "voter", "address": self.address(number), "index": 1}
-        events = EventFiles("demo/data/n1/events", RealFilesystem())
+        events = EventFiles(f"{self.file().node('n1').data_path}/events", RealFilesystem())
         cursor = f"1:{events.last_sequence + 1}"
         events.append(StoredEvent(cursor, "2026-11-23T03:10:12.677Z", "n1", "member.removed", 1, data))
 

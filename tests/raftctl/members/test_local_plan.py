@@ -262,6 +262,22 @@ def test_the_last_table_stays_until_the_file_has_another_voter(cli, demo):
     check_refusal(cli, demo, "cluster remove demo n4", "E_REFUSED", "cluster add demo n1")
 
 
+@pytest.mark.parametrize("line", ["remove demo n2", "add demo n4 --replace n2"])
+def test_no_member_is_removed_if_the_file_cannot_be_written(cli, demo, monkeypatch, line):
+    access = os.access
+    monkeypatch.setattr("os.access", lambda path, mode: path != os.path.abspath("demo") and access(path, mode))
+    check_refusal(cli, demo, f"cluster {line}", "E_PERMISSION")
+
+
+def test_a_finished_removal_is_known_from_directories_that_are_not_in_data(cli, demo):
+    os.rename("demo/data", "demo/disks")
+    FILE.write_text(FILE.read_text().replace("data/", "disks/"))
+    demo.locks = {path.replace("/data/", "/disks/"): lock for path, lock in demo.locks.items()}
+    assert take(cli, "cluster remove demo n4 --yes")["data_dir"] == os.path.abspath("demo/disks/n4.removed-4")
+    demo.record_removal(4)
+    assert take(cli, "cluster remove demo n4")["changed"] is False
+
+
 def test_no_member_is_removed_whose_process_cannot_be_stopped(cli, demo, monkeypatch):
     monkeypatch.setattr("raftctl.local.stopping.locked_by", lambda _: None)
     check_refusal(cli, demo, "cluster remove demo n4", "E_PROCESS_HIDDEN")
@@ -418,6 +434,12 @@ def test_a_wrong_replacement_changes_nothing(cli, start, words, code, advice):
     demo = start(5, learners=2)
     demo.remove_by_hand(5)
     check_refusal(cli, demo, f"cluster add demo {words}", code, advice)
+
+
+def test_an_observer_replaces_no_voter(cli, start):
+    demo = start(learners=1)
+    demo.nodes.members[-1] = replace(demo.nodes.members[-1], kind="observer")
+    check_refusal(cli, demo, "cluster add demo n4 --replace n2", "E_REFUSED", "cluster remove demo n4")
 
 
 @pytest.mark.parametrize("table", ["a voter's", "none", "a learner's"])
@@ -636,6 +658,19 @@ def test_a_removed_node_in_the_file_leads_to_cluster_remove(cli, demo, causes, l
         cause(demo)
     commands = shown(cli(f"cluster {line}"))
     assert [command for command in commands if command.startswith(("cluster remove", "cluster add"))] == CLEAN_UP
+
+
+def test_a_removed_node_in_a_deployments_file_leads_to_deploy(cli, demo):
+    gone(demo)
+    deployed(demo)
+    assert cli("cluster list demo").advice == ["deploy demo/cluster.toml --remove n4"]
+
+
+@pytest.mark.parametrize("line", ["plan demo", "apply demo", "list demo", "up demo", "remove demo n4 --yes"])
+def test_an_unknown_key_stops_only_the_commands_that_compare_the_file(cli, demo, line):
+    FILE.write_text(FILE.read_text() + 'knid = "learner"\n')
+    got = cli(f"cluster {line}")
+    assert (got.code, "knid" in got.err) == (3 if line[:4] in ("plan", "appl") else 0, True)
 
 
 def test_list_marks_a_removed_node_in_its_last_column(cli, demo):
