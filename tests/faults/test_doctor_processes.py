@@ -169,6 +169,10 @@ def all_disks_are_slow(ward: Ward) -> Iterator[Planted]:
         lead_with(ward.cluster, "n1")
 
 
+def replacement_of_n3(ward: Ward) -> str:
+    return f"raftctl cluster add {ward.cluster.cluster_file.parent} --replace n3 --yes"
+
+
 @contextlib.contextmanager
 def a_log_is_lost(ward: Ward) -> Iterator[Planted]:
     """The disk is as it was before the first start."""
@@ -177,7 +181,7 @@ def a_log_is_lost(ward: Ward) -> Iterator[Planted]:
         for name in ("identity.json", "node.toml"):
             shutil.copy(kept / name, directory)
         restart(ward, "n3")
-        yield Planted("voter.lost-log", "n3", "n3 lost its log: it ends at entry 0", "raftctl member remove n3")
+        yield Planted("voter.lost-log", "n3", "n3 lost its log: it ends at entry 0", replacement_of_n3(ward))
 
 
 @contextlib.contextmanager
@@ -187,7 +191,7 @@ def a_node_is_wiped(ward: Ward) -> Iterator[Planted]:
         shutil.copy(kept / "node.toml", directory)
         ward.cluster.start("n3")
         ward.cluster.wait_for("n3 answers", lambda found: "n3" in found)
-        yield Planted("voter.rejected", "n3", "it was wiped or replaced", "raftctl member remove n3")
+        yield Planted("voter.rejected", "n3", "it was wiped or replaced", replacement_of_n3(ward))
 
 
 @contextlib.contextmanager

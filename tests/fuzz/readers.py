@@ -204,6 +204,7 @@ NO_READERS = {
     "raftctl.pki.rotation:_is_newest_key": "makes text of any bytes",
     "raftctl.deploy.ssh:SshCall.exchange": "passes on any bytes",
     "raftctl.local.gateways:url_of": "reads what cluster up has written",
+    "raftctl.local.gateways:_number_in": "reads what cluster up has written, and skips other bytes",
     "raftctl.diagnosis.local_gateways:started_gateways": "reads what cluster up has written, and skips other bytes",
     "raftctl.cluster.gateways:read_metrics": "gives the metrics of a gateway to Prometheus's parser",
     "raftctl.cluster.gateway_request:_receive": "gives the bytes of a gateway to TLS and to h11",

@@ -237,6 +237,7 @@ def check_refusal(cli, demo, line, code, advice=""):
         assert any(advice in command for command in got.advice) or not advice, got.err
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("command", ["cluster remove {} {}", "cluster add {} --replace {}"])
 @pytest.mark.parametrize("case", REFUSALS)
 def test_both_commands_have_the_same_checks(cli, demo, case, command):
