@@ -28,7 +28,7 @@ class Endpoints(NamedTuple):
     """Those of the file's nodes, and of the node that leaves."""
 
     def update_contexts(self, *, dry_run: bool) -> list[str]:
-        """Give the cluster's own contexts the members' addresses. Return the names of those that had others."""
+        """Give the cluster's own contexts the members' addresses. Return the names of the changed contexts."""
         if not self._updates(load_contexts(config_path()).saved):
             # The lock would create the file's directory.
             return []

@@ -302,7 +302,7 @@ class Steps:
             raise UnknownOutcomeError(what, "SIGTERM was sent", advise("wait, or kill it", *kill), code="E_TIMEOUT")
 
     def _wait_until_silent(self, node: ClusterNode) -> None:
-        """Warn if a node without a known directory keeps answering. One whose directory was deleted exits by itself."""
+        """Warn if the node keeps answering. If its directory was deleted, it has no lock, but exits by itself."""
         deadline = Deadline(EXIT_S)
         while node.address:
             answer = ask_all([node.address], GetStatus(0), Deadline(1.0), trust=self._ctx.trust).answers.get(

@@ -182,7 +182,7 @@ def plan(
 
     Each step has its command and its effect on voters, quorum and fault tolerance. New voters are added before others
     are removed. For a local cluster or a deployment, the text has the commands that also start and stop the nodes. In
-    JSON, `commands` always has those that take only the step.
+    JSON, `commands` has the `member` and `raftnode` commands, which work in any cluster.
 
     Nodes in the file are matched to members by name. The command asks the nodes in the file, unless an option, a
     variable or a current context of that cluster names others. The exit code is 0 even if there are steps; in a script,
