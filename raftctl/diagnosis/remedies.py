@@ -36,11 +36,11 @@ from raftctl.cluster.waiting import FORMING, JOINING
 from raftctl.diagnosis.healing import REPLACE_DAMAGED
 from raftctl.diagnosis.local_gateways import started_gateways
 from raftctl.local import node as installed
-from raftctl.local.cluster_files import cluster_id_here, holder_of
+from raftctl.local.cluster_files import holder_of
 from raftctl.local.deployment import local_cluster_of, ran_under_cluster_up
 from raftctl.local.file_advice import FileAdvice
 from raftctl.local.gateways import first_port_of
-from raftctl.local.newcomer import directory_of
+from raftctl.local.newcomer import directory_of, is_owner
 from raftctl.local.processes import locked_by
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, completed, raftctl
 from raftnode.cli_common.text import path_word, quote, quote_path
@@ -314,7 +314,7 @@ class Local(Manual):
             return None
         table, path = self.file.node(name), directory_of(self.file, name)
         identity = readable_identity(path)
-        if identity is not None and (identity.cluster_id, identity.node_name) != (cluster_id_here(self.file), name):
+        if identity is not None and not is_owner(self.file, name, identity):
             return None
         is_elsewhere = data_dir not in ("", UNKNOWN_DIR) and os.path.realpath(data_dir) != os.path.realpath(path)
         if is_elsewhere or not (table or identity):

@@ -98,6 +98,8 @@ def start_gateways(
 
     `credentials` has each gateway's directory of certificates by the name of its node. It is empty without TLS.
     """
+    if not nodes:
+        return []
     ports = gateway_ports(file, first_port)
     uses_tls = bool(credentials)
     children = []

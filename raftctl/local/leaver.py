@@ -14,7 +14,7 @@ from typing import NamedTuple
 from raftctl.local.cluster_files import cluster_id_here
 from raftctl.local.file_advice import FileAdvice, file_word, is_local
 from raftctl.local.gateways import gateway_of
-from raftctl.local.newcomer import check_case, check_owner, copy_error, directory_of
+from raftctl.local.newcomer import check_case, check_owner, copy_error, directory_of, is_owner
 from raftctl.local.processes import lock_held
 from raftctl.local.removed_nodes import former_member
 from raftctl.local.roster import Roster, directories_beside
@@ -73,7 +73,7 @@ def find_leaver(file: ClusterFile, name: str, roster: Roster, used: Iterable[str
     elsewhere = [
         ClusterNode(identity.node_id, name, identity.address, other)
         for other, identity in found
-        if identity is not None and (identity.cluster_id, identity.node_name) == (cluster_id_here(file), name)
+        if identity is not None and is_owner(file, name, identity)
     ]
     node = member or former_member(file, name) or next(iter(elsewhere), None)
     if node is None:

@@ -114,9 +114,14 @@ def find_newcomer(file: ClusterFile, name: str, roster: Roster | None) -> Newcom
     return Newcomer(replace(node, data_dir=path), bool(identity or member), identity is not None)
 
 
+def is_owner(file: ClusterFile, name: str, identity: NodeIdentity) -> bool:
+    """Return whether a directory's identity has the file's cluster and this node's name."""
+    return (identity.cluster_id, identity.node_name) == (cluster_id_here(file), name)
+
+
 def check_owner(file: ClusterFile, node: ClusterNode, identity: NodeIdentity) -> None:
-    """Raise ConflictError unless the identity in a node's directory has the file's cluster and the node's name."""
-    if (identity.cluster_id, identity.node_name) != (cluster_id_here(file), node.name):
+    """Raise ConflictError if a node's directory belongs to another node."""
+    if not is_owner(file, node.name, identity):
         raise ConflictError(
             f"{node.data_dir} is the data directory of another node",
             f"it belongs to {identity.node_name} of cluster {identity.cluster_name} ({identity.cluster_id})",

@@ -32,15 +32,14 @@ from raftctl.members.change import MemberChange
 from raftctl.members.kinds import final_kind
 from raftctl.members.local_cluster import LocalCluster
 from raftctl.members.operations import change_of, swap_of
-from raftctl.members.replacement import Removals, check_swap, excuse_absence
+from raftctl.members.replacement import Removals, absence_warning, check_swap, excuse_absence
 from raftctl.output.text import with_article
 from raftctl.pki.local_cluster import needs_certificate, needs_tls_off
 from raftctl.pki.local_revocation import Revocation
 from raftnode.cli_common.advice import join
 from raftnode.cli_common.errors import ConflictError, NotFound, RefusedError
-from raftnode.cli_common.text import printable
 from raftnode.config import data_files
-from raftnode.config.cluster_file import ClusterNode
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.settings import NodeSettings
 from raftnode.provisioning.format import check_writable
 from raftnode.wire.client import MemberAction, MemberOperation
@@ -102,7 +101,7 @@ def plan_removal(local: LocalCluster, name: str) -> Plan:
     """Plan `cluster remove`."""
     view = local.with_leader()
     leaver, outgoing = _find_leaver(local, view, name)
-    steps = cleanup_steps(local, view, leaver)
+    steps = cleanup_steps(local.file, leaver, revocation_of(local, view, leaver))
     change = None
     if outgoing is not None:
         change, steps = change_of(local.ctx, local.cluster, outgoing, MemberAction.REMOVE), ["remove", *steps]
@@ -127,7 +126,7 @@ def plan_replacement(
         check_swap(view, outgoing, present, advice.remove, is_joining=outgoing.awaits_vote)
     elif present is not None and present.kind == "voter":
         reasons = excuse_absence(old, present, view.members, read_removals(local.cluster, view, present))
-        local.ctx.output.warn(printable("warning: this command removes no member: " + "; ".join(reasons)))
+        local.ctx.output.warn(absence_warning(reasons))
     else:
         next_step = f"correct --replace, or leave it out; to clean up after {old}: " + advice.remove(old)
         raise NotFound(f"there is no member {old!r}", "it was removed, and only a voter can be replaced", next_step)
@@ -143,7 +142,8 @@ def plan_replacement(
 
     plan = _plan_join(local, view, name, "voter")
     assert plan.newcomer is not None, "a node joins"
-    node, change, steps = plan.newcomer.node, None, cleanup_steps(local, view, leaver)
+    node, change = plan.newcomer.node, None
+    steps = cleanup_steps(local.file, leaver, revocation_of(local, view, leaver))
     if outgoing is not None:
         joins = _operation(node, is_member=plan.newcomer.is_member)
         change, steps = swap_of(local.ctx, local.cluster, old, outgoing, node.name, joins), ["remove", *steps]
@@ -269,9 +269,9 @@ def _find_leaver(local: LocalCluster, view: View, name: str) -> tuple[Leaver, Me
     return leaver, next((member for member in view.members if member.name == name), None)
 
 
-def cleanup_steps(local: LocalCluster, view: View, leaver: Leaver) -> list[str]:
+def cleanup_steps(file: ClusterFile, leaver: Leaver, revocation: Revocation) -> list[str]:
     """Return the steps after a node has left the members. Raises CommandError if one of them cannot be taken."""
-    file, running, revocation = local.file, leaver.running(local.file), revocation_of(local, view, leaver)
+    running = leaver.running(file)
     needs = {
         "stop": bool(running),
         "revoke": revocation.is_needed(),

@@ -272,9 +272,10 @@ class Steps:
         if any(member.name == node.name for member in view.members):
             why = "another command has added a node with that name"
             raise ConflictError(f"{node.name} is a member again", why, advise("see the members", "member list"))
-        steps, revocation = cleanup_steps(local, view, leaver), revocation_of(local, view, leaver)
+        revocation = revocation_of(local, view, leaver)
+        steps = cleanup_steps(file, leaver, revocation)
         if "stop" in steps:
-            self._stop(leaver.running(file))
+            self._stop(leaver)
             self.done.append("stop")
         self._wait_until_silent(node)
         if "revoke" in steps:
@@ -290,14 +291,14 @@ class Steps:
             self.done.append("table")
             local.read_file()
 
-    def _stop(self, running: list[ClusterNode]) -> None:
+    def _stop(self, leaver: Leaver) -> None:
+        running = leaver.running(self._local.file)
         for each in running:
             send_signal(each.data_path, signal.SIGTERM)
             # A stopped process would not act on it.
             send_signal(each.data_path, signal.SIGCONT)
         if left := wait_for_end(running, Deadline(self._ctx.timeout)):
-            assert self._plan.leaver is not None, "only a leaver is stopped"
-            kill = ("cluster down", file_word(self._local.file), "--node", self._plan.leaver.node.name, "--kill")
+            kill = ("cluster down", file_word(self._local.file), "--node", leaver.node.name, "--kill")
             what = f"still running after {self._ctx.timeout:g} s: {', '.join(each.name for each in left)}"
             raise UnknownOutcomeError(what, "SIGTERM was sent", advise("wait, or kill it", *kill), code="E_TIMEOUT")
 

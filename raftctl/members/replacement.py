@@ -12,7 +12,7 @@ from raftctl.cluster.view import Member, View, find_member, host_hint, is_ip_add
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NotFound, RefusedError, UsageError
-from raftnode.cli_common.text import name_list
+from raftnode.cli_common.text import name_list, printable
 
 
 class RemovedNode(NamedTuple):
@@ -102,6 +102,11 @@ def excuse_absence(old: str, new: Member, members: Sequence[Member], removals: R
     if hint := host_hint(members, old):
         reasons.append(hint)
     return reasons
+
+
+def absence_warning(reasons: Sequence[str]) -> str:
+    """Return the warning for the result of `excuse_absence()`."""
+    return printable("warning: this command removes no member: " + "; ".join(reasons))
 
 
 def _is_earlier_join(node: RemovedNode, new: Member) -> bool:

@@ -38,10 +38,9 @@ from raftctl.members.change import (
     say_if_access_differs,
 )
 from raftctl.members.operations import is_swap_wanted, swap_of, swap_question
-from raftctl.members.replacement import check_swap, excuse_absence
+from raftctl.members.replacement import absence_warning, check_swap, excuse_absence
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NoLeaderError, UsageError
-from raftnode.cli_common.text import printable
 from raftnode.wire.client import MemberAction, MemberOperation
 
 
@@ -195,7 +194,7 @@ def _leaver(ctx: CommandContext, cluster: Cluster, view: View, old: str, present
         leaver = found
     else:
         reasons = excuse_absence(old, present, view.members, read_removals(cluster, view, present))
-        ctx.output.warn(printable("warning: this command removes no member: " + "; ".join(reasons)))
+        ctx.output.warn(absence_warning(reasons))
         return None
     is_joining = leaver.kind not in ("voter", "outgoing") and _awaits_vote(cluster, leaver)
     check_swap(view, leaver, present, partial(raftctl, "member remove"), is_joining=is_joining)

@@ -390,7 +390,7 @@ def test_no_vote_is_given_if_the_old_member_has_left_since_the_plan(cli, start, 
 
 
 def reject(demo, number):
-    """Let a node answer like one that was formatted again."""
+    """Make the members report a node as rejected, and freeze its own status."""
     own = replace(demo.nodes.status(number), leader_id=None)
 
     def answer(node, request):
