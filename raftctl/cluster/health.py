@@ -170,6 +170,7 @@ def view_of(
         failures=answers.reasons,
         unreached=answers.unreached,
         denied=answers.denied,
+        displaced=answers.displaced,
         foreign_ids=answers.foreign_ids,
         waiting=answers.waiting,
         heard=answers.heard,

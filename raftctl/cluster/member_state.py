@@ -56,6 +56,8 @@ class Attempts(NamedTuple):
     """The members that have answered only at another address than their own, by id."""
     stopped: Collection[int] = ()
     """The ids of the silent members that were found stopped on this machine. Only `doctor` looks for them."""
+    displaced: Collection[str] = ()
+    """The addresses of `denied` that have the certificate of another node."""
 
 
 class Evidence(NamedTuple):
@@ -278,4 +280,5 @@ class Survey:
             waiting=known.waiting,
             answered_at=self._attempts.answered_at.get(listed.id, ""),
             is_unforwarded=is_hidden and state == UNREACHABLE and not self.lone_member,
+            is_displaced=listed.address in self._attempts.displaced,
         )

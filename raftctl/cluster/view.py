@@ -81,6 +81,8 @@ class Member(NamedTuple):
     """Where it has answered, if that is not its `address`: for example, at a forwarded port."""
     is_unforwarded: bool = False
     """Whether it may be up, but neither its own address nor an endpoint leads to it from here."""
+    is_displaced: bool = False
+    """Whether its address has the certificate of another node, such as its successor."""
 
     @property
     def route(self) -> MemberAddress:

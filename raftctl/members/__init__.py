@@ -10,4 +10,5 @@ replacement.py      decides whether NEW may replace OLD, also if OLD is gone; no
 local_plan.py       checks and plans `cluster add` and `cluster remove`; local_cluster.py asks the nodes for it
 local_steps.py      takes the steps of that plan
 plan.py             plans the steps from the present members to those of cluster.toml; no I/O
+silence.py          decides whether --dead-after allows those steps; no I/O
 """

@@ -21,6 +21,7 @@ from raftnode.cli_common.errors import (
     CommandError,
     NoLeaderError,
     NotAllowedError,
+    RefusedError,
     UnknownOutcomeError,
     Unreachable,
     UsageError,
@@ -70,6 +71,8 @@ class MemberChange(NamedTuple):
     checks: Checks = ALL_CHECKS
     waits: bool = False
     """Whether the command waits for a learner to catch up. The evaluation then assumes that it has."""
+    objection: Callable[[], RefusedError | None] = lambda: None
+    """Returns why the change must no longer be made. `make()` asks before each proposal."""
 
     def is_wanted(self, question: str, *, yes: bool, dry_run: bool, besides: str = "", **more: Any) -> bool:
         """Return whether to make the change. A dry run only prints the leader's evaluation, and `more` in JSON.
@@ -134,6 +137,8 @@ class MemberChange(NamedTuple):
                 try:
                     if lost is not None and self.was_made(view := as_leader_sees(self.cluster)):
                         return view, True
+                    if refusal := self.objection():
+                        break
                     done = self.propose()
                     on_answer(done)
                     return _view_after(view, done), done.changed or lost is not None
@@ -147,6 +152,13 @@ class MemberChange(NamedTuple):
                         self.fail_unknown(lost)
                 if not self.cluster.deadline.pause(POLL_S):
                     self.fail_unknown(lost)
+        if lost is None:
+            raise refusal
+        raise UnknownOutcomeError(
+            f"{self.what} may have been applied, or may be applied later",
+            f"its answer was lost, and it is not repeated, because {refusal.why}",
+            CHECK_MEMBERS,
+        ) from lost
 
     def fail_unknown(self, lost: UnknownOutcomeError) -> NoReturn:
         """Raise UnknownOutcomeError: time ran out after an answer was `lost`."""

@@ -608,6 +608,8 @@ class MemberStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     member has another one now, it has lost its data."""
     lag_bytes: int | None = None
     """About how many bytes of the log a learner lacks. None for other members, or if those entries are compacted."""
+    silent_ms: int | None = None
+    """How long the leader has led without hearing from it. It begins at the election, or at the member's addition."""
 
 
 class TlsStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):

@@ -6,8 +6,14 @@ from raftctl.cluster.problems import HEARD_MS
 from raftnode.core.messages import AppendEntriesRequest
 from raftnode.core.types import NodeRole
 from raftnode.replica.replica import READY_BYTES_MAX
-from raftnode.wire.client import GetStatus, MemberState, MemberStatus, NodeStatus, StatusResult
-from tests.support.replicas import Cluster, address_of, change, promote, put, remove
+from raftnode.wire.client import (
+    GetStatus,
+    MemberState,
+    MemberStatus,
+    NodeStatus,
+    StatusResult,
+)
+from tests.support.replicas import Cluster, add_learner, address_of, change, promote, put, remove
 
 
 def status(cluster: Cluster, node: int) -> NodeStatus:
@@ -96,6 +102,37 @@ def test_the_last_contact_goes_back_before_this_term() -> None:
     assert member(status(cluster, new), old).last_contact_ms == pytest.approx(waited, abs=150)
 
 
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_a_members_silence_counts_from_the_election(is_restarted: bool) -> None:
+    """Followers do not talk to each other, and a restarted node has heard from nobody."""
+    cluster = Cluster(campaign_order=(1, 2))
+    assert cluster.leader() == 1
+    cluster.run_for(25.0)
+    cluster.kill(3)
+    cluster.run_for(5.0)
+    found = status(cluster, 1)
+    assert member(found, 3).silent_ms == pytest.approx(5000, abs=150)
+    assert (member(found, 1).silent_ms, member(found, 2).silent_ms < HEARD_MS) == (None, True)
+    assert member(status(cluster, 2), 3).silent_ms is None
+    for node in (1, 2) if is_restarted else (1,):
+        cluster.kill(node)
+        cluster.restart(node)
+    leader = cluster.leader()
+    cluster.run_for(2.0)
+    dead = member(status(cluster, leader), 3)
+    assert dead.silent_ms == pytest.approx(2000, abs=150)
+    assert not 0 <= dead.last_contact_ms < 5000
+
+
+def test_a_new_members_silence_counts_from_its_addition() -> None:
+    cluster = Cluster()
+    client, leader = cluster.client(), cluster.leader()
+    cluster.run_for(25.0)
+    client.ask(leader, change(client, add_learner(4)))
+    cluster.run_for(2.0)
+    assert member(status(cluster, leader), 4).silent_ms == pytest.approx(2000, abs=150)
+
+
 def test_a_member_that_only_calls_for_votes_was_heard_from() -> None:
     """Nobody can connect to it, but it runs: its address is wrong. It looked as if it were down."""
     cluster = Cluster()
@@ -110,6 +147,7 @@ def test_a_member_that_only_calls_for_votes_was_heard_from() -> None:
     assert found.state == MemberState.DOWN
     assert found.last_contact_ms is not None
     assert found.last_contact_ms <= HEARD_MS
+    assert found.silent_ms == found.last_contact_ms
 
 
 def test_time_and_counters_are_those_of_this_run() -> None:

@@ -3,9 +3,9 @@
 A step begins when every member that is up has seen the previous one.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
@@ -15,6 +15,7 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import POLL_S, view_with_leader
 from raftctl.cluster.quota import falling_quota
 from raftctl.cluster.view import DOWN, Member, View, find_member, find_one_member
+from raftctl.cluster.waiting import advice_of, reason_of
 from raftctl.local.cluster_files import data_dir_of
 from raftctl.local.file_advice import FileAdvice
 from raftctl.local.removed_nodes import former_member, outlives_removal
@@ -35,8 +36,9 @@ from raftctl.members.operations import (
     wait_for_new_leader,
 )
 from raftctl.members.plan import Action, Step, by_member_name, plan_steps, wrong_names_and_ids
+from raftctl.members.silence import check_dead, refusal_unless_dead
 from raftctl.output.report import Report
-from raftctl.output.text import escape_text, format_bytes
+from raftctl.output.text import duration, escape_text, format_bytes
 from raftnode.cli_common.advice import advise, command_lines, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.text import printable, quote
@@ -44,6 +46,13 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
 from raftnode.wire.address import same_address
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, MembersChanged
 from raftnode.wire.counted import counted
+
+DEAD_AFTER: Final = Opt(
+    "--dead-after", "Remove, demote or move only members that have been down this long.", "DURATION", convert=duration
+)
+
+START_S: Final = 10.0
+"""How long a node that was just started may take to answer or to join."""
 
 
 def settled_view(ctx: CommandContext, cluster: Cluster, file: ClusterFile) -> View:
@@ -63,6 +72,41 @@ def settled_view(ctx: CommandContext, cluster: Cluster, file: ClusterFile) -> Vi
                 advise("see the members", "member list") + "; then repeat the command",
                 code="E_TIMEOUT",
             )
+
+
+def _plan(
+    ctx: CommandContext, cluster: Cluster, file: ClusterFile, dead_after: float | None
+) -> tuple[View, list[Step]]:
+    """Return the view and the remaining steps. Raises RefusedError if --dead-after forbids any of them."""
+    view = settled_view(ctx, cluster, file)
+    steps = plan_steps(file.nodes, view)
+    check_dead(view, steps, dead_after)
+    return view, steps
+
+
+def _plan_after_joins(
+    ctx: CommandContext, cluster: Cluster, file: ClusterFile, dead_after: float | None
+) -> tuple[View, list[Step]]:
+    """Return the same. With --dead-after, first wait while a join is next, unless its node is silent for START_S.
+
+    Raises UnknownOutcomeError if that node's boot line still waits at the deadline, or for a fault that needs a person.
+    """
+    report, patience = ctx.progress(), cluster.deadline.capped(START_S)
+    while True:
+        view, steps = _plan(ctx, cluster, file, dead_after)
+        if dead_after is None or not steps or steps[0].action is not Action.JOIN:
+            return view, steps
+        name = steps[0].member
+        node = next((each for each in view.waiting.values() if each.node_name == name), None)
+        if node is None:
+            if not patience.pause(POLL_S):
+                return view, steps
+            continue
+        patience = cluster.deadline.capped(START_S)
+        report(f"still waiting: {name} has not joined: {reason_of(node)}")
+        if node.is_cause_known or not patience.pause(POLL_S):
+            next_step = f"{advice_of(node)}; then repeat: " + ctx.command_line()
+            raise UnknownOutcomeError(f"{name} has not joined", reason_of(node), next_step, code="E_NOT_JOINED")
 
 
 def plan_record(ctx: CommandContext, file: ClusterFile, view: View, steps: Sequence[Step]) -> dict[str, Any]:
@@ -177,6 +221,7 @@ def plan(
     path: Annotated[str | None, FILE_ARGUMENT] = None,
     *,
     cluster_file: Annotated[str, FILE_OPTION] = "cluster.toml",
+    dead_after: Annotated[float | None, DEAD_AFTER] = None,
 ) -> None:
     """Show the steps that make the cluster's members match the cluster file.
 
@@ -186,15 +231,15 @@ def plan(
 
     Nodes in the file are matched to members by name. The command asks the nodes in the file, unless an option, a
     variable or a current context of that cluster names others. The exit code is 0 even if there are steps; in a script,
-    -o name prints one line for each step.
+    -o name prints one line for each step. With --dead-after, it is 6 if `cluster apply` would refuse a step for that
+    option.
 
     Example: raftctl cluster plan demo
     """
     cluster_file = path or cluster_file
     file = open_cluster_file(ctx, cluster_file)
     with ctx.cluster() as cluster:
-        view = settled_view(ctx, cluster, file)
-    steps = plan_steps(file.nodes, view)
+        view, steps = _plan(ctx, cluster, file, dead_after)
     record, text = plan_record(ctx, file, view, steps), plan_text(ctx, file, view, steps)
     names = [str(step) for step in steps]
     ctx.output.emit(Report("cluster.plan", record, text, items="steps", item_schema="cluster.step", names=names))
@@ -206,6 +251,7 @@ def apply(
     path: Annotated[str | None, FILE_ARGUMENT] = None,
     *,
     cluster_file: Annotated[str, FILE_OPTION] = "cluster.toml",
+    dead_after: Annotated[float | None, DEAD_AFTER] = None,
     yes: Annotated[bool, YES] = False,
     dry_run: Annotated[
         bool, Opt("--dry-run", "Show the steps and let the leader evaluate them, but change nothing.")
@@ -219,10 +265,15 @@ def apply(
     Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
     progress. With --timeout, the limit is for the whole command.
 
+    Use --dead-after if a program writes the file, and its list may be stale. Each member to remove, demote or move must
+    then be down or rejected, and the present leader must have led for that long without hearing from it. So an election
+    restarts the count. The command checks all steps first, and each again before it takes it. It also waits for a new
+    node whose boot line is about to join.
+
     If it stops early, the steps already taken are not undone. The exit codes are then:
 
     - 6: After the next step, the cluster would tolerate fewer failures than it does now and than it will at the end.
-      Or a new voter's quota is too small for the data.
+      Or a new voter's quota is too small for the data, or --dead-after forbids a step.
     - 7: The command timed out, or you must start a new or moved node on its machine; the output says how.
 
     Example: raftctl cluster apply demo --dry-run
@@ -232,11 +283,10 @@ def apply(
     done: list[Step] = []
     to_revoke: list[str] = []
     with ctx.cluster() as cluster:
-        view = settled_view(ctx, cluster, file)
-        steps = plan_steps(file.nodes, view)
         if dry_run:
-            _emit_evaluation(ctx, cluster, file, view, steps)
+            _emit_evaluation(ctx, cluster, file, *_plan(ctx, cluster, file, dead_after))
             return
+        view, steps = _plan_after_joins(ctx, cluster, file, dead_after)
         # Look before the removal, after which a node may exit.
         removes = any(step.action is Action.REMOVE for step in steps)
         unlisted = {node.id: node for node in unlisted_nodes(file)} if removes else {}
@@ -250,7 +300,7 @@ def apply(
                         advise("see the steps", "cluster plan -f", cluster_file) + "; then pass --yes",
                     )
                 _warn_of_demotion(ctx, file, view, steps[0])
-                _take(ctx, cluster, file, view, steps[0], yes=yes)
+                _take(ctx, cluster, file, view, steps[0], dead_after, yes=yes)
                 done.append(steps[0])
                 ctx.note(f"done: {steps[0]}")
                 if steps[0].action is Action.REMOVE:
@@ -261,8 +311,7 @@ def apply(
                     else:
                         _say_if_it_runs(ctx, file, removed, unlisted.get(removed.id))
                         to_revoke.append(removed.name)
-                view = settled_view(ctx, cluster, file)
-                steps = plan_steps(file.nodes, view)
+                view, steps = _plan_after_joins(ctx, cluster, file, dead_after)
         except CommandError as error:
             if done:
                 error.details = (f"done before: {', '.join(map(str, done))}", *error.details)
@@ -332,29 +381,54 @@ def _can_join(view: View, step: Step) -> bool:
     return all(step.member != m.name and not same_address(step.address, m.address) for m in view.members)
 
 
-def _take(ctx: CommandContext, cluster: Cluster, file: ClusterFile, view: View, step: Step, *, yes: bool) -> None:
+def _take(
+    ctx: CommandContext,
+    cluster: Cluster,
+    file: ClusterFile,
+    view: View,
+    step: Step,
+    dead_after: float | None,
+    *,
+    yes: bool,
+) -> None:
     """Take a step, and wait until every member that answers has the change."""
     member = find_one_member(view, step.member)
+
+    def objection() -> RefusedError | None:
+        """The member may have returned during a question, or after an answer was lost."""
+        if dead_after is None:
+            return None
+        now = view_with_leader(cluster)
+        same = next((each for each in now.members if each.id == member.id), None)
+        return None if same is None else refusal_unless_dead(now, same, step, dead_after)
+
     if step.action is Action.TRANSFER:
         assert view.leader is not None, "the view is the leader's"
         leader_id, term, _ = hand_over(cluster, view.leader, member.id)
         wait_for_new_leader(ctx, cluster, leader_id, term, member.name)
     elif step.action is Action.UPDATE:
-        _move(ctx, cluster, view, member, step.address)
+        _move(ctx, cluster, view, member, step.address, objection)
     elif step.action is Action.PROMOTE:
         promotion = partial(change_of, ctx, cluster, action=MemberAction.PROMOTE)
         directory = data_dir_of(file, by_member_name(file.nodes, view)[member.name])
         member, _ = change_when_caught_up(promotion, view, member, ctx.command_line(), added=False, data_dir=directory)
         promotion(member).wait_everywhere()
     else:
-        change = change_of(ctx, cluster, member, MemberAction(step.action.value))
+        change = change_of(ctx, cluster, member, MemberAction(step.action.value))._replace(objection=objection)
         if step.action is Action.REMOVE:
             change.is_wanted(removal_question(view, member), yes=yes, dry_run=False)
         change.make(view)
         change.wait_everywhere()
 
 
-def _move(ctx: CommandContext, cluster: Cluster, view: View, member: Member, address: str) -> None:
+def _move(
+    ctx: CommandContext,
+    cluster: Cluster,
+    view: View,
+    member: Member,
+    address: str,
+    objection: Callable[[], RefusedError | None],
+) -> None:
     """Give a member another address. Raises UnknownOutcomeError if a moved voter does not answer there yet.
 
     Members move one at a time: if several were out of reach, the next leader might not reach a quorum.
@@ -362,7 +436,7 @@ def _move(ctx: CommandContext, cluster: Cluster, view: View, member: Member, add
     silent = unreached_voters(view)
     if silent and member not in silent:
         raise _not_moved(ctx, silent[0])
-    change = moving(ctx, cluster, view, member, address)
+    change = moving(ctx, cluster, view, member, address)._replace(objection=objection)
     make_move(change, view, member)
     reach, moved = wait_for_move(change, member, address), member._replace(address=address)
     if reach is Reach.NO:

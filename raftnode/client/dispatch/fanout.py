@@ -18,7 +18,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.redial import Redial, is_miss
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
 from raftnode.wire.client import ErrorCode, Failed, NodeStatus, Request
-from raftnode.wire.hello import Waiting
+from raftnode.wire.hello import REJECT_TLS_NAME, Waiting
 
 if TYPE_CHECKING:
     from raftnode.client.connections.tls import TlsConfig
@@ -95,6 +95,12 @@ class Answers(Generic[T]):
         return {
             a for a, failure in self.failures.items() if isinstance(failure, ConnectionDenied)
         } - self.foreign.keys()
+
+    @property
+    def displaced(self) -> set[str]:
+        """The addresses of `denied` that have a valid certificate, but not that of their member."""
+        denials = [failure for failure in self.failures.values() if isinstance(failure, ConnectionDenied)]
+        return {denial.address for denial in denials if denial.code == REJECT_TLS_NAME and denial.owner} & self.denied
 
     @property
     def denial(self) -> ConnectionDenied | None:

@@ -77,7 +77,7 @@ class StatusReport(Component):
         """Return the status as it is now. `member_health`: the members' states, if they were asked."""
         core, identity, newest = self._node.status(), self._address_book.identity, self._snapshots.newest
         members = [
-            self._with_instance(self._with_snapshot(self._with_lag(self._with_contact(member))))
+            self._with_instance(self._with_snapshot(self._with_lag(self._with_silence(self._with_contact(member)))))
             for member in member_statuses(core, core.configuration)
         ]
         if member_health is not None:
@@ -163,6 +163,13 @@ class StatusReport(Component):
         if member.last_contact_ms != NEVER_MS or heard_ms is None:
             return member
         return replace(member, last_contact_ms=heard_ms)
+
+    def _with_silence(self, member: MemberStatus) -> MemberStatus:
+        """Let any message end a member's silence. The core counts only answers."""
+        heard_ms = self._heard_ms(member.id)
+        if member.silent_ms is None or heard_ms is None:
+            return member
+        return replace(member, silent_ms=min(member.silent_ms, heard_ms))
 
     def _with_calls(self, member: MemberStatus) -> MemberStatus:
         """Count a vote request as a contact: a member that no other node can connect to sends nothing else."""
