@@ -88,7 +88,7 @@ def recover(
         ctx.output.warn(warning)
     steps[:0] = (RescueStep(warning, ()) for warning in moves)
     for_people = ctx.output.format in ("table", "wide")
-    # The commands can be given to a shell: raftctl recover DIR... | sh
+    # The commands can be given to a shell: raftctl recover DIR... | sh -e
     (ctx.output.emit_beside if for_people else ctx.output.emit)(_report(survivors, ranked, voters, records, steps))
     for record in records:
         for remark in record["remarks"]:

@@ -209,7 +209,9 @@ def _stop(places: OldNodes, snapshot: str) -> list[RescueStep]:
         commands += [f"kill {' '.join(map(str, places.processes))}", ended]
     for host, ports in places.ports.items():
         sockets = " ".join(f"{port}/tcp" for port in ports)
-        commands.append(_at(host, f"while fuser -k -TERM {sockets} >/dev/null 2>&1; do sleep 1; done"))
+        # The loop would also end if fuser is missing.
+        stop = f"while fuser -k -TERM {sockets} >/dev/null 2>&1; do sleep 1; done"
+        commands.append(_at(host, f"hash fuser && {stop}"))
     if len(commands) == 1:
         return []
     purpose = "Stop the old cluster permanently."
@@ -217,7 +219,8 @@ def _stop(places: OldNodes, snapshot: str) -> list[RescueStep]:
         purpose += (
             " This stops every program that listens on these ports. Disable the nodes' units too, if they have any."
         )
-    return [RescueStep(purpose, (" && ".join(commands),))]
+    # `sh -e` stops only if the last command of such a list fails.
+    return [RescueStep(purpose, (" && ".join(commands) + " || false",))]
 
 
 def _start(places: OldNodes, folder: str, names: Sequence[str]) -> list[RescueStep]:

@@ -308,6 +308,24 @@ def test_a_running_node_is_seen_without_touching_its_lock(data_dir: Path, cli: C
     assert f"&& kill {os.getpid()} &&" in record["commands"][2]
 
 
+@pytest.mark.parametrize("broken", ["", "raftctl", "ssh", "fuser"])
+def test_the_script_ends_unless_the_old_nodes_are_stopped(
+    tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch, broken: str
+) -> None:
+    """recover: `sh -e` went on to the new cluster. The programs are stubs, and no port is in use."""
+    contexts = {i: encode_member_context(f"n{i}", f"m{i}.test:7001") for i in (1, 2, 3)}
+    members = make_configuration([1, 2, 3], contexts=contexts)
+    monkeypatch.setattr("tests.raftctl.data_dirs.configuration", lambda: members)
+    stop = next(line for line in recover(cli, make_data_dir(tmp_path / "copy", node=2))["commands"] if "fuser" in line)
+    for name, line in {"raftctl": "", "ssh": 'eval "$3"', "fuser": "exit 1"}.items():
+        if name != broken:
+            (tmp_path / name).write_text(f"#!/bin/sh\n{line}\n")
+            (tmp_path / name).chmod(0o755)
+    words = ["/bin/sh", "-ec", f"{stop}\necho next"]
+    done = subprocess.run(words, env={"PATH": str(tmp_path)}, capture_output=True, text=True)
+    assert done.stdout == ("" if broken else "next\n")
+
+
 def test_the_printed_commands_make_the_new_cluster(
     addresses: dict[int, str], tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
