@@ -10,7 +10,8 @@
 set -eu
 umask 022
 PATH=$PATH:/usr/sbin
-root=$(cd "$(dirname "$0")" && pwd)
+root=$(dirname "$0")
+root=$(cd "$root" && pwd)
 
 id raft >/dev/null 2>&1 ||
   useradd --system --user-group --home-dir /var/lib/raftnode --no-create-home --shell /usr/sbin/nologin raft
@@ -34,8 +35,18 @@ sync -f "$new"
 ln -sfn "${new##*/}" "$root/next"
 mv -T "$root/next" "$root/current"
 
-for old in "$root"/env.*; do
-  # grep reads the path from its input, so that it does not find its own command line.
-  # shellcheck disable=SC2062 # these patterns name files
-  if [ "$old" != "$new" ] && ! echo "$old/" | grep -qsF --file=- -- /proc/[0-9]*/cmdline /proc/[0-9]*/maps; then rm -rf "$old"; fi
-done
+# This is not grep, whose exit code cannot tell a process that has ended from a failure to look.
+"$new/bin/python" -I - <<'PYTHON'
+import glob, os, shutil, sys
+
+unused = set(glob.glob(glob.escape(os.path.dirname(sys.prefix)) + "/env.*")) - {sys.prefix}
+for path in glob.glob("/proc/[0-9]*/cmdline") + glob.glob("/proc/[0-9]*/maps"):
+    try:
+        with open(path, "rb") as file:
+            text = os.fsdecode(file.read())
+    except OSError:
+        continue  # The process has ended. In a container, even root cannot read the maps of other users.
+    unused = {old for old in unused if old + "/" not in text}
+for old in unused:
+    shutil.rmtree(old)
+PYTHON

@@ -31,14 +31,15 @@ sources=(pyproject.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs exam
 
 python=$(PATH=/usr/bin:$PATH system_python) || exit
 own_version=$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])')
-format=deb python_version=$own_version machine=$(uname -m) output=$checkout/dist
+own_machine=$(uname -m)
+format=deb python_version=$own_version machine=$own_machine output=$checkout/dist
 while [ $# -gt 0 ]; do
   case $1 in
-    -h | --help) usage && exit 0 ;;
+    -h | --help) usage; exit ;;
     --wheels) format=wheels ;;
     --print-version) format=none ;;
     --python-version | --machine | --output)
-      [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
+      [ -n "${2:-}" ] || fail "$1 needs a value" "see: $script --help"
       case $1 in
         --python-version) python_version=$2 ;;
         --machine) machine=$2 ;;
@@ -59,11 +60,11 @@ esac
 if [ $format = deb ] && ! type -P dpkg-deb >/dev/null; then
   fail "dpkg-deb is not installed" "install dpkg, or build a directory of wheels: $0 --wheels"
 fi
-[ "$python_version $machine" = "$own_version $(uname -m)" ] || output+=/python$python_version-$machine
+[ "$python_version $machine" = "$own_version $own_machine" ] || output+=/python$python_version-$machine
 
 # Prints when the source last changed: the time of the commit, or of the newest file if there are uncommitted changes.
 source_time() (
-  cd "$checkout"
+  cd "$checkout" || return
   if [ -e .git ] && changes=$(git status --porcelain -- "${sources[@]}" 2>/dev/null) && [ -z "$changes" ]; then
     git log -1 --format=%ct
   else
@@ -83,16 +84,18 @@ find_pip() {
 
 # Puts the project's wheel and those of its dependencies into $work/wheels.
 fetch_wheels() {
-  local own
+  local own digest advice="build on a machine that reaches PyPI, or see UPDATE THE LIBRARIES in raft-operations(7)"
   # pip builds in the directory that it is given, so it gets a copy.
   mkdir "$work/source"
   tar -C "$checkout" --exclude __pycache__ --exclude "examples/*/pki" --exclude "examples/*/deployed" -c "${sources[@]}" | tar -C "$work/source" -x
-  "${pip[@]}" wheel --no-deps --wheel-dir "$work" "$work/source" || return
+  "${pip[@]}" wheel --no-deps --wheel-dir "$work" "$work/source" || fail "pip could not build the project's wheel" "$advice"
   # With the project among the requirements, pip refuses a list that does not satisfy pyproject.toml.
   own=$(echo "$work"/raftctl-*.whl)
-  echo "${own}[$extras] --hash=sha256:$(sha256 <"$own")" >"$work/own.txt"
+  digest=$(sha256 <"$own")
+  echo "${own}[$extras] --hash=sha256:$digest" >"$work/own.txt"
   "${pip[@]}" download "${target[@]}" --dest "$work/wheels" --require-hashes \
-    --requirement "$work/own.txt" --requirement "$here/requirements.txt"
+    --requirement "$work/own.txt" --requirement "$here/requirements.txt" ||
+    fail "pip could not fetch the libraries of packaging/requirements.txt" "$advice"
 }
 
 # Writes the files that both formats have besides the wheels. A completion script serves both programs.
@@ -116,7 +119,7 @@ build_wheels() {
 }
 
 build_deb() {
-  local root=$work/root program glibc wheel
+  local root=$work/root program wheel maintainer built_at size oldest glibc=0
   local packages=$root/usr/lib/raftctl/packages documents=$root/usr/share/doc/raftctl
   # pip's configuration may name further directories, with newer wheels than the pinned ones.
   PIP_CONFIG_FILE=/dev/null PIP_FIND_LINKS=$work/wheels \
@@ -131,14 +134,20 @@ build_deb() {
 
   install -m 644 "$here/debian/copyright" "$documents/"
   install -D -m 644 "$here/debian/lintian-overrides" "$root/usr/share/lintian/overrides/raftctl"
+  maintainer=$(sed -n 's/^Maintainer: //p' "$here/debian/control")
+  built_at=$(date -uR -d "@$SOURCE_DATE_EPOCH")
   printf 'raftctl (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- %s  %s\n' \
-    "$version" "$(sed -n 's/^Maintainer: //p' "$here/debian/control")" "$(date -uR -d "@$SOURCE_DATE_EPOCH")" >"$documents/changelog"
+    "$version" "$maintainer" "$built_at" >"$documents/changelog"
   gzip -9n "$documents/changelog" "$root"/usr/share/man/man?/*
 
   install -D -m 755 -t "$root/DEBIAN" "$here"/debian/{postinst,prerm,postrm}
   # A wheel's name lists the versions of glibc that it runs on.
-  glibc=$(for wheel in "$work"/wheels/*manylinux_2_*; do grep -oP 'manylinux_2_\K\d+' <<<"$wheel" | sort -n | sed -n 1p; done | sort -n | tail -n 1)
-  sed -e "s/@GLIBC@/2.$glibc/; s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$(du -sk "$root" | cut -f 1)/" \
+  for wheel in "$work"/wheels/*manylinux_2_*; do
+    oldest=$(grep -oP 'manylinux_2_\K\d+' <<<"$wheel" | sort -n | sed -n 1p)
+    glibc=$((oldest > glibc ? oldest : glibc))
+  done
+  size=$(du -sk "$root" | cut -f 1)
+  sed -e "s/@GLIBC@/2.$glibc/; s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@SIZE@/$size/" \
     -e "s/@PYTHON@/$python_version/; s/@NEXT_PYTHON@/3.$((${python_version#3.} + 1))/" "$here/debian/control" >"$root/DEBIAN/control"
   (cd "$root" && find lib usr -type f -print0 | LC_ALL=C sort -z | xargs -0 md5sum >DEBIAN/md5sums)
   built=$work/package.deb
@@ -152,7 +161,7 @@ level=$(sed -n 's/^FEATURE_LEVEL: Final = //p' "$checkout/raftnode/core/types.py
 libraries=$(sha256 <"$here/requirements.txt")
 # The time comes first, so that a later commit of the same release is an upgrade.
 version=$release+$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d%H%M%S).level$level.${libraries:0:8}+py$python_version
-if [ $format = none ]; then echo "$version" && exit 0; fi
+if [ $format = none ]; then echo "$version"; exit; fi
 if [ $format = deb ]; then suffix=$architecture.deb; else suffix=wheels; fi
 result=$output/raftctl_${version}_$suffix
 
@@ -162,15 +171,18 @@ if [ ! -e "$result" ]; then
   trap 'rm -rf "$work" "$result.part"' EXIT
   target=(--only-binary :all: --python-version "$python_version" --platform "manylinux2014_$machine")
   # pip prefers the wheels for the oldest glibc, which run on the most machines.
-  for glibc in $(seq 17 "$(getconf GNU_LIBC_VERSION | cut -d . -f 2)"); do target+=(--platform "manylinux_2_${glibc}_$machine"); done
+  newest=$(getconf GNU_LIBC_VERSION | cut -d . -f 2)
+  for ((glibc = 17; glibc <= newest; glibc++)); do target+=(--platform "manylinux_2_${glibc}_$machine"); done
   find_pip
   say "building raftctl $version for Python $python_version on $machine"
-  fetch_wheels >&2 || fail "pip could not fetch the libraries of packaging/requirements.txt" \
-    "build on a machine that reaches PyPI, or see UPDATE THE LIBRARIES in raft-operations(7)"
+  fetch_wheels >&2
   "build_$format" >&2
-  # Only the newest build stays, so that a wildcard finds one.
-  rm -rf "$output"/raftctl_*_"$suffix" "$result.part"
+  rm -rf "$result.part"
   mv "$built" "$result.part"
   mv "$result.part" "$result"
+  # Only the newest build stays, so that a wildcard finds one.
+  for earlier in "$output"/raftctl_*_"$suffix"; do
+    [ "$earlier" = "$result" ] || rm -rf "$earlier"
+  done
 fi
 printf '%s\n' "$result"

@@ -6,7 +6,7 @@ umask 022
 here=$(cd "$(dirname "$0")" && pwd)
 root=/usr/local/lib/raftctl
 
-fail() { printf 'install.sh: %s\n' "$1" >&2 && exit 2; }
+fail() { printf 'install.sh: %s\n' "$1" >&2; exit 2; }
 read -r _ python_version machine <"$here/VERSION"
 [ "$(id -u)" = 0 ] || fail "run this as root: sudo $0"
 [ "$(uname -m)" = "$machine" ] || fail "these wheels are for $machine; build others with --machine $(uname -m)"

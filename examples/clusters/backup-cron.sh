@@ -41,7 +41,7 @@ while [ $# -gt 0 ]; do
       shift
       ;;
     --no-compare) compare=--no-compare ;;
-    -h | --help) usage && exit 0 ;;
+    -h | --help) usage; exit ;;
     -*) fail "there is no option $1" "see: $script --help" ;;
     *)
       [ -z "$directory" ] || fail "give one directory, not $directory and $1" "see: $script --help"
@@ -93,8 +93,11 @@ done
 if [[ $plan =~ \"warnings\":\[(.*)\] ]]; then say "warning: ${BASH_REMATCH[1]}"; fi
 
 if [ -n "$remote" ]; then
+  [[ $remote == *:* || $remote == /* || $remote == ./* ]] ||
+    say "warning: $remote has no colon, so the copies go to $PWD/$remote on this machine; a remote is NAME:PATH"
   # This also copies the backups that an earlier run could not. In a relative path, a colon would mean a remote.
-  rclone copy --quiet --immutable --include '/*.snap' -- "$(realpath "$directory")" "$remote" ||
+  absolute=$(realpath "$directory")
+  rclone copy --quiet --immutable --include '/*.snap' -- "$absolute" "$remote" ||
     fail "$file is a good backup, but was not copied to $remote" "check the remote: rclone lsl $(quoted "$remote")"
 fi
 [ -z "$unrotated" ] || fail "$file is a good backup, but older ones were not removed" "the next run tries again"

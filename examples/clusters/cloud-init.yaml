@@ -2,7 +2,7 @@
 # Sets up one node with the boot line, on an image that has the package. Write your cluster.toml into this file, and make
 # the certificates as in docs/how-to/by-hand.md. Then make each machine's user data:
 #
-#   (umask 077; sed "/^ /s/NODE_NAME/n1/; /^ /s|NODE_TLS|$(tar -C pki/n1 -cz . | base64 -w0)|" cloud-init.yaml >n1.yaml)
+#   bash -eo pipefail -c 'umask 077; ls pki/n1/node.key; tls=$(tar -C pki/n1 -cz . | base64 -w0); sed "/^ /s/NODE_NAME/n1/; /^ /s|NODE_TLS|$tls|" cloud-init.yaml >n1.yaml'
 #
 # The result has the node's key, which controls the cluster, and most clouds give the user data to every process on the
 # machine. If others run programs there, fetch /run/raftnode-tls.tar.gz from your store of secrets instead.

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Keeps a configuration file in step with keys, and reloads its service. In TEMPLATE, {{NAME}} stands for the value of the
-# key PREFIX + NAME. With the prefix web/, `listen {{port}};` gets the value of web/port.
+# key PREFIX + NAME. With the prefix web/, `listen {{port}};` gets the value of web/port. PREFIX may be empty.
 # systemd/config-from-keys.service runs it as a service.
 #
 # FILE is written at the start and after changes, with values of one revision, and replaced in one step. RELOAD runs only if
@@ -12,16 +12,18 @@ set -euo pipefail
 
 . "$(dirname "$0")/common.bash"
 
-case ${1:-} in -h | --help) usage && exit 0 ;; esac
+case ${1:-} in -h | --help) usage; exit ;; esac
 is_update=false
-if [ "${1:-}" = --update ]; then is_update=true && shift; fi
+if [ "${1:-}" = --update ]; then is_update=true; shift; fi
 [ $# -ge 4 ] || fail "it needs PREFIX, TEMPLATE, FILE and RELOAD" "see: $script --help"
 prefix=$1 template=$2 file=$3
+[ -n "$file" ] || fail "FILE is empty" "a shell variable may be unset"
+folder=$(dirname "$file")
 [ -r "$template" ] || fail "cannot read $template" "check the path and its permissions"
 
 if ! $is_update; then
   require python3 cmp "$4"
-  [ -w "$(dirname "$file")" ] || fail "$(id -un) cannot replace $file" "create its directory, and let this user write to it"
+  [ -w "$folder" ] || fail "$(id -un) cannot replace $file" "create its directory, and let this user write to it"
   program=$(find_raftctl)
   # After revision 0 there is a change or a gap, if the prefix has a key. So the first run needs no new change.
   exec "$program" kv watch "$prefix" --after 0 --latest --keep-going -- "$0" --update "$@"
@@ -50,7 +52,7 @@ with open(sys.argv[2], "rb") as template:
 }
 
 # The names begin with a dot, because many services read all other files of a directory.
-hidden=$(dirname "$file")/.$(basename "$file")
+hidden=$folder/.${file##*/}
 new=$hidden.new unloaded=$hidden.unloaded
 trap 'rm -f "$new"' EXIT
 keys=$(raftctl kv export "$prefix")

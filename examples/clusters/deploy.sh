@@ -12,9 +12,9 @@ file='' previous='' options=(--no-restart)
 for word; do
   case $previous:$word in
     --package:* | --user:* | --timeout:*) ;;
-    *:-h | *:--help) usage && exit 0 ;;
+    *:-h | *:--help) usage; exit ;;
     *:--check) word=--dry-run ;;
-    *:[!-]*) if [ -z "$file" ]; then file=$word && continue; fi ;;
+    *:[!-]*) if [ -z "$file" ]; then file=$word; continue; fi ;;
   esac
   options+=("$word") previous=$word
 done

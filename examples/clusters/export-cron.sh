@@ -11,12 +11,13 @@
 #
 # Where the nodes speak TLS, the role reader is enough. Copy common.bash along with this script.
 #
-# The exit code is 0 only if there is a new file that `raftctl kv import` accepts.
+# The exit code is 0 only if there is a new file that `raftctl kv import` accepts. An export without keys causes a warning,
+# and displaces only other empty exports, because the prefix may be mistyped.
 #
 # usage: export-cron.sh DIR [--prefix PREFIX] [--keep N]
 #
 #   DIR              where the exports of this cluster and prefix are; it must exist
-#   --prefix PREFIX  what the keys begin with (default: all keys)
+#   --prefix PREFIX  what the keys begin with (default, or if empty: all keys)
 #   --keep N         how many to keep (default: 14)
 set -euo pipefail
 
@@ -29,9 +30,10 @@ while [ $# -gt 0 ]; do
   case $1 in
     --prefix | --keep)
       [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
-      printf -v "${1#--}" %s "$2" && shift
+      printf -v "${1#--}" %s "$2"
+      shift
       ;;
-    -h | --help) usage && exit 0 ;;
+    -h | --help) usage; exit ;;
     -*) fail "there is no option $1" "see: $script --help" ;;
     *)
       [ -z "$directory" ] || fail "give one directory, not $directory and $1" "see: $script --help"
@@ -47,16 +49,19 @@ done
 require flock gzip
 
 # The progress of a long export is not worth a mail.
-exec 2> >(grep -Ev '^(exporting|checking|importing)[: ]' >&2)
+exec 2> >(while IFS= read -r line; do [[ $line =~ ^(exporting|checking|importing)[:\ ] ]] || printf '%s\n' "$line" >&2; done)
 umask 077
 exec 9>"$directory/.lock"
 flock --nonblock 9 || fail "another export to $directory is under way" "if it hangs, find it: fuser $(quoted "$directory/.lock")"
+
+count_keys() { gzip -dc "$1" | sed -n '$s/.*"keys":\([0-9]*\).*/\1/p'; } # from an export's last line
 
 part=$directory/.export.part
 trap 'rm -f "$part"' EXIT
 raftctl kv export -- "$prefix" | gzip >"$part"
 # The check reads all of it, and needs room for that in TMPDIR.
 gzip -dc "$part" | raftctl kv import - --dry-run --if-absent --expiring skip >/dev/null
+keys=$(count_keys "$part")
 sync "$part"
 file=$directory/keys-$(date -u +%Y%m%dT%H%M%S.%3NZ).jsonl.gz
 mv "$part" "$file"
@@ -68,5 +73,13 @@ for each in "$directory"/keys-*Z.jsonl.gz; do
   if [[ $each < $file ]]; then earlier+=("$each"); elif [[ $each > $file ]]; then later+=("$each"); fi
 done
 others=("${later[@]}" "${earlier[@]}")
-for ((i = 0; i <= ${#others[@]} - keep; i++)); do rm "${others[i]}"; done
+excess=$((${#others[@]} + 1 - keep))
+for each in "${others[@]}"; do
+  [ "$excess" -gt 0 ] || break
+  # A file that cannot be read may have keys.
+  if [ "$keys" = 0 ] && [ "$(count_keys "$each")" != 0 ]; then continue; fi
+  rm "$each"
+  excess=$((excess - 1))
+done
+[ "$keys" != 0 ] || say "warning: $file has no keys, so all earlier exports with keys stay; check the cluster and --prefix"
 printf '%s\n' "$file"

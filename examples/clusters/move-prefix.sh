@@ -14,6 +14,7 @@
 # usage: move-prefix.sh FROM TO PREFIX DIR [--follow]
 #
 #   FROM, TO  the contexts of the two clusters: raftctl context list
+#   PREFIX    what the keys begin with; if empty: all keys
 #   DIR       a directory for this move only, which gets the export and the state
 #   --follow  go on copying changes
 set -euo pipefail
@@ -24,7 +25,7 @@ set -euo pipefail
 unset RAFTCTL_CREDENTIALS RAFTCTL_TOKEN_FILE
 GAP=75
 case ${1:-} in
-  -h | --help) usage && exit 0 ;;
+  -h | --help) usage; exit ;;
   --apply) # one change, from raftctl kv watch --hex
     case $RAFT_OP in
       put) raftctl kv put "$RAFT_KEY" --hex --file - --context "$2" --timeout 30s ;;
@@ -40,6 +41,7 @@ case "$#${5:-}" in
   *) fail "it needs FROM, TO, PREFIX and DIR" "see: $script --help" ;;
 esac
 from=$1 to=$2 prefix=$3 directory=$4
+[[ -n $from && -n $to && -n $directory ]] || fail "FROM, TO or DIR is empty" "a shell variable may be unset"
 hex=$(printf %s "$prefix" | od -An -v -tx1 | tr -d ' \n')
 keys=$directory/keys.jsonl state=$directory/state.json
 
@@ -69,4 +71,6 @@ raftctl kv watch "$hex" --hex --after "$revision" --state "$state" "${options[@]
 [ "$status" -ne "$GAP" ] || fail "$from has forgotten changes that were not copied yet" \
   "begin again: rm -r $(quoted "$directory") && raftctl kv delete --prefix $(quoted "$prefix") --context $(quoted "$to")"
 [ "$status" -eq 0 ] || exit "$status"
+found=$(raftctl kv list "$hex" --hex --count --limit 1 --context "$to")
+[ "$found" != 0 ] || say "warning: $to has no key that begins with $prefix; check the prefix and the contexts"
 say "$to has all changes of $prefix that were made before this run"

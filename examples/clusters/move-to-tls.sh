@@ -29,7 +29,7 @@ reload() { # with a mode
 
 # Waits until `tls status` says, of every node, what a Python expression on `s` asks for.
 wait_until() {
-  for _ in $(seq 100); do
+  for _ in {1..100}; do
     if raftctl tls status --timeout 10s -o json 2>/dev/null |
       python -c 'import json, sys; s = json.load(sys.stdin); sys.exit(not eval(sys.argv[1]))' "$1" 2>/dev/null; then
       return
@@ -94,7 +94,7 @@ run raftctl tls status --timeout 10s
 touch stop
 wait "$background"
 background=
-expect "the list of failures" "" "$(cat failures)"
-expect "the last number" "$(cat written)" "$(raftctl kv get number)"
-say "None of $(cat written) writes has failed."
+expect "the list of failures" "" "$(<failures)"
+expect "the last number" "$(<written)" "$(raftctl kv get number)"
+say "None of $(<written) writes has failed."
 run raftctl cluster down -f demo/cluster.toml

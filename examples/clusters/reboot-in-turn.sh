@@ -20,15 +20,15 @@ reboot='systemctl reboot'
 is_done=false
 
 case ${1:-} in
-  --done) is_done=true && shift ;;
+  --done) is_done=true; shift ;;
   --reboot)
-    [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
+    [[ ${2:-} == *[![:space:]]* ]] || fail "$1 needs a value" "see: $script --help"
     reboot=$2
     shift 2
     ;;
-  -h | --help) usage && exit 0 ;;
+  -h | --help) usage; exit ;;
 esac
-[[ $# -eq 1 && $1 != -* ]] || fail "give the name of one member, after the options" "see: $script --help"
+[[ $# -eq 1 && $1 == [!-]* ]] || fail "give the name of one member, after the options" "see: $script --help"
 name=$1
 
 # Repeats a command until it succeeds, unless its error needs a person. Prints only the first error.
@@ -38,7 +38,7 @@ patiently() {
     error=$("$@" 2>&1 >/dev/null) && return || code=$?
     case $code in
       4 | 5 | 6 | 7 | 8) $has_failed || printf '%s\n%s: waiting\n' "$error" "$script" >&2 ;;
-      *) printf '%s\n' "$error" >&2 && return "$code" ;;
+      *) printf '%s\n' "$error" >&2; return "$code" ;;
     esac
     has_failed=true
     sleep 1

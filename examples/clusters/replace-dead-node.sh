@@ -20,7 +20,7 @@ set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/common.bash"
 
-case ${1:-} in -h | --help) usage && exit 0 ;; esac
+case ${1:-} in -h | --help) usage; exit ;; esac
 if [ $# -lt 2 ] || [[ $1 == -* || $2 == -* ]]; then
   fail "which member is dead, and what is the new one's name?" "give both, such as: $script n3 n4"
 fi

@@ -12,7 +12,8 @@
 #
 # The old node's data directory is moved aside, to a name that ends with .old-TIME; its settings and certificate are used
 # again. If it ran with --credentials, tls in the new directory is a link to them. Nothing is moved unless the backup is
-# whole and fits the cluster file. It uses the installed programs. If you run it again, it continues where it stopped.
+# whole and fits the cluster file. It uses the installed programs. If you run it again, it continues where it stopped. It
+# fails if a voter has the new id, but its data did not begin from this backup.
 #
 # Writes that came after the backup are missing. The time in the id says where the new log begins, so that no revision or lock
 # token is used again: see THE NEW ID in raft-operations(7). With an id that has no time, the log begins 2^40 indexes
@@ -20,13 +21,13 @@
 #
 # usage: restore.sh FILE NAME [OPTION...]
 #
-# The options are those of scripted-bootstrap.sh.
+# The options are those of scripted-bootstrap.sh. Here, --cluster-file cannot be empty.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 . "$here/common.bash"
 
-case ${1:-} in -h | --help) usage && exit 0 ;; esac
+case ${1:-} in -h | --help) usage; exit ;; esac
 if [ $# -lt 2 ] || [[ $2 == -* ]]; then
   fail "which backup, and which node is this machine?" "give both, such as: $script FILE n1"
 fi
@@ -35,18 +36,24 @@ shift 2
 [ -f "$backup" ] || fail "there is no backup $backup" "see what there is: ls -l $(quoted "$(dirname "$backup")")"
 
 options=("$@")
-prefix=$(find_prefix)
-cluster_file='' credentials='' python='' package=''
-while [ $# -gt 1 ]; do
+prefix='' cluster_file='' credentials='' python='' package=''
+while [ $# -gt 0 ]; do
   case $1 in
-    --prefix) prefix=$2 ;;
-    --cluster-file) cluster_file=$2 ;;
-    --credentials) credentials=$2 ;;
-    --python) python=$2 ;;
-    --package) package=$2 ;;
+    -h | --help) usage; exit ;;
+    # These restore nothing, so the old data must stay.
+    --check | --print-unit | --install-only) exec "$here/scripted-bootstrap.sh" "$name" --backup "$backup" "${options[@]}" ;;
+    --prefix) prefix=${2:-} ;;
+    --cluster-file)
+      [ -n "${2:-}" ] || fail "--cluster-file needs a value" "a shell variable may be unset"
+      cluster_file=$2
+      ;;
+    --credentials) credentials=${2:-} ;;
+    --python) python=${2:-} ;;
+    --package) package=${2:-} ;;
   esac
   shift
 done
+prefix=${prefix:-$(find_prefix)}
 case $prefix in
   /*) ;;
   *) prefix=$PWD/$prefix ;;
@@ -61,11 +68,12 @@ python=${python:-$(find_python "$prefix" || true)}
 reader=${python:-$(system_python)}
 facts=$(python=$reader read_node "$cluster_file" "$name" "$prefix")
 old=$(data_directory "$facts" "$name" "$prefix")
+kind=$(sed -n 2p <<<"$facts")
 data=$(sed -n 6p <<<"$facts")
 # The machine's copy of the old cluster file may name another directory.
-earlier=$(python=$reader read_node "$prefix/cluster.toml" "$name" "$prefix" 2>/dev/null | sed -n 6p || true)
-if [ ! -e "$old/identity.json" ] && [ -e "$earlier/identity.json" ] && ! mountpoint --quiet "$earlier"; then
-  [[ $data == "$earlier"/* ]] || old=$earlier
+if [ ! -e "$old/identity.json" ]; then
+  earlier=$(python=$reader recorded_directory "$name" "$prefix")
+  if [ -e "$earlier/identity.json" ] && [[ $data != "$earlier"/* ]] && ! mountpoint --quiet "$earlier"; then old=$earlier; fi
 fi
 # Use the installed programs, so that nothing needs PyPI. If they are not under the prefix, raftctl is on the PATH.
 if [ -n "$python" ] && [ -z "$package" ]; then options+=(--python "$python"); fi
@@ -80,27 +88,30 @@ if [ -f "$old/tls-path" ]; then recorded=$(<"$old/tls-path"); fi
 find_certificate() { # prints the directory with the node's TLS files
   local directory
   for directory in "$recorded" "$old/tls" "$credentials"; do
-    if [ -e "$directory/node.key" ]; then printf '%s\n' "$directory" && return; fi
+    if [ -e "$directory/node.key" ]; then printf '%s\n' "$directory"; return; fi
   done
   fail "there is no certificate for $name in $recorded" "give its directory with --credentials"
 }
-is_restored() { # whether the data directory is of the cluster in the file
+shared_id() { # prints the id in the cluster file, if the data directory has the same
   "$reader" -P -c '
 import json, sys, tomllib
-with open(sys.argv[1], "rb") as identity, open(sys.argv[2], encoding="utf-8-sig") as cluster:
-    sys.exit(json.load(identity)["content"]["cluster_id"] != tomllib.loads(cluster.read())["cluster"].get("id"))
+with open(sys.argv[2], encoding="utf-8-sig") as file:
+    wanted = tomllib.loads(file.read())["cluster"].get("id")
+try:
+    with open(sys.argv[1], "rb") as identity:
+        found = json.load(identity)["content"]["cluster_id"]
+except (OSError, ValueError, KeyError, TypeError) as error:
+    print(f"warning: {sys.argv[1]} is damaged, so it counts as old data: {error}", file=sys.stderr)
+else:
+    print(found if found == wanted else "")
 ' "$old/identity.json" "$cluster_file"
 }
-is_of_backup() { # whether the data directory is of the cluster that the backup was taken from
-  raftctl snapshot inspect "$backup" -o json | "$reader" -P -c '
-import json, sys
-with open(sys.argv[1], "rb") as identity:
-    sys.exit(json.load(identity)["content"]["cluster_id"] != json.load(sys.stdin)["cluster_id"])
-' "$old/identity.json"
+id_of_backup() {
+  raftctl snapshot inspect "$backup" -o json | "$reader" -P -c 'import json, sys; print(json.load(sys.stdin)["cluster_id"])'
 }
 check_backup() {
   say "checking $backup"
-  if [ "$(sed -n 2p <<<"$facts")" = voter ]; then
+  if [ "$kind" = voter ]; then
     # The nodes that are restored already answer only a caller with a certificate.
     RAFTCTL_CREDENTIALS=$tls restore_node "$backup" "$cluster_file" "$name" "$data.new" --dry-run >/dev/null
   else
@@ -109,11 +120,16 @@ check_backup() {
   fi
 }
 
-if [ -e "$old/identity.json" ]; then tls=$(find_certificate); fi
-if [ -e "$old/identity.json" ] && is_restored; then
+cluster_id=''
+if [ -e "$old/identity.json" ]; then
+  tls=$(find_certificate)
+  cluster_id=$(shared_id)
+fi
+if [ -n "$cluster_id" ]; then
   raftctl snapshot verify "$backup" >/dev/null
+  backup_id=$(id_of_backup)
   # This fails, because the cluster file still has the id of the backup's cluster.
-  if is_of_backup; then check_backup; fi
+  if [ "$cluster_id" = "$backup_id" ]; then check_backup; fi
   say "$name already has the id in $cluster_file, so its data stays; to restore again, set a new id"
 elif [ -e "$old/identity.json" ]; then
   stop="kill \"\$(cat $(quoted "$old/LOCK"))\""

@@ -33,7 +33,7 @@ names=()
 while [ $# -gt 0 ]; do
   case $1 in
     --restart | --since | --timeout)
-      [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
+      [[ ${2:-} == *[![:space:]]* ]] || fail "$1 needs a value" "see: $script --help"
       case $1 in
         --restart) restart=$2 ;;
         --since) begun=$(date -d "$2" +%s%3N) || fail "--since cannot be '$2'" "give a time as date(1) reads it" ;;
@@ -41,7 +41,7 @@ while [ $# -gt 0 ]; do
       esac
       shift
       ;;
-    -h | --help) usage && exit 0 ;;
+    -h | --help) usage; exit ;;
     -*) fail "there is no option $1" "see: $script --help" ;;
     *) names+=("$1") ;;
   esac

@@ -39,6 +39,8 @@
 #   --python PATH        install nothing: this Python has the programs
 #   --background         start a process, which `raftctl cluster down -f PREFIX/cluster.toml` stops
 #   --print-unit         print a systemd unit with these paths, and do nothing else
+#
+# An empty --credentials, --package, --prefix or --python means its default. An empty --cluster-file means the machine's copy.
 set -euo pipefail
 # The service's user must be able to read what root installs.
 umask 022
@@ -50,23 +52,24 @@ require_linux "a node" "run this script on the machine of the node"
 . "$here/machine.bash"
 
 name='' cluster_file='' credentials='' package='' replaced='' backup='' prefix='' python=''
-join=no background=no goal=member timeout=300 is_fixed=no
+join=no background=no goal=member timeout=300 is_fixed=no has_file_option=no
 while [ $# -gt 0 ]; do
   case $1 in
-    -h | --help) usage && exit 0 ;;
+    -h | --help) usage; exit ;;
     --join) join=yes ;;
     --background) background=yes ;;
     --no-wait | --no-start | --install-only | --check | --print-unit) goal=${1#--} ;;
     --cluster-file | --credentials | --package | --replace | --backup | --timeout | --prefix | --python)
       [ $# -ge 2 ] || fail "$1 needs a value" "see: $script --help"
+      case $1:$2 in
+        --replace:) fail "the member to replace is empty" "a shell variable may be unset; see: raftctl member list" ;;
+        --backup:) fail "--backup is empty" "a shell variable may be unset; for an empty cluster, leave the option out" ;;
+      esac
       case $1 in
-        --cluster-file) cluster_file=$2 ;;
+        --cluster-file) cluster_file=$2 has_file_option=yes ;;
         --credentials) credentials=$2 ;;
         --package) package=$2 ;;
-        --replace)
-          [ -n "$2" ] || fail "the member to replace is empty" "a shell variable may be unset; see: raftctl member list"
-          replaced=$2
-          ;;
+        --replace) replaced=$2 ;;
         --backup) backup=$2 ;;
         --timeout) timeout=$2 is_fixed=yes ;;
         --prefix) prefix=$2 ;;
@@ -91,7 +94,7 @@ done
 if [ -z "$prefix" ] && [ $background = yes ]; then prefix=${RAFT_PREFIX:-/opt/raft}; fi
 prefix=${prefix:-$(find_prefix)}
 [[ $prefix == /* ]] || prefix=$PWD/$prefix
-if [ ! -d /run/systemd/system ] || [ "$(id -u)" != 0 ]; then background=yes; fi
+if [ ! -d /run/systemd/system ] || [ "$EUID" != 0 ]; then background=yes; fi
 if [ "$prefix" = "$system_prefix" ] && [ $background = yes ] && [ "$goal" != print-unit ]; then
   fail "only root can install the service" "run this with sudo, or give --prefix with a directory of your own"
 fi
@@ -105,21 +108,24 @@ fi
   fail "a Debian package cannot be installed in $prefix" "give a directory of wheels: packaging/build.sh --wheels"
 # A copy of this script in a virtual environment uses the programs there.
 if [ -z "$python$package" ] && [ -e "$checkout/../../../pyvenv.cfg" ]; then python=$(realpath -s "$checkout/../../../bin/python"); fi
-if [ -z "$cluster_file" ]; then
+if [ -z "$cluster_file" ] && [ -f "$prefix/cluster.toml" ]; then
   cluster_file=$prefix/cluster.toml
-  [ -f "$cluster_file" ] || cluster_file=$here/three-node/cluster.toml
+elif [ -z "$cluster_file" ]; then
+  [ $has_file_option = no ] || fail "--cluster-file is empty, and $prefix has no copy" "a shell variable may be unset"
+  cluster_file=$here/three-node/cluster.toml
 fi
 [ -f "$cluster_file" ] || fail "there is no cluster file $cluster_file" "name it with --cluster-file"
 credentials=${credentials:-$(dirname "$cluster_file")/pki/$name}
 
 base_python=${python:-$(PATH=/usr/bin:$PATH system_python 2>/dev/null || find_python "$prefix" || system_python)} || exit
 facts=$(python=$base_python read_node "$cluster_file" "$name" "$prefix")
-{ read -r _ && read -r kind && read -r address && read -r voters && read -r endpoints && read -r planned; } <<<"$facts"
+{ read -r _; read -r kind; read -r address; read -r voters; read -r endpoints; read -r planned; } <<<"$facts"
 data=$(data_directory "$facts" "$name" "$prefix")
 check_paths
 if [ "$goal" = print-unit ]; then
   if [ $is_packaged = yes ]; then python=${python:-$(packaged_python || true)}; fi
-  print_unit && exit 0
+  print_unit
+  exit
 fi
 
 if [ ! -e "$data/identity.json" ] && [ -z "$backup" ]; then check_no_other_data; fi
@@ -146,10 +152,11 @@ print(own["node_name"], own["cluster_name"], own["cluster_id"], fits)
 fi
 if [ "$goal" = check ]; then
   # With its own settings, a node may listen elsewhere, for example behind NAT.
-  if [ "$cluster_id" = - ] && ! grep -qs '^listen' "$data/node.toml"; then check_address; fi
+  if [ "$cluster_id" = - ] && ! has_line '^listen' "$data/node.toml"; then check_address; fi
   version=-
   if python=$(find_python "$prefix"); then version=$("$python" -P -c 'import raftnode; print(raftnode.__version__)'); fi
-  echo "$(package_format) $("$base_python" -c 'import sys; print("%d.%d" % sys.version_info[:2])') $(uname -m) $version $cluster_id"
+  platform=$("$base_python" -c 'import os, sys; print("%d.%d" % sys.version_info[:2], os.uname().machine)')
+  echo "$(package_format) $platform $version $cluster_id"
   exit 0
 fi
 [ "$goal" = install-only ] || [ -e "$data/tls/node.key" ] || [ -f "$credentials/node.key" ] ||
@@ -157,6 +164,7 @@ fi
     "on the machine of the CA, run: raftctl tls node $name; copy its pki/$name to that path, and run this again"
 
 # 2. The programs. A run whose ssh connection broke may still be at work, so runs take turns.
+require flock
 mkdir -p "$prefix" || fail "cannot make $prefix" "choose another place with --prefix, or run this as its owner"
 [ -w "$prefix" ] || [ -e "$prefix/cluster.toml" ] ||
   fail "$(id -un) cannot write to $prefix" "choose another place with --prefix, or run this as its owner"
@@ -233,12 +241,36 @@ elif [ -n "$backup" ]; then
 else
   "$python" -P -m raftnode format --cluster-file "$prefix/cluster.toml" --name "$name" --data-dir "$data"
 fi
+if [ -n "$backup" ] && [ "$kind" = voter ]; then
+  # The cluster's id does not show where the data began, but the instance id does. A node that has joined a restored
+  # cluster has only an index there.
+  other=$("$python" -P -c '
+import json, sys
+from raftnode.storage import data_dir
+from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.snapshot_file import read_head
+if not hasattr(data_dir, "origin_of"):
+    print("warning: the programs of 0.1.0 do not record which backup the data began from", file=sys.stderr)
+    sys.exit()
+backup = read_head(sys.argv[2], RealFilesystem())
+with open(sys.argv[1], "rb") as identity:
+    origin = data_dir.origin_of(json.load(identity)["content"]["instance_id"])
+if not origin.isdigit() and f"-{backup.term}-{backup.checksum:08x}" not in origin:
+    print("another backup" if origin else "no backup")
+' "$data/identity.json" "$backup") || fail "cannot compare $data with $backup" "check the file: raftctl snapshot verify $(quoted "$backup")"
+  [ -z "$other" ] ||
+    fail "$backup is not restored: the data in $data began from $other" \
+      "to replace that data, stop all nodes, write a new id into $cluster_file, and run restore.sh on each machine"
+fi
 
 # 5. The service.
 replacement="raftctl member replace $(quoted "$replaced") $name --address $address"
 if [ "$goal" = no-start ]; then
   start="$(node_command) run --data-dir $(quoted "$data")"
-  if [ $is_packaged = yes ]; then install_service && start="sudo systemctl enable --now raftnode"; fi
+  if [ $is_packaged = yes ]; then
+    install_service
+    start="sudo systemctl enable --now raftnode"
+  fi
   printf '%s is ready in %s. Start it:\n\n  %s\n\n' "$name" "$data" "$start"
   printf 'When most of the voters run, from the machine that has pki/admin:\n\n'
   printf '  %s\n' "export RAFTCTL_ENDPOINTS=$endpoints RAFTCTL_CREDENTIALS=pki/admin" "raftctl status"
@@ -275,6 +307,18 @@ patiently() { # the whole command
     "$@" --timeout "${timeout}s"
   fi
 }
+check_down() { # the member to replace
+  local said code=0
+  said=$(raftctl wait --up "$1" --timeout 0 2>&1) || code=$?
+  [ $code != 0 ] || fail "$replaced works, and was not replaced" \
+    "if it has to go all the same: $(quoted "$python") -P -m $replacement -e $endpoints --credentials $(quoted "$data/tls")"
+  # With exit code 3, it is not up, or not a member.
+  if [ $code != 3 ]; then
+    say "cannot tell whether $replaced works, so it was not replaced"
+    printf '%s\n' "$said" >&2
+    exit $code
+  fi
+}
 say "waiting for the cluster"
 raftctl wait --up "$name" --timeout "${timeout}s" >/dev/null
 if [ -n "$replaced" ]; then
@@ -285,10 +329,7 @@ import json, sys
 member = json.load(sys.stdin)["replaced"]
 print(member["id"] if member else "")
 ' 2>/dev/null) || leaver=$replaced
-  if [ -n "$leaver" ] && raftctl wait --up "$leaver" --timeout 0 >/dev/null 2>&1; then
-    fail "$replaced works, and was not replaced" \
-      "if it has to go all the same: $(quoted "$python") -P -m $replacement -e $endpoints --credentials $(quoted "$data/tls")"
-  fi
+  if [ -n "$leaver" ]; then check_down "$leaver"; fi
   patiently raftctl member replace "$replaced" "$name" --address "$address" --yes >&2
 elif [ $join = yes ] && [ "$kind" = voter ]; then
   patiently raftctl member add "$name" --address "$address" >&2

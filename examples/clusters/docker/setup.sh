@@ -6,18 +6,19 @@
 # usage: setup.sh DIR [USER]
 #
 #   DIR   where cluster.toml is; the rest goes there too
-#   USER  who runs the nodes, and will own their directories
+#   USER  who runs the nodes, and will own their directories (default, or if empty: the caller)
 set -euo pipefail
 
 . "$(dirname "$0")/../common.bash"
 
 case ${1:-} in
-  -h | --help) usage && exit 0 ;;
+  -h | --help) usage; exit ;;
   '') fail "where is the cluster file?" "name its directory: $script DIR" ;;
 esac
 cd "$1"
 raftctl tls init
-for node in $(raftctl cluster list -f cluster.toml -o name); do
+nodes=$(raftctl cluster list -f cluster.toml -o name)
+for node in $nodes; do
   raftctl tls node "$node"
   # With exit code 6, the cluster has run, and the error says how this node joins it. The others must start all the same.
   raftnode format --cluster-file cluster.toml --name "$node" --data-dir "data/$node" --credentials "pki/$node" ||

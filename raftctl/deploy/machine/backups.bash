@@ -5,7 +5,7 @@ backup_job=$sysroot/etc/raftnode-backup
 backup_dir=$sysroot/var/lib/raftnode-backups
 backup_unit=$sysroot/etc/systemd/system/raftnode-backup
 
-print_backup_service() {
+print_backup_service() { # its user
   cat <<UNIT
 # Each deployment replaces this file. Put your own changes into another one: systemctl edit raftnode-backup
 [Unit]
@@ -18,7 +18,7 @@ RequiresMountsFor="$backup_dir"
 [Service]
 Type=oneshot
 ExecStart="$python" -I "$backup_job/backup.py" "$data" "$backup_dir"
-User=$(stat -L -c %U "$data")
+User=$1
 StateDirectory=raftnode-backups
 StateDirectoryMode=0700
 UMask=0077
@@ -63,7 +63,7 @@ reserve_backup_status() {
 
 # Installs the timer, and begins a first backup. Prints a line "next: TIME" for each next time, and any warnings.
 step_schedule_backups() { # the schedule, and the remote if there is one
-  local times
+  local times owner
   if ! times=$(SYSTEMD_COLORS=0 systemd-analyze calendar --iterations=3 -- "$1" 2>&1) || [[ $times == *never* ]]; then
     fail "systemd finds no next time for the schedule '$1'" "correct backup.toml: see CALENDAR EVENTS in systemd.time(7)"
   fi
@@ -73,7 +73,8 @@ step_schedule_backups() { # the schedule, and the remote if there is one
   install -m 600 -t "$backup_job" job/*
   chown --reference="$data" "$backup_job"/*
   reserve_backup_status || echo "cannot write to $backup_dir: check that its disk is not full"
-  print_backup_service >"$backup_unit.service"
+  owner=$(stat -L -c %U "$data")
+  print_backup_service "$owner" >"$backup_unit.service"
   print_backup_timer "$1" >"$backup_unit.timer"
   systemctl daemon-reload
   systemctl enable --quiet raftnode-backup.timer

@@ -1,6 +1,10 @@
 # What the operators' scripts have in common; they source it, so copy it along with them.
+#
+# `set -e` misses a failure on the left of && or ||, in a condition, in an argument's $(...), and inside a function that is
+# called in one of these places or in any $(...). So give a step its own line, and put output into a variable before its
+# use. In a function that prints a result, end each step that can fail with `|| return`.
 
-script=${RAFT_SCRIPT:-$(basename "$0")}
+script=${RAFT_SCRIPT:-${0##*/}}
 
 usage() { awk 'NR > 1 { if (!/^#/) exit; sub(/^# ?/, ""); print }' "$0"; } # the first lines of the script
 say() { printf '%s: %s\n' "$script" "$1" >&2; }
@@ -35,9 +39,9 @@ raftctl() {
 # Prints where raftctl is: on the PATH, in venv beside the scripts, or where it was installed along with them.
 find_raftctl() {
   local here program
-  here=$(dirname "${BASH_SOURCE[0]}")
+  here=$(dirname "${BASH_SOURCE[0]}") || return
   for program in "$(type -P raftctl)" "$here/venv/bin/raftctl" "$here/../../../../../bin/raftctl"; do
-    if [ -x "$program" ]; then printf '%s\n' "$program" && return; fi
+    if [ -x "$program" ]; then printf '%s\n' "$program"; return; fi
   done
   fail "raftctl is not found: the PATH is $PATH" \
     "install it (see INSTALL in raft-operations(7)), or add its directory; for cron, begin the crontab with: PATH=/opt/raft/venv/bin:/usr/bin:/bin"
@@ -47,7 +51,7 @@ find_raftctl() {
 system_python() {
   local name
   for name in "${PYTHON:-python3}" python3.{14..11}; do
-    if "$name" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then type -P "$name" && return; fi
+    if "$name" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then type -P "$name"; return; fi
   done
   fail "Python 3.11 or newer is not found" "install it, or name it: PYTHON=/usr/bin/python3.12"
 }
@@ -66,7 +70,7 @@ find_prefix() {
     printf '%s\n' "$RAFT_PREFIX"
   elif [ -e "$system_prefix/cluster.toml" ]; then
     echo "$system_prefix"
-  elif [ -e "$sysroot/opt/raft/cluster.toml" ] || [ ! -d "$sysroot/run/systemd/system" ] || { [ -w "$sysroot/opt/raft" ] && [ "$(id -u)" != 0 ]; }; then
+  elif [ -e "$sysroot/opt/raft/cluster.toml" ] || [ ! -d "$sysroot/run/systemd/system" ] || { [ -w "$sysroot/opt/raft" ] && [ "$EUID" != 0 ]; }; then
     echo /opt/raft
   else
     echo "$system_prefix"
@@ -77,7 +81,7 @@ find_prefix() {
 packaged_python() {
   local python
   for python in "$sysroot"/usr/{local/,}lib/raftctl/current/bin/python; do
-    if [ -x "$python" ]; then echo "$python" && return; fi
+    if [ -x "$python" ]; then echo "$python"; return; fi
   done
   return 1
 }
@@ -130,16 +134,27 @@ print(os.path.normpath(os.path.join(prefix, data)))
 # Prints where a node has its data: the directory in the cluster file, unless an earlier release of these scripts has
 # formatted PREFIX/data/NAME, whatever the file said. A second directory would make a node forget its votes.
 data_directory() { # the output of read_node, the node's name, the prefix
-  local planned earlier=$3/data/$2
-  planned=$(sed -n 6p <<<"$1")
+  local planned=${1##*$'\n'} earlier=$3/data/$2
   if [ ! -e "$planned/identity.json" ] && [ -e "$earlier/identity.json" ]; then planned=$earlier; fi
   printf '%s\n' "$planned"
 }
 
+# Prints the data directory in the machine's copy of the cluster file; nothing if there is no copy, or it lacks the node.
+recorded_directory() { # the node's name, the prefix
+  local facts
+  [ -e "$2/cluster.toml" ] || return 0
+  facts=$(read_node "$2/cluster.toml" "$1" "$2" 2>/dev/null) || [ $? = 3 ] ||
+    fail "cannot read $2/cluster.toml, which says where this machine has its data" \
+      "correct that file; or delete it, if the new cluster file has the right data_dir"
+  printf '%s\n' "${facts##*$'\n'}"
+}
+
 # Makes a node's data directory from a backup. A time at the end of the cluster's id says where the new log begins.
 restore_node() { # the backup, the cluster file, the node's name, its data directory, options
-  local skip=() dated="@[0-9]{8}T[0-9]{6}Z(-short)?'"
-  if ! [[ $(python=${python:-$(system_python)} read_node "$2" "$3" / | sed -n 1p) =~ $dated ]]; then
+  local reader facts skip=() dated="@[0-9]{8}T[0-9]{6}Z(-short)?'"
+  reader=${python:-$(system_python)}
+  facts=$(python=$reader read_node "$2" "$3" /)
+  if ! [[ ${facts%%$'\n'*} =~ $dated ]]; then
     skip=(--skip-indexes $((2 ** 40)))
     say "warning: the id in $2 has no time, so the revisions and lock tokens of an earlier restore or recovery may be used again"
     say "to rule that out, restore all nodes with id = \"$(date -u +restored@%Y%m%dT%H%M%SZ)\""

@@ -6,6 +6,33 @@ wheels_root=$sysroot/usr/local/lib/raftctl
 unit_override=$sysroot/etc/systemd/system/raftnode.service
 drop_in=$unit_override.d/paths.conf
 
+# Leaves the last match in BASH_REMATCH. Unlike with grep, a failure to look cannot pass for a missing line.
+has_line() { # a regular expression, a file that may be missing
+  local lines i
+  [ -e "$2" ] || return 1
+  mapfile -t lines <"$2" || exit
+  for ((i = ${#lines[@]} - 1; i >= 0; i--)); do
+    if [[ ${lines[i]} =~ $1 ]]; then return; fi
+  done
+  return 1
+}
+
+# dpkg would replace the files first, and check the dependencies afterward.
+check_dependencies() { # a Debian package
+  local path output code=0 unmet=$'raftctl : (Depends[^\n]*)'
+  path=$(realpath "$1")
+  output=$(LC_ALL=C apt-get --simulate install "$path" 2>&1) || code=$?
+  if [[ $output =~ $unmet ]]; then
+    fail "${1##*/} does not fit this machine: ${BASH_REMATCH[1]}" "build one that fits: packaging/build.sh --help"
+  fi
+  case $code in
+    0) ;;
+    # apt-get has looked, and objects to something else, such as another broken package.
+    100) say "warning: apt-get cannot confirm that ${1##*/} fits this machine: ${output##*$'\n'}" ;;
+    *) fail "apt-get could not check whether ${1##*/} fits this machine" "$output" ;;
+  esac
+}
+
 # Installs a result of packaging/build.sh, unless it is installed. Running nodes continue with their version.
 install_package() { # the package
   local wanted output deadline=$((SECONDS + timeout))
@@ -19,10 +46,7 @@ install_package() { # the package
     fail "this machine takes a directory of wheels, not a Debian package" "build one: packaging/build.sh --wheels"
   wanted=$(dpkg-deb --field "$1" Version) || fail "$1 is not a Debian package" "build one: packaging/build.sh"
   if [ "$(dpkg-query -W -f '${Status} ${Version}' raftctl 2>/dev/null)" = "install ok installed $wanted" ]; then return; fi
-  # dpkg would replace the files first, and check the dependencies afterward.
-  if type -P apt-get >/dev/null && output=$(LC_ALL=C apt-get --simulate install "$(realpath "$1")" 2>&1 | grep 'raftctl : Depends'); then
-    fail "${1##*/} does not fit this machine:${output#*:}" "build one that fits: packaging/build.sh --help"
-  fi
+  if type -P apt-get >/dev/null; then check_dependencies "$1"; fi
   say "installing ${1##*/}"
   # After its first boot, a machine often runs its automatic upgrades.
   until output=$(LC_ALL=C dpkg --install "$1" 2>&1); do
@@ -96,13 +120,16 @@ node_command() {
 # Prints systemd/raftnode.service with this node's paths, for a machine without the package. Its user is the owner of the
 # data directory, or else the user who prints the unit.
 print_unit() {
-  local line
+  local line owner
+  [ -r "$here/systemd/raftnode.service" ] ||
+    fail "there is no $here/systemd/raftnode.service" "copy the whole directory of these scripts, with cp -RL"
+  if [ -e "$data" ]; then owner=$(stat -c %U "$data"); else owner=$(id -un); fi
   while IFS= read -r line; do
     case $line in
       '# A node of a cluster as'* | '# directory, add a drop-in'* | StateDirectoryMode=*) continue ;;
       ExecStart=*) line="ExecStart=$(node_command) run --data-dir \"$data\"" ;;
       ExecReload=*) line="ExecReload=$(node_command) config reload --data-dir \"$data\"" ;;
-      User=*) line="User=$(stat -c %U "$data" 2>/dev/null || id -un)" ;;
+      User=*) line="User=$owner" ;;
       After=*) line+=$'\n'"RequiresMountsFor=\"$data\"" ;;
       StateDirectory=*) line="ReadWritePaths=\"$data\"" ;;
     esac
@@ -127,30 +154,40 @@ UNIT
 }
 
 unit_data() { # the data directory that the service has now, if its unit is not only the package's
-  cat "$unit_override" "$drop_in" 2>/dev/null | sed -nE 's/^ExecStart=.* --data-dir ("([^"]+)"|([^ ]+)).*/\2\3/p' | tail -n 1 || true
+  local file
+  for file in "$drop_in" "$unit_override"; do
+    if has_line '^ExecStart=.* --data-dir ("([^"]+)"|([^ ]+))' "$file"; then
+      printf '%s\n' "${BASH_REMATCH[2]}${BASH_REMATCH[3]}"
+      return
+    fi
+  done
 }
 
 # Makes the service raftnode run these programs on this data directory, from its next start on. A unit that an earlier
 # release or an operator has put into /etc stays.
 install_service() {
+  local owner present
   id raft >/dev/null 2>&1 || useradd --system --user-group --no-create-home --shell /usr/sbin/nologin raft
+  owner=$(stat -c %U "$data")
   # An operator's own unit may have another user.
-  if [ "$(stat -c %U "$data")" != raft ] && { [ -O "$data" ] || [ ! -e "$unit_override" ]; }; then chown -R raft: "$data"; fi
+  if [ "$owner" != raft ] && { [ -O "$data" ] || [ ! -e "$unit_override" ]; }; then chown -R raft: "$data"; fi
   if [ "$python" != "$(packaged_python)" ]; then
-    if [ "$(unit_data)" = "$data" ]; then return; fi
-    print_unit >"$work/unit"
-    install -m 644 "$work/unit" "$unit_override"
+    present=$(unit_data)
+    if [ "$present" != "$data" ]; then
+      print_unit >"$work/unit"
+      install -m 644 "$work/unit" "$unit_override"
+    fi
   elif [ "$data" != "$system_data" ] || [ -e "$unit_override" ] || [ -e "$drop_in" ]; then
-    if grep -qs '^ExecStart=.* --config' "$unit_override"; then
+    if has_line '^ExecStart=.* --config' "$unit_override"; then
       say "warning: $unit_override has its own --config and was not changed; make it run $(node_command)"
       return
     fi
     print_drop_in >"$work/unit"
-    if cmp -s "$work/unit" "$drop_in"; then return; fi
-    install -D -m 644 "$work/unit" "$drop_in"
+    cmp -s "$work/unit" "$drop_in" || install -D -m 644 "$work/unit" "$drop_in"
   else
     return 0
   fi
+  # Also if nothing has changed, because an earlier run may have failed here.
   systemctl daemon-reload
 }
 
@@ -165,7 +202,7 @@ check_paths() {
 # A node with a second data directory would forget its votes.
 check_no_other_data() {
   local path earlier
-  earlier=("$(python=$base_python read_node "$prefix/cluster.toml" "$name" "$prefix" 2>/dev/null | sed -n 6p || true)")
+  earlier=("$(python=$base_python recorded_directory "$name" "$prefix")")
   if [ "$is_packaged" = yes ]; then earlier+=("$(unit_data)" "$system_data"); fi
   for path in "${earlier[@]}"; do
     [ ! -e "$path/identity.json" ] ||

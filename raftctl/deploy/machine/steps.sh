@@ -25,7 +25,11 @@ run_lock=$sysroot/run/raftctl-deploy.run
 backup=$sysroot/var/lib/raftctl-backup.snap
 
 raftnode() { "$python" -P -m raftnode "$@"; }
-has_unit() { systemctl cat "$1.service" >/dev/null 2>&1; }
+has_unit() {
+  local state
+  state=$(systemctl show --property LoadState --value "$1.service") || exit
+  [ "$state" != not-found ]
+}
 launch() { # start or restart, the unit
   systemctl reset-failed "$2.service" 2>/dev/null || true
   timeout "$timeout" systemctl "$1" "$2.service" 2>/dev/null ||
@@ -54,8 +58,12 @@ put_settings() { # the file
   mv "$data/node.toml.part" "$data/node.toml"
 }
 
-is_our_lock() { cmp -s run "$run_lock" && ! flock --nonblock "$run_lock" true; }
-locked_out() { say "$1" && exit 75; }
+is_our_lock() {
+  cmp -s run "$run_lock" || return
+  flock --nonblock --conflict-exit-code 75 "$run_lock" true
+  [ $? = 75 ]
+}
+locked_out() { say "$1"; exit 75; }
 take_lock() {
   # Two host names may lead to this machine.
   if is_our_lock; then return; fi
@@ -66,14 +74,22 @@ take_lock() {
   cat run >"$run_lock"
 }
 
+# findmnt has the same exit code for an empty fstab and for an error.
+check_mounted() {
+  local device mount
+  [ -e "$sysroot/etc/fstab" ] || return 0
+  while read -r device mount _ || [ -n "$device" ]; do
+    mount=${mount//\\040/ } mount=${mount%/}
+    if [[ $device == \#* || -z $mount || $data/ != "$mount"/* ]]; then continue; fi
+    mountpoint --quiet "$mount" || fail "$mount is in /etc/fstab, but is not mounted" "mount it"
+  done <"$sysroot/etc/fstab"
+}
+
 step_report() { # "probe" to check that a new node could listen at its address
-  local mount
   if [ ! -e "$data/identity.json" ] && [ -n "$address" ]; then
-    while read -r mount; do
-      [[ $data/ != "$mount"/* ]] || mountpoint --quiet "$mount" || fail "$mount is in /etc/fstab, but is not mounted" "mount it"
-    done < <(findmnt --fstab --noheadings --list --output TARGET)
+    check_mounted
     check_no_other_data
-    if [ "${1:-}" = probe ] && ! systemctl is-active --quiet raftnode && ! grep -qs '^listen' "$data/node.toml"; then check_address; fi
+    if [ "${1:-}" = probe ] && ! systemctl is-active --quiet raftnode && ! has_line '^listen' "$data/node.toml"; then check_address; fi
   fi
   "$base_python" -I report.py "$data" "$prefix" "$(package_format)" "$python"
 }
@@ -132,11 +148,11 @@ put_spare_record() { # The directory is private. Its owner, who copies the file 
 step_gateway_certificate() { put_tls "$gateway_dir"; }
 
 step_reload() {
-  local process
-  process=$(systemctl show --property MainPID --value raftnode.service)
-  if [ "$process" = 0 ]; then
-    return
-  elif grep -qF /lib/raftctl/ "/proc/$process/cmdline"; then
+  local process words
+  process=$(systemctl show --property MainPID --value raftnode.service) || return
+  if [ "$process" = 0 ]; then return; fi
+  mapfile -d '' words <"/proc/$process/cmdline" || return
+  if [[ ${words[*]} == */lib/raftctl/* ]]; then
     raftnode config reload --data-dir "$data"
   else
     # Without a package, the node may be too old for that command.
@@ -148,7 +164,7 @@ step_settings() { # "reload" to apply them now
   raftnode config check --config node.toml >/dev/null
   mkdir -p "$prefix"
   if [ -e "$data/node.toml" ]; then cat "$data/node.toml"; fi >previous.toml
-  cmp -s node.toml previous.toml || cp previous.toml "$prefix/node.toml.before"
+  [ "$(<node.toml)" = "$(<previous.toml)" ] || cp previous.toml "$prefix/node.toml.before"
   put_settings node.toml
   if [ "${1:-}" = reload ] && ! step_reload; then
     put_settings previous.toml
@@ -214,7 +230,10 @@ step_set_aside() {
   if [ ! -d "$prefix/aside" ]; then
     aside=$real
     # A new data directory may have no other subdirectory.
-    if mountpoint --quiet "$real"; then install -d -m 700 "$real/lost+found" && aside=$real/lost+found/raftnode; fi
+    if mountpoint --quiet "$real"; then
+      install -d -m 700 "$real/lost+found"
+      aside=$real/lost+found/raftnode
+    fi
     aside+=.old-$(date -u +%Y%m%dT%H%M%SZ)
     mkdir -m 700 "$aside"
     mkdir -p "$prefix"
@@ -230,7 +249,7 @@ step_set_aside() {
 }
 
 set_gateway_variable() { # its name, its value
-  if grep -qs "^$1=" "$gateway_options"; then
+  if has_line "^$1=" "$gateway_options"; then
     sed -i "s/^$1=.*/$1=$2/" "$gateway_options"
   else
     # An editor may have left the last line without its end.
