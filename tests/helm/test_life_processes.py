@@ -164,7 +164,7 @@ class Life(Operator):
 
     def uninstall_and_install(self) -> None:
         members = self.member_ids()
-        self.type(documented("helm uninstall").partition("kubectl delete")[0])
+        self.type(documented("helm uninstall").partition("kubectl delete")[0] + "true")
         self.type(documented("helm install"))
         self.settle(3)
         assert self.member_ids() == members

@@ -14,6 +14,7 @@ DEEP_PARTS = {
     "machines": ("deployment/test_day_processes.py",),
     "helm": ("helm/*",),
     "operators": ("deployment/test_operators_processes.py",),
+    "scripts": ("scripts/test_failures_processes.py",),
     "simulation": ("simulation/test_simulation.py", "simulation/test_mixed.py", "simulation/client/*"),
     "scenarios": ("simulation/*",),
     "planted": ("test_planted_*.py",),
