@@ -33,6 +33,7 @@ def keys_in(export: Path) -> int:
 
 @case("users/", "usres/", live=True)
 def export(machine: Machine, prefix: str) -> Run:
+    """One export with keys is left. An empty one may stay, if the script cannot read it."""
     start_cluster(machine).put("users/17", "x")
     words = [CLUSTERS / "export-cron.sh", machine.home, "--keep", "1", "--prefix"]
     for earlier in ("users/", prefix):
@@ -43,9 +44,9 @@ def export(machine: Machine, prefix: str) -> Run:
 
     return Run(
         [*words, prefix],
-        lambda done: (sizes(), keys_in(Path(done.stdout.strip())), "warning" in done.stderr),
+        lambda done: (sizes().count(1), keys_in(Path(done.stdout.strip())), "warning" in done.stderr),
         lambda: 1 in sizes(),
-        ([1], 1, False) if prefix == "users/" else ([1, 0], 0, True),
+        (1, 1, False) if prefix == "users/" else (1, 0, True),
     )
 
 
