@@ -105,7 +105,7 @@ GROUPS: Final = {
         "The log": "log_entries_range log_entries_within term_at commit_index leader_commit last_applied "
         "last_log_index last_log_term log_snapshot_index log_snapshot_term term_start_index",
         "Members": "configuration configuration_at knows_configuration_at configuration_before peers voters learners "
-        "observers is_learner_peer match_index_for probe_members promote_when_caught_up",
+        "observers is_learner_peer match_index_for silence_of probe_members promote_when_caught_up",
         "Leadership": "transfer_leadership cancel_transfer transfer_target prefer_successors set_priority "
         "election_deadline_override",
         "Snapshots": "snapshot_chunk wants_chunk handle_install_snapshot snapshot_arriving abort_incoming_snapshot "

@@ -324,6 +324,14 @@ class RaftNode:
         progress = self._state.progress.get(peer)
         return progress.match_index if progress is not None else None
 
+    @_after_restore
+    def silence_of(self, peer: NodeId) -> float | None:
+        """Return how many seconds this node has led without an answer from `peer`; None as for `match_index_for()`."""
+        progress = self._state.progress.get(peer)
+        if progress is None or progress.last_contact is None:
+            return None
+        return self._state.clock() - progress.last_contact
+
     def status(self) -> RaftStatus:
         """Return the node's state for an operator. Before `restore()` it is the state of a new node."""
         found = status_of(self._state)

@@ -26,7 +26,6 @@ class PeerStatus:
         acked_round: The newest round of messages that it answered: see `RaftNode.probe_members()`.
         lost_after: Where its log ends, if it has lost entries that it acknowledged in this term; else None.
         cannot_store: Why it accepts no new entries now, as it reported; empty if it accepts them.
-        silence: How many seconds this leader has sent to it without an answer, in this term.
     """
 
     peer: NodeId
@@ -40,7 +39,6 @@ class PeerStatus:
     acked_round: int = 0
     lost_after: int | None = None
     cannot_store: str = ""
-    silence: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,7 +149,6 @@ def _peer_status(state: RaftState, progress: Progress, now: float) -> PeerStatus
         acked_round=progress.acked_round,
         lost_after=progress.lost_after,
         cannot_store=progress.cannot_store,
-        silence=0.0 if progress.last_contact is None else now - progress.last_contact,
     )
 
 

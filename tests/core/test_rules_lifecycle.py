@@ -42,6 +42,7 @@ ARGUMENTS: dict[str, tuple[Any, ...]] = {
     "log_entries_range": (1, 1),
     "log_entries_within": (1, 1, 100),
     "match_index_for": (2,),
+    "silence_of": (2,),
     "next_deadline": (),
     "next_send_deadline": (),
     "on_leader_unreachable": (),

@@ -310,5 +310,4 @@ def _member_status(configuration: Configuration, node: NodeId, progress: PeerSta
         progress=progress.progress,
         last_contact_ms=NEVER_MS if progress.last_contact is None else round(progress.last_contact * 1000),
         promotable=progress.promotable,
-        silent_ms=round(progress.silence * 1000),
     )

@@ -166,10 +166,11 @@ class StatusReport(Component):
 
     def _with_silence(self, member: MemberStatus) -> MemberStatus:
         """Let any message end a member's silence. The core counts only answers."""
-        heard_ms = self._heard_ms(member.id)
-        if member.silent_ms is None or heard_ms is None:
+        unanswered, heard_ms = self._node.silence_of(member.id), self._heard_ms(member.id)
+        if unanswered is None:
             return member
-        return replace(member, silent_ms=min(member.silent_ms, heard_ms))
+        silent_ms = round(unanswered * 1000)
+        return replace(member, silent_ms=silent_ms if heard_ms is None else min(silent_ms, heard_ms))
 
     def _with_calls(self, member: MemberStatus) -> MemberStatus:
         """Count a vote request as a contact: a member that no other node can connect to sends nothing else."""
