@@ -46,7 +46,7 @@ done
 [ -n "$directory" ] || fail "where are the exports to go?" "name a directory: $script /srv/exports"
 [ -d "$directory" ] || fail "there is no directory $directory" "mount its disk, or make it if it is on none"
 [ -w "$directory" ] || fail "$(id -un) cannot write to $directory" "run this as its owner"
-require flock gzip
+require flock gzip sed
 
 # The progress of a long export is not worth a mail.
 exec 2> >(while IFS= read -r line; do [[ $line =~ ^(exporting|checking|importing)[:\ ] ]] || printf '%s\n' "$line" >&2; done)
