@@ -13,7 +13,7 @@
 # The old node's data directory is moved aside, to a name that ends with .old-TIME; its settings and certificate are used
 # again. If it ran with --credentials, tls in the new directory is a link to them. Nothing is moved unless the backup is
 # whole and fits the cluster file. It uses the installed programs. If you run it again, it continues where it stopped. It
-# fails if a voter has the new id, but its data did not begin from this backup.
+# fails if a voter has the new id, but its data did not begin from this backup. For a voter that joined later, it only warns.
 #
 # Writes that came after the backup are missing. The time in the id says where the new log begins, so that no revision or lock
 # token is used again: see THE NEW ID in raft-operations(7). With an id that has no time, the log begins 2^40 indexes
@@ -70,6 +70,7 @@ facts=$(python=$reader read_node "$cluster_file" "$name" "$prefix")
 old=$(data_directory "$facts" "$name" "$prefix")
 kind=$(sed -n 2p <<<"$facts")
 data=$(sed -n 6p <<<"$facts")
+check_mounted "$data"
 # The machine's copy of the old cluster file may name another directory.
 if [ ! -e "$old/identity.json" ]; then
   earlier=$(python=$reader recorded_directory "$name" "$prefix")

@@ -128,6 +128,7 @@ if [ "$goal" = print-unit ]; then
   exit
 fi
 
+if [ ! -e "$data/identity.json" ] && [ "$goal" != install-only ]; then check_mounted "$data"; fi
 if [ ! -e "$data/identity.json" ] && [ -z "$backup" ]; then check_no_other_data; fi
 cluster_id=-
 if [ -e "$data/identity.json" ]; then
@@ -255,12 +256,15 @@ if not hasattr(data_dir, "origin_of"):
 backup = read_head(sys.argv[2], RealFilesystem())
 with open(sys.argv[1], "rb") as identity:
     origin = data_dir.origin_of(json.load(identity)["content"]["instance_id"])
-if not origin.isdigit() and f"-{backup.term}-{backup.checksum:08x}" not in origin:
+if origin.isdigit():
+    print("warning: this node joined a restored cluster, and does not know from which backup it began", file=sys.stderr)
+elif f"-{backup.term}-{backup.checksum:08x}" not in origin:
     print("another backup" if origin else "no backup")
 ' "$data/identity.json" "$backup") || fail "cannot compare $data with $backup" "check the file: raftctl snapshot verify $(quoted "$backup")"
   [ -z "$other" ] ||
     fail "$backup is not restored: the data in $data began from $other" \
-      "to replace that data, stop all nodes, write a new id into $cluster_file, and run restore.sh on each machine"
+      "if the other nodes have the right data, stop this one and replace it: see replace-dead-node.sh --help
+  to discard the data and the writes of all nodes: stop them, write a new id into $cluster_file, and run restore.sh on each"
 fi
 
 # 5. The service.

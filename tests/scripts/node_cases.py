@@ -198,6 +198,17 @@ def restore_over_the_same_id(machine: Machine, data: str) -> Run:
     return Run([RESTORE, "a.snap", *options], None, lambda: identities(machine.home) == before)
 
 
+@case("scripted-bootstrap.sh", "restore.sh")
+def unmounted_disk(machine: Machine, script: str) -> Run:
+    """The service would mount it over the new directory, and start the old data."""
+    machine.boot_systemd()
+    save_backups(machine, "a.snap")
+    write_cluster_file(machine.home / "cluster.toml", cluster_id=NEW_ID, data_dir="/var/lib/the disk/n1")
+    write(machine.root / "etc/fstab", "/dev/vda / ext4\n/dev/vdb\t/var//lib/the\\040disk/ ext4 defaults 0 2")
+    words = [CLUSTERS / script, *["a.snap"] * (script == "restore.sh"), *restore_words(machine)]
+    return Run(words, None, lambda: not identities(machine.root))
+
+
 @case()
 def set_up_containers(machine: Machine) -> Run:
     write_cluster_file(machine.home / "cluster.toml", data_dir="data/n1")

@@ -1,6 +1,7 @@
 """A script changes nothing when it is asked for help, or when a value is empty or a part of it is missing."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -168,3 +169,19 @@ def test_a_mistyped_prefix_or_remote_causes_a_warning(machine: Machine) -> None:
         copied = machine.run(CLUSTERS / "backup-cron.sh", ".", "--copy-to", remote)
         for done in (moved, copied):
             assert (done.returncode, "warning" in done.stderr) == (0, prefix == "usres/"), done.stderr
+
+
+def test_a_restore_says_what_it_knows_of_data_with_the_new_id(machine: Machine) -> None:
+    """A node that has joined knows only the index. The advice first offers the way that loses nothing."""
+    save_backups(machine, "a.snap", "b.snap")
+    options = restore_words(machine)
+    write_cluster_file(machine.home / "cluster.toml", cluster_id=NEW_ID)
+    machine.must_run(RESTORE, "a.snap", *options)
+    refused = machine.run(RESTORE, "b.snap", *options)
+    assert refused.returncode == 2
+    assert 0 < refused.stderr.find("replace-dead-node.sh") < refused.stderr.find("discard")
+    assert "warning" not in machine.run(RESTORE, "a.snap", *options).stderr
+    file = machine.home / "prefix/data/n1/identity.json"
+    file.write_text(re.sub(r"-\d+-\w{8}\+bumped", "", file.read_text()))
+    joined = machine.run(RESTORE, "b.snap", *options)
+    assert (joined.returncode, "warning: this node joined" in joined.stderr) == (0, True), joined.stderr

@@ -149,6 +149,18 @@ recorded_directory() { # the node's name, the prefix
   printf '%s\n' "${facts##*$'\n'}"
 }
 
+# systemd would mount the disk over a new data directory, and start the data that is on it. This reads fstab itself,
+# because findmnt has the same exit code for an empty fstab and for an error.
+check_mounted() { # the data directory
+  local device mount
+  [ -e "$sysroot/etc/fstab" ] || return 0
+  while read -r device mount _ || [ -n "$device" ]; do
+    mount=${mount//\\040/ } mount=${mount//\/\//\/} mount=${mount%/}
+    if [[ $device == \#* || -z $mount || $1/ != "$mount"/* ]]; then continue; fi
+    mountpoint --quiet "$mount" || fail "$mount is in /etc/fstab, but is not mounted" "mount it, or delete its line there"
+  done <"$sysroot/etc/fstab"
+}
+
 # Makes a node's data directory from a backup. A time at the end of the cluster's id says where the new log begins.
 restore_node() { # the backup, the cluster file, the node's name, its data directory, options
   local reader facts skip=() dated="@[0-9]{8}T[0-9]{6}Z(-short)?'"

@@ -74,20 +74,9 @@ take_lock() {
   cat run >"$run_lock"
 }
 
-# findmnt has the same exit code for an empty fstab and for an error.
-check_mounted() {
-  local device mount
-  [ -e "$sysroot/etc/fstab" ] || return 0
-  while read -r device mount _ || [ -n "$device" ]; do
-    mount=${mount//\\040/ } mount=${mount%/}
-    if [[ $device == \#* || -z $mount || $data/ != "$mount"/* ]]; then continue; fi
-    mountpoint --quiet "$mount" || fail "$mount is in /etc/fstab, but is not mounted" "mount it"
-  done <"$sysroot/etc/fstab"
-}
-
 step_report() { # "probe" to check that a new node could listen at its address
   if [ ! -e "$data/identity.json" ] && [ -n "$address" ]; then
-    check_mounted
+    check_mounted "$data"
     check_no_other_data
     if [ "${1:-}" = probe ] && ! systemctl is-active --quiet raftnode && ! has_line '^listen' "$data/node.toml"; then check_address; fi
   fi
