@@ -8,7 +8,6 @@ from raftctl.cluster.view import DOWN, REJECTED, Member, View, find_one_member
 from raftctl.members.plan import Action, Step
 from raftctl.output.text import human_duration
 from raftnode.cli_common.errors import RefusedError
-from raftnode.config.values import format_duration
 from raftnode.wire.client import NodeStatus
 
 _FOR_THE_DEAD: Final = (Action.REMOVE, Action.DEMOTE, Action.UPDATE)
@@ -44,13 +43,13 @@ def refusal_unless_dead(view: View, member: Member, step: Step, dead_after: floa
         next_step = f"upgrade the leader; or, {by_hand}"
     elif silent_s < dead_after:
         why = (
-            f"{member.name} is {state}, but {leader.node_name} has led for only {human_duration(silent_s)} "
-            "without hearing from it"
+            f"{member.name} is {state}, but the leader {leader.node_name} has missed it for only "
+            f"{human_duration(silent_s)} of its term"
         )
-        next_step = f"it may be restarting; repeat the command in {human_duration(dead_after - silent_s + 1)}"
+        next_step = f"if it does not return, repeat the command in {human_duration(dead_after - silent_s + 1)}"
     else:
         return None
-    what = f"refusing to {step}: it is not known to have been down for {format_duration(dead_after)}"
+    what = f"refusing to {step}: it is not known to have been down for {human_duration(dead_after)}"
     return RefusedError(what, why, next_step, code="E_NOT_DEAD")
 
 

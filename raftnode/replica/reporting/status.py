@@ -6,7 +6,7 @@ from functools import cache
 from msgspec.structs import replace
 
 from raftnode.config.values import rfc3339
-from raftnode.core.types import NodeId
+from raftnode.core.types import NodeId, NodeRole
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.committed_log import CommittedLog
@@ -166,10 +166,10 @@ class StatusReport(Component):
 
     def _with_silence(self, member: MemberStatus) -> MemberStatus:
         """Let any message end a member's silence. The core counts only answers."""
-        unanswered, heard_ms = self._node.silence_of(member.id), self._heard_ms(member.id)
+        unanswered = self._node.silence_of(member.id) if self._node.role is NodeRole.LEADER else None
         if unanswered is None:
             return member
-        silent_ms = round(unanswered * 1000)
+        silent_ms, heard_ms = round(unanswered * 1000), self._heard_ms(member.id)
         return replace(member, silent_ms=silent_ms if heard_ms is None else min(silent_ms, heard_ms))
 
     def _with_calls(self, member: MemberStatus) -> MemberStatus:

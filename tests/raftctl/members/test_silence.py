@@ -6,8 +6,15 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from raftctl.cluster.health import view_of
+from raftctl.members.plan import plan_steps
+from raftctl.members.silence import refusal_unless_dead
 from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import Answers
+from raftnode.client.errors import ConnectionDenied
+from raftnode.config.cluster_file import ClusterNode
 from raftnode.wire.client import ChangeMembers, GetStatus, StatusResult
+from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_NAME
 from tests.raftctl.conftest import Cli
 from tests.raftctl.members.planned_demo import Demo
 from tests.support.fake_node import HANG_UP, FakeCluster
@@ -87,6 +94,23 @@ def test_silence_is_not_enough_if_something_answers(group: Group, cli: Cli, stat
     group.reports[4] = {"state": "lost-log" if state == "lost-log" else "down", "silent_ms": MINUTE}
     got = cli(f"cluster apply {group.write(**THREE)} --dead-after 1m --yes")
     assert (got.error, group.changes, f"n4 is {state}" in got.err) == ("E_NOT_DEAD", [], True)
+
+
+@pytest.mark.parametrize(
+    ("code", "owner", "is_dead"),
+    [(REJECT_TLS_NAME, "n5", True), (REJECT_TLS_NAME, "", False), (REJECT_DENIED, "n4", False)],
+)
+def test_a_successors_certificate_shows_that_a_member_is_not_at_its_address(
+    group: Group, code: str, owner: str, is_dead: bool
+) -> None:
+    """A member that only refuses this client may run."""
+    status = group.nodes.status(1)
+    members = [replace(m, state="down" if m.id == 4 else "up", silent_ms=MINUTE) for m in status.members]
+    answers = Answers([ConnectionDenied(group.all["n4"].address, "", code, owner=owner)])
+    view = view_of([replace(status, members=members)], answers)
+    assert [member.is_displaced for member in view.members] == [False, False, False, is_dead]
+    (step,) = plan_steps([ClusterNode(m.id, m.name, m.address, None) for m in members[:3]], view)
+    assert (refusal_unless_dead(view, view.members[3], step, 60) is None) == is_dead
 
 
 @pytest.mark.parametrize(
