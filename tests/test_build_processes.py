@@ -1,6 +1,5 @@
 """A build ships the present source, whatever earlier builds have left in the checkout."""
 
-import shutil
 import subprocess
 import sys
 import sysconfig
@@ -10,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.paths import ROOT
+from tests.support.checkout import copy_checkout
 
 STALE = b"# left by an earlier version\n"
 LEFTOVERS = (
@@ -24,8 +23,7 @@ LEFTOVERS = (
 
 @pytest.fixture
 def checkout(tmp_path: Path) -> Path:
-    ignored = shutil.ignore_patterns(".*", "tests", "build", "dist", "demo", "*.egg-info", "__pycache__")
-    checkout = shutil.copytree(ROOT, tmp_path / "checkout", ignore=ignored, symlinks=True)
+    checkout = copy_checkout(tmp_path / "checkout")
     for name in LEFTOVERS:
         (checkout / name).parent.mkdir(parents=True, exist_ok=True)
         (checkout / name).write_bytes(STALE)

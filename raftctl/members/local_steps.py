@@ -303,7 +303,7 @@ class Steps:
             raise UnknownOutcomeError(what, "SIGTERM was sent", advise("wait, or kill it", *kill), code="E_TIMEOUT")
 
     def _wait_until_silent(self, node: ClusterNode) -> None:
-        """Warn if the node keeps answering. If its directory was deleted, it has no lock, but exits by itself."""
+        """Warn if the node keeps answering. A node whose directory was deleted has no lock, and exits soon."""
         deadline = Deadline(EXIT_S)
         while node.address:
             answer = ask_all([node.address], GetStatus(0), Deadline(1.0), trust=self._ctx.trust).answers.get(

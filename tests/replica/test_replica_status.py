@@ -104,7 +104,7 @@ def test_the_last_contact_goes_back_before_this_term() -> None:
 
 @pytest.mark.parametrize("is_restarted", [False, True])
 def test_a_members_silence_counts_from_the_election(is_restarted: bool) -> None:
-    """Followers do not talk to each other, and a restarted node has heard from nobody."""
+    """The last contact is too old, because followers exchange no messages. After a restart, it is unknown."""
     cluster = Cluster(campaign_order=(1, 2))
     assert cluster.leader() == 1
     cluster.run_for(25.0)

@@ -13,13 +13,15 @@ from tests.support.processes import neighboring_ports
 
 
 def start_cluster(machine: Machine, name: str = "prod", *options: str, nodes: int = 1) -> Client:
-    """Start a cluster with a context of its name, which becomes the current one."""
+    """Start a healthy cluster with a context of its name, which becomes the current one."""
     port = neighboring_ports(nodes)
     machine.raftctl("cluster", "init", name, "--name", name, "--nodes", str(nodes), "--base-port", str(port), *options)
     machine.raftctl("cluster", "up", name, "--timeout", "2m")
     endpoints = ",".join(f"127.0.0.1:{port + number}" for number in range(nodes))
     credentials = machine.home / name / "pki/admin" if options else None
     machine.raftctl("context", "set", name, "--use", "-e", endpoints, "--credentials", credentials or "")
+    if nodes > 1:
+        machine.raftctl("wait", "--health", "healthy", "--timeout", "2m")
     return machine.enter_context(Client(endpoints, credentials=credentials, timeout=60))
 
 
@@ -98,7 +100,6 @@ def move_prefix(machine: Machine, run: str) -> Run:
 @case("healthy", "n3 is down", slow=True, live=True)
 def rolling_restart(machine: Machine, state: str) -> Run:
     start_cluster(machine, nodes=3)
-    machine.raftctl("wait", "--health", "healthy", "--timeout", "2m")
     restart = 'raftctl cluster down prod --node "$NAME" && raftctl cluster up prod --node "$NAME"'
     machine.stand_in("ssh", f"{RECORD}; {restart}")
     words = [CLUSTERS / "rolling-restart.sh", "n2"]
@@ -116,7 +117,6 @@ def rolling_restart(machine: Machine, state: str) -> Run:
 @case("reboot", "done", "done in another turn", slow=True, live=True)
 def reboot_in_turn(machine: Machine, step: str) -> Run:
     client = start_cluster(machine, nodes=3)
-    machine.raftctl("wait", "--health", "healthy", "--timeout", "2m")
 
     def holder() -> bytes | None:
         return (found := client.get("ops/reboot")) and found.value
@@ -135,7 +135,6 @@ def reboot_in_turn(machine: Machine, step: str) -> Run:
 def scaling_group(machine: Machine, state: str) -> Run:
     """The cloud's list lacks n3."""
     start_cluster(machine, "prod", "--tls", nodes=3)
-    machine.raftctl("wait", "--health", "healthy", "--timeout", "2m")
     listed = members(machine)
     machine.stand_in("list-machines", "; ".join(f"echo {name} {listed[name]['address']}" for name in ("n1", "n2")))
     cluster_id = json.loads(machine.raftctl("status", "-o", "json"))["cluster"]["id"]

@@ -30,7 +30,6 @@ STAND_INS = {
     "journalctl": "",
     "systemctl": f"""
         case $1 in
-          cat) ;;
           is-active | is-enabled) exit 3 ;;
           show) case $* in
             *LoadState*) echo loaded ;;

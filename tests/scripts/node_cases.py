@@ -120,7 +120,6 @@ def bootstrap_beside_other_data(machine: Machine, named_by: str) -> Run:
 @case("dead", "live", slow=True, live=True)
 def replace(machine: Machine, state: str) -> Run:
     client = start_cluster(machine, "prod", "--tls", nodes=3)
-    machine.raftctl("wait", "--health", "healthy", "--timeout", "2m")
     client.put("a", "1")
     old = members(machine)
     text = (machine.home / "prod/cluster.toml").read_text().replace('n3"', 'n4"')

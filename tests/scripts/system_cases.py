@@ -129,7 +129,7 @@ def step_without_the_lock(machine: Machine) -> Run:
 
 
 def installed(machine: Machine, root: str) -> Path:
-    """Put the files of a package in place, beside an environment that a process uses and one that none uses."""
+    """Put the files of a package in place, beside two older environments. A process uses only the first."""
     machine.boot_systemd(machine.start(f"{root}/env.running/bin/python").pid)
     for name in ("packages/raftctl/__init__.py", "env.running/file", "env.unneeded/file"):
         write(machine.root / root[1:] / name, "")

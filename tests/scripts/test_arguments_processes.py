@@ -22,6 +22,7 @@ from tests.scripts.node_cases import (
     without_root,
     write_cluster_file,
 )
+from tests.support.checkout import copy_checkout
 from tests.support.paths import ROOT
 
 TOURS = ("quickstart.sh", "move-to-tls.sh")
@@ -34,8 +35,7 @@ HARMLESS = {"awk", "bash", "date", "dirname", "python", "sed", "uname"}
 def documents(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Install the package, and return its share/doc."""
     folder = tmp_path_factory.mktemp("installed")
-    ignored = shutil.ignore_patterns(".*", "tests", "build", "dist", "demo", "*.egg-info", "__pycache__")
-    source = shutil.copytree(ROOT, folder / "source", ignore=ignored, symlinks=True)
+    source = copy_checkout(folder / "source")
     pip = [sys.executable, "-m", "pip", "install", "-q", "--no-index", "--no-deps", "--no-build-isolation"]
     subprocess.run([*pip, "--no-compile", "--target", folder / "usr", source], check=True)
     return folder / "usr/share/doc/raftctl"
@@ -59,7 +59,9 @@ def test_help_that_cannot_be_printed_ends_the_script(machine: Machine, script: s
         machine.callback(os.close, writer)
         done = machine.run(ROOT / script, "--help", stdout=writer)
     assert done.returncode != 0
-    assert f"{Path(script).name}: " not in done.stderr, "it has gone on, to an error of its own"
+    assert f"{Path(script).name}: " not in done.stderr, (
+        "the script continued after its help, and reported another error"
+    )
     assert machine.calls.keys() <= HARMLESS
 
 
