@@ -115,6 +115,11 @@ class Member(NamedTuple):
         return self.state in (REJECTED, MemberState.LOST_LOG)
 
     @property
+    def is_temporary(self) -> bool:
+        """Whether it has answered that it runs with `raftnode run --dev`."""
+        return self.status is not None and self.status.is_temporary
+
+    @property
     def is_damaged(self) -> bool:
         """Whether it reports damaged files, with which it could not start again."""
         return self.status is not None and bool(self.status.damaged_files)

@@ -46,6 +46,8 @@ RAFTNODE_COMMANDS: Final[Mapping[str, tuple[Param, ...]]] = {
         _option("--rejoin"),
         _option("--credentials", "DIR"),
         _option("--config", "FILE"),
+        _option("--dev"),
+        _option("--listen", "HOST:PORT"),
     ),
     "join": (
         _option("--cluster", "HOST:PORT[,...]"),

@@ -9,8 +9,8 @@
     renew            tls renew                <            <            deploy, tls --install  tls renew, Secrets
     change_settings  edit the node's file     <            <            edit, deploy           helm upgrade
 
-`<` stands for the form of `Manual`. The table has the main remedies. A check calls a method, and never asks for the
-class.
+`<` stands for the form of `Manual`. The table has the main remedies, and leaves out `Temporary`. A check calls a
+method, and never asks for the class.
 """
 
 import os
@@ -43,6 +43,7 @@ from raftctl.local.gateways import first_port_of
 from raftctl.local.newcomer import directory_of, is_owner
 from raftctl.local.processes import locked_by
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, completed, raftctl
+from raftnode.cli_common.dev_advice import INIT_CLUSTER
 from raftnode.cli_common.text import path_word, quote, quote_path
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, move_away
@@ -410,6 +411,26 @@ class Local(Manual):
 
 
 @dataclass(frozen=True)
+class Temporary(Manual):
+    """The node of `raftnode run --dev`. It takes no members, and a restart would lose its data and its settings."""
+
+    _instead: ClassVar[Step] = Step(
+        INIT_CLUSTER,
+        "",
+        ("it runs with --dev, and deletes its data when it stops; the next command makes a lasting one",),
+    )
+
+    def add_voter(self, by_hand: Step) -> Step:
+        return self._instead
+
+    def restart(self, node: Target, pid: int = 0) -> Step:
+        return self._instead
+
+    def change_settings(self, node: Target, file: str = "", *, needs_restart: bool = False) -> Step:
+        return self._instead if needs_restart else super().change_settings(node, file)
+
+
+@dataclass(frozen=True)
 class Embedded(Manual):
     """Nodes in the user's program."""
 
@@ -773,6 +794,8 @@ def find_remedies(
     """
     if is_embedded:
         return Embedded()
+    if view is not None and any(member.is_temporary for member in view.members):
+        return Temporary()
     if pods := _in_pod(view):
         return pods
     if file := deployment or deployed_from(*data_dirs):

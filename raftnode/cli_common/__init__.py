@@ -4,6 +4,7 @@ errors.py       the errors of commands, and their exit codes
 denials.py      the errors for refused connections
 usage.py        the errors for invalid command lines
 advice.py       the commands that a message recommends
+dev_advice.py   the advice to run a temporary node, or to leave one
 text.py         makes untrusted text safe to print, and finds similar names
 streams.py      standard streams that never lose data silently
 journal.py      gives lines their priority in systemd's journal

@@ -3,6 +3,7 @@
 start.py             `raftnode run`; run.py is its process
 reload.py            `raftnode config reload`
 boot/                `raftnode run --cluster-file`, which also joins or forms a cluster
+dev.py               `raftnode run --dev`, a temporary node
 startup.py           opens a node's files; start_check.py finds what keeps it from starting
 host.py              what a node needs from the program that it runs in
 loop.py              the event loop that drives the replica

@@ -32,6 +32,8 @@ class Host(Protocol):
     """None: the key-value store."""
     memory_bytes: int
     """The memory that the node may use; 0: unknown."""
+    is_temporary: bool
+    """Whether the host deletes the node's data when it stops."""
     runtime_type: type[Runtime]
     tls_directory: Path | None
     """The directory with the node's files for TLS; None: `tls` in the data directory."""

@@ -8,7 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TextIO, cast
 
-from raftnode.cli_common.errors import EXIT_INTERNAL, EXIT_REFUSED
+from raftnode.cli_common.dev_advice import TRY_DEV
+from raftnode.cli_common.errors import EXIT_INTERNAL, EXIT_REFUSED, NotFound
 from raftnode.cli_common.journal import is_journal
 from raftnode.cli_common.streams import occupy_standard_descriptors
 from raftnode.config import data_files
@@ -52,7 +53,11 @@ def _run_node(data_path: Path, config: Path | None, make_daemon: MakeDaemon) -> 
     occupy_standard_descriptors()
     config = config or data_path / data_files.SETTINGS
     settings = NodeSettings.load(config, missing_ok=is_default(config, data_path))
-    data_dir = open_data_dir(data_path)
+    try:
+        data_dir = open_data_dir(data_path)
+    except NotFound as error:
+        error.next_step += "; " + TRY_DEV
+        raise
     with node_log(data_dir.identity.node_name, settings) as log, PauseMonitor() as pause_monitor:
         try:
             with asyncio.Runner(loop_factory=new_event_loop) as runner:
@@ -98,6 +103,7 @@ class Daemon:
     """The `Host` of a key-value node that has a process to itself."""
 
     machine_id: MachineId | None = None
+    is_temporary = False
     runtime_type = Runtime
     _controls: Controls
 

@@ -306,6 +306,9 @@ class Server(Process):
     def memory_limit(self) -> int:
         return self._host.memory_bytes
 
+    def is_temporary(self) -> bool:
+        return self._host.is_temporary
+
     def saved_quotas(self) -> dict[int, int]:
         return read_quotas(self._data_dir.path, self._log)
 

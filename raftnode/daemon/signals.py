@@ -60,3 +60,11 @@ def hand_over(loop: "asyncio.AbstractEventLoop", on_signal: Callable[[int], None
         loop.add_signal_handler(number, on_signal, number)
     while _early:
         loop.call_soon(on_signal, _early.pop(0))
+
+
+def ignore_stops(loop: "asyncio.AbstractEventLoop | None" = None) -> None:
+    """Keep a repeated stop from interrupting a cleanup. A `loop` would restore the default actions as it closes."""
+    for number in STOP:
+        if loop is not None:
+            loop.remove_signal_handler(number)
+        signal.signal(number, signal.SIG_IGN)

@@ -101,6 +101,7 @@ class NodeThread:
         self._loop: asyncio.AbstractEventLoop | None = None
         self.machine: SessionMachine = ProgramMachine(adapter, self._in_program)
         self.memory_bytes = 0
+        self.is_temporary = False
         self.runtime_type: type[Runtime] = LocalRuntime
         self.tls_directory = options.credentials
         self.log = _ProgramLog(options.name, wall_clock=time.time)

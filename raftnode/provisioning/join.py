@@ -18,6 +18,7 @@ from msgspec.structs import replace
 from raftnode.cli_common import errors
 from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.denials import connection_denied, unusable_credentials
+from raftnode.cli_common.dev_advice import KEEP_DATA
 from raftnode.cli_common.errors import CommandError, ConflictError, Unreachable
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.cli_common.text import quote
@@ -46,6 +47,7 @@ from raftnode.storage.data_dir import DataDirError, NodeIdentity, format_data_di
 from raftnode.wire.address import same_address
 from raftnode.wire.calls import MachineId, conflict
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation, MemberStatus, NodeStatus
+from raftnode.wire.codes import Refusal
 from raftnode.wire.peer import encode_member_context
 
 if TYPE_CHECKING:
@@ -361,10 +363,11 @@ def _denied(request: JoinRequest, error: NotAllowed) -> CommandError:
 
 
 def _refused(request: JoinRequest, error: Refused) -> CommandError:
+    members = advise_shell("see the members", f"raftctl member list {request.options}")
     return errors.RefusedError(
         f"the cluster refuses to add {request.name}",
         error.reason,
-        advise_shell("see the members", f"raftctl member list {request.options}"),
+        KEEP_DATA if error.reason_code == Refusal.TEMPORARY else members,
         code="E_REFUSED",
     )
 

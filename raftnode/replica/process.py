@@ -18,6 +18,10 @@ class Process:
         """Return how many bytes of memory the node may use; 0: unknown."""
         return 0
 
+    def is_temporary(self) -> bool:
+        """Return whether the node's data is deleted when it stops."""
+        return False
+
     def saved_quotas(self) -> dict[int, int]:
         """Return the quotas that an earlier run has saved."""
         return {}

@@ -60,9 +60,14 @@ def correct_address(text: str) -> str:
 def parse_member_address(value: object) -> tuple[str, int]:
     """Return (host, port) of a member's address, which the others dial. Raises ValueError with the rule it breaks."""
     host, port = parse_address(value)
-    if normal_address(str(value))[0] in ("0.0.0.0", "::"):
+    if is_unspecified(str(value)):
         raise ValueError(MEMBER_ADDRESS_RULE)
     return host, port
+
+
+def is_unspecified(address: str) -> bool:
+    """Return whether an address stands for all interfaces of a machine. Raises ValueError."""
+    return normal_address(address)[0] in ("0.0.0.0", "::")
 
 
 def normal_address(address: str) -> tuple[str, int]:

@@ -768,6 +768,8 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     """The snapshot and the digests that the node is working on."""
     is_behind: bool = False
     """Whether it has tried in vain for 2 s to become current under its present leader. Only watchers make it try."""
+    is_temporary: bool = False
+    """Whether it runs with `raftnode run --dev`, and so deletes its data when it stops."""
 
     @property
     def is_first_release(self) -> bool:

@@ -65,6 +65,8 @@ class Refusal(StrEnum):
     """The node is already a member of another kind."""
     IMPOSSIBLE = "impossible"
     """Raft does not allow the change: the last voter stays, for example."""
+    TEMPORARY = "temporary"
+    """The node deletes its data when it stops, so it takes no new members."""
     NO_SUCCESSOR = "no-successor"
     """No voter can take the leadership over."""
     UNFIT = "unfit"

@@ -24,6 +24,7 @@ from raftnode.wire.tolerance import Tolerance
 NEVER_MS: Final = -1
 """The `MemberStatus.last_contact_ms` of a member that the leader has not heard from."""
 
+ADDITIONS: Final = (MemberAction.ADD_VOTER, MemberAction.ADD_LEARNER, MemberAction.ADD_OBSERVER)
 
 ADDRESS_LENGTH_MAX: Final = 262
 """A host name of 255 characters, a colon and a port; brackets included."""
@@ -184,7 +185,7 @@ def _change(
     *,
     force: bool,
 ) -> ConfChange | None:
-    if operation.action in (MemberAction.ADD_VOTER, MemberAction.ADD_LEARNER, MemberAction.ADD_OBSERVER):
+    if operation.action in ADDITIONS:
         return _addition(operation, configuration, roll)
     node = operation.node_id
     is_member, known = node in configuration.members(), member_context(configuration, node)

@@ -135,6 +135,7 @@ class StatusReport(Component):
             dialing=self._connectivity.dialing,
             tasks=tuple(self._tasks()),
             is_behind=self._freshness.is_behind,
+            is_temporary=self._process.is_temporary(),
         )
 
     def _tasks(self) -> Iterator[Task]:

@@ -16,6 +16,7 @@ from raftnode.replica.durability import Durability
 from raftnode.replica.leadership.failure_detector import HealthByMember
 from raftnode.replica.leadership.leadership_transfer import TransfereePicker
 from raftnode.replica.membership.conf_change import (
+    ADDITIONS,
     ChangeRefused,
     MemberPlan,
     MemberUnknown,
@@ -65,12 +66,14 @@ class MemberRequests(PendingRequests[_Change]):
         quota: Quota,
         replies: Replies,
         transferees: TransfereePicker,
+        is_temporary: bool = False,
     ) -> None:
         super().__init__(context, replies)
         self._admin_requests = admin_requests
         self._durability = durability
         self._quota = quota
         self._transferees = transferees
+        self._is_temporary = is_temporary
 
     def change(self, client: Hashable, request: wire.ChangeMembers) -> None:
         """Change the members and answer when the change is committed, or answer at once why it is refused.
@@ -116,6 +119,9 @@ class MemberRequests(PendingRequests[_Change]):
 
     def _plan(self, request: wire.ChangeMembers, status: RaftStatus, member_health: HealthByMember) -> MemberPlan:
         """Return the effect of the request. Raises MemberUnknown, ChangeRefused and ProposalRejected."""
+        if self._is_temporary and any(operation.action in ADDITIONS for operation in request.operations):
+            reason = "it runs with --dev, so its data is temporary"
+            raise ChangeRefused(Refusal.TEMPORARY, f"this node takes no new members: {reason}")
         caught_up = request.dry_run and request.force and request.wait_ms > 0
         plan = plan_change(
             request.operations,

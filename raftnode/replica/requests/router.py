@@ -109,6 +109,7 @@ class Router(Component):
             quota=quota,
             replies=replies,
             transferees=transferees,
+            is_temporary=process.is_temporary(),
         )
         self._leadership = LeadershipRequests(
             context, admin_requests=admin_requests, replies=replies, transferees=transferees, transfers=transfers

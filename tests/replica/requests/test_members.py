@@ -1,11 +1,14 @@
 """Membership requests alone: evaluated, proposed, and answered when the change is applied."""
 
+import pytest
+
 from raftnode.core.membership import decode_configuration
 from raftnode.core.types import EntryKind
 from raftnode.replica.requests.leadership import LeadershipRequests
 from raftnode.replica.requests.members import MemberRequests
 from raftnode.wire import client as wire
 from raftnode.wire.client import UNKNOWN, ErrorCode
+from raftnode.wire.codes import Refusal
 from tests.replica.requests.parts import ADD, HANDED_IN, SETTINGS, Parts
 
 
@@ -63,3 +66,19 @@ def test_a_full_disk_takes_no_change_and_a_lone_voter_has_no_successor() -> None
     codes = [answer.code for _, answer in parts.desk.take() if isinstance(answer, wire.Failed)]
     assert codes == [ErrorCode.NO_SPACE, ErrorCode.REFUSED]
     assert parts.transferees.best() is None
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+@pytest.mark.parametrize("action", wire.MemberAction)
+def test_a_temporary_node_refuses_additions_and_nothing_else(action, dry_run):
+    parts, _ = setup()
+    members = MemberRequests(**parts.handed_in(*HANDED_IN), is_temporary=True)
+    before = parts.node.last_log_index
+    harmless = wire.MemberOperation(wire.MemberAction.UNDRAIN, node_id=1)
+    operation = wire.MemberOperation(action, node_id=1, name="n2", address="n2:7001")
+    members.change("c", wire.ChangeMembers(1, [harmless, operation], dry_run=dry_run))
+    refusals = [answer.reason_code for _, answer in parts.desk.take() if isinstance(answer, wire.Failed)]
+    if action.value.startswith("add_"):
+        assert (refusals, parts.node.last_log_index) == ([Refusal.TEMPORARY], before)
+    else:
+        assert Refusal.TEMPORARY not in refusals
