@@ -51,6 +51,8 @@ COMMAND = re.compile(r"(?<![\w.-])(raftctl|raftnode) ((?: '[^'\n]*'|[^|;&)`\n])*
 REDIRECTION = re.compile(r"\d?>&?\s*[^\s;)]+")
 ARRAY = re.compile(r'"\$\{\w+\[@\]\}"')
 """Further options, which only the script knows."""
+ENTRY_POINT = re.compile(r"--entrypoint (\S+) \S+")
+"""A container's program, and the image or service that stands between it and its arguments."""
 SUBSTITUTION = re.compile(r"\$\(\(?[^)]*\)?\)")
 
 
@@ -64,7 +66,7 @@ def code_blocks(document: Path, *languages: str) -> list[str]:
 def document_commands(document: Path) -> Iterator[tuple[str, list[str]]]:
     """Give each command line that a page shows in a block of shell."""
     for line in "".join(code_blocks(document, "sh", "console")).replace("\\\n", "").splitlines():
-        yield from commands_in(line)
+        yield from commands_in(ENTRY_POINT.sub(r"\1", line))
 
 
 def mentioned_commands(document: Path) -> Iterator[tuple[str, list[str]]]:

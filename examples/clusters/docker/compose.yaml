@@ -4,15 +4,33 @@
 #   docker compose up --build --detach --wait
 #   docker compose run --rm raftctl status
 #   docker compose run --rm raftctl kv put greeting hello
-#   docker compose down             # with --volumes, the data goes too
+#   docker compose run --rm -T raftctl snapshot save - >~/backup.snap
 #
-# Programs in the same network connect to n1:7001,n2:7001,n3:7001, with the certificate in the volume pki (pki/admin), or
-# with their own: docker compose run --rm raftctl tls client billing --role writer --pki /cluster/pki
+# Each program needs its own certificate. This makes one, and copies it into ~/billing, which only you can read:
+#
+#   docker compose run --rm raftctl tls client billing --role writer
+#   docker compose run --rm -T --entrypoint tar raftctl -c -C pki billing | tar -x -C ~
+#
+# A program on the host connects to the published ports:
+#
+#   raftctl kv get greeting -e 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 --credentials ~/billing
+#
+# A program in a container joins the network, mounts that directory, and runs as its owner. Here, it is raftctl again.
+# In a service of this file, set user and volumes in the same way. With rootless Docker, the owner is --user 0.
+#
+#   docker run --rm --network raft_default --user "$(id -u)" -v ~/billing:/credentials:ro --entrypoint raftctl raft \
+#     kv get greeting -e n1:7001,n2:7001,n3:7001 --credentials /credentials
+#
+# After `tls renew` or `tls revoke`, run `up` again, which copies the files to the nodes.
+#
+# This stops the nodes. With --volumes, it also deletes their data and the certificates.
+#
+#   docker compose down
 name: raft
 
 x-node: &node
   image: raft
-  restart: on-failure
+  restart: unless-stopped
   stop_grace_period: 30s
   read_only: true
   cap_drop: [ALL]
@@ -32,19 +50,18 @@ services:
     image: raft
     build: {context: ../../.., dockerfile: examples/clusters/docker/Dockerfile}
     user: root
-    entrypoint: [/examples/docker/setup.sh, /cluster, raft]
+    entrypoint: [/opt/raft/share/doc/raftctl/examples/clusters/docker/setup.sh, /cluster, raft]
     command: []
     volumes:
-      - ..:/examples:ro
       - ./cluster.toml:/cluster/cluster.toml:ro
       - pki:/cluster/pki
       - n1:/cluster/data/n1
       - n2:/cluster/data/n2
       - n3:/cluster/data/n3
 
-  n1: {<<: *node, hostname: n1, volumes: ["n1:/data"]}
-  n2: {<<: *node, hostname: n2, volumes: ["n2:/data"]}
-  n3: {<<: *node, hostname: n3, volumes: ["n3:/data"]}
+  n1: {<<: *node, hostname: n1, volumes: ["n1:/data"], ports: ["127.0.0.1:7001:7001"]}
+  n2: {<<: *node, hostname: n2, volumes: ["n2:/data"], ports: ["127.0.0.1:7002:7001"]}
+  n3: {<<: *node, hostname: n3, volumes: ["n3:/data"], ports: ["127.0.0.1:7003:7001"]}
 
   raftctl:
     image: raft
@@ -54,6 +71,10 @@ services:
     environment:
       RAFTCTL_ENDPOINTS: n1:7001,n2:7001,n3:7001
       RAFTCTL_CREDENTIALS: /cluster/pki/admin
-    volumes: ["pki:/cluster/pki"]
+    # A saved file would vanish with the container, so its directory is read-only. Use standard output and input.
+    read_only: true
+    tmpfs: [/tmp]
+    working_dir: /cluster
+    volumes: ["./cluster.toml:/cluster/cluster.toml:ro", "pki:/cluster/pki"]
 
 volumes: {pki: , n1: , n2: , n3: }
