@@ -18,25 +18,10 @@ import pytest
 from raftnode.client import Client
 from raftnode.testing.cluster import running_node
 from tests.gateway.processes import wait_until
-from tests.support.documents import blocks
-from tests.support.paths import ROOT
+from tests.support.documents import ENDPOINTS, promised_lines, write_programs
 from tests.support.processes import READY_SECONDS, free_ports
 
-ENDPOINTS = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
 EMBEDDED_ADDRESS = "127.0.0.1:7101"
-
-
-def write_programs(page: str, directory: Path, address: str, replacement: str) -> list[Path]:
-    """Write a page's blocks with another address. Return those without a name, which are whole programs."""
-    unnamed = []
-    for number, code in enumerate(blocks((ROOT / "docs" / page).read_text(), "python")):
-        name = re.match(r"# (\w+\.py)\n", code)
-        path = directory / (name[1] if name else f"block_{number}.py")
-        compile(code, path, "exec")
-        path.write_text(code.replace(address, replacement))
-        if not name:
-            unnamed.append(path)
-    return unnamed
 
 
 def run_python(directory: Path, *arguments: str) -> str:
@@ -48,9 +33,7 @@ def run_python(directory: Path, *arguments: str) -> str:
 
 def check_output(program: Path) -> None:
     """Run a program, and compare its output with its comments."""
-    promised = re.findall(r"print\(.*\)  # (.+)", program.read_text())
-    assert promised, program.read_text()
-    assert run_python(program.parent, program.name).splitlines() == promised
+    assert run_python(program.parent, program.name).splitlines() == promised_lines(program)
 
 
 @contextmanager

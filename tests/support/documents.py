@@ -12,6 +12,8 @@ from docs.tools.pages import parse, plain
 from tests.support.paths import ROOT
 
 PARAGRAPH_WORDS_MAX = 100
+ENDPOINTS = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
+"""Where the programs of the guides connect."""
 README = (ROOT / "README.md").read_text()
 OPERATIONS = {task: (ROOT / "docs" / "how-to" / f"{task}.md").read_text() for task in TASKS}
 """The pages of the operator's manual."""
@@ -22,6 +24,26 @@ CHANGELOG = "\n".join(page.read_text() for page in CHANGELOG_PAGES)
 def blocks(text: str, languages: str = r"\w+") -> list[str]:
     """Return the fenced blocks of a page in Markdown."""
     return re.findall(rf"^```(?:{languages})\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
+
+
+def write_programs(page: str, directory: Path, address: str, replacement: str) -> list[Path]:
+    """Write a page's blocks with another address. Return those without a name, which are whole programs."""
+    unnamed = []
+    for number, code in enumerate(blocks((ROOT / "docs" / page).read_text(), "python")):
+        name = re.match(r"# (\w+\.py)\n", code)
+        path = directory / (name[1] if name else f"block_{number}.py")
+        compile(code, path, "exec")
+        path.write_text(code.replace(address, replacement))
+        if not name:
+            unnamed.append(path)
+    return unnamed
+
+
+def promised_lines(program: Path) -> list[str]:
+    """Return what a program prints, according to its comments."""
+    promised = re.findall(r"print\(.*\)  # (.+)", program.read_text())
+    assert promised, program.read_text()
+    return promised
 
 
 def steps_of(text: str) -> list[tuple[str, str]]:
