@@ -10,7 +10,7 @@ from raftctl.output.text import escape_text
 from raftnode import __version__
 from raftnode.cli_common.advice import Advice, advise, join, raftctl
 from raftnode.cli_common.denials import connection_denied
-from raftnode.cli_common.dev_advice import KEEP_DATA
+from raftnode.cli_common.dev_advice import REPLACE_DEV
 from raftnode.cli_common.errors import (
     CommandError,
     ConflictError,
@@ -47,7 +47,7 @@ _NEXT_STEPS: Final[Mapping[str, str]] = {
     Refusal.INVALID: "correct the name or the address",
     Refusal.OTHER_KIND: "choose another name, or promote, demote or remove that member; " + MEMBERS,
     Refusal.IMPOSSIBLE: "check the change against the voters; " + MEMBERS,
-    Refusal.TEMPORARY: KEEP_DATA,
+    Refusal.TEMPORARY: REPLACE_DEV,
     Refusal.NO_SUCCESSOR: advise("start another voter, or add one; check which nodes are up", "status"),
     Refusal.UNFIT: advise("choose another voter, or omit the name; see which voters are up to date", "status"),
     Refusal.STILL_LEADS: advise("repeat the command; if it fails again, see why", "events explain --since 10m"),

@@ -417,7 +417,7 @@ class Temporary(Manual):
     _instead: ClassVar[Step] = Step(
         INIT_CLUSTER,
         "",
-        ("it runs with --dev, and deletes its data when it stops; the next command makes a lasting one",),
+        ("it runs with --dev, so its data is temporary; for a lasting cluster, stop it, and run the next command",),
     )
 
     def add_voter(self, by_hand: Step) -> Step:

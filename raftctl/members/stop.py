@@ -8,7 +8,7 @@ from raftctl.cluster.fetch import POLL_S, ROUND_S, fetch_view, view_with_leader
 from raftctl.cluster.view import DOWN, Member, View, find_one_member
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.dev_advice import KEEP_DATA
+from raftnode.cli_common.dev_advice import REPLACE_DEV
 from raftnode.cli_common.errors import RefusedError
 from raftnode.cli_common.text import name_list
 from raftnode.wire.client import LAGGING_ENTRIES, MemberState
@@ -88,7 +88,7 @@ class Stop(NamedTuple):
         if self.joining:
             return advise(f"repeat this after the promotion of {name_list(self.joining)}; see", "status")
         if self.member.is_temporary:
-            return "it runs with --dev, and deletes its data when it stops; " + KEEP_DATA
+            return "it runs with --dev, and deletes its data when it stops; " + REPLACE_DEV
         if self.voters - 1 < self.quorum:
             return advise("the cluster is too small to spare a voter; add one", "member add NAME --address HOST:PORT")
         return advise("repeat this when the other voters are back; check them", "status")

@@ -8,3 +8,4 @@ TRY_DEV: Final = advise_shell("for a temporary node to develop against", "raftno
 
 INIT_CLUSTER: Final = raftctl("cluster init ./demo")
 KEEP_DATA: Final = "for a cluster that keeps its data: " + INIT_CLUSTER
+REPLACE_DEV: Final = "for a cluster that keeps its data, stop that node, which may have its port; then: " + INIT_CLUSTER

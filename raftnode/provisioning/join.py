@@ -18,7 +18,7 @@ from msgspec.structs import replace
 from raftnode.cli_common import errors
 from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.denials import connection_denied, unusable_credentials
-from raftnode.cli_common.dev_advice import KEEP_DATA
+from raftnode.cli_common.dev_advice import REPLACE_DEV
 from raftnode.cli_common.errors import CommandError, ConflictError, Unreachable
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.cli_common.text import quote
@@ -367,7 +367,7 @@ def _refused(request: JoinRequest, error: Refused) -> CommandError:
     return errors.RefusedError(
         f"the cluster refuses to add {request.name}",
         error.reason,
-        KEEP_DATA if error.reason_code == Refusal.TEMPORARY else members,
+        REPLACE_DEV if error.reason_code == Refusal.TEMPORARY else members,
         code="E_REFUSED",
     )
 

@@ -105,8 +105,8 @@ def test_other_usage_errors_do_not(raftnode, words):
 @pytest.mark.parametrize(
     ("code", "listen", "advice"),
     [
-        ("E_ADDRESS_IN_USE", "127.0.0.1:7001", "raftnode run --dev --listen 127.0.0.1:7002;"),
-        ("E_ADDRESS_IN_USE", "[::1]:65535", "raftnode run --dev --listen '[::1]:65534';"),
+        ("E_ADDRESS_IN_USE", "127.0.0.1:7001", "raftnode run --dev --listen 127.0.0.1:7011\n"),
+        ("E_ADDRESS_IN_USE", "[::1]:65535", "raftnode run --dev --listen '[::1]:7011'\n"),
         ("E_LISTEN", "192.0.2.1:7001", "give --listen"),
         ("E_DATA_DIR", "127.0.0.1:7001", "TMPDIR"),
     ],

@@ -677,7 +677,7 @@ def test_join_waits_for_a_busy_leader_and_gives_up_on_a_refusal(
         )
         == 6
     )
-    assert_problem(raftnode, "E_REFUSED", "nine members are enough")
+    assert_problem(raftnode, "E_REFUSED", "nine members are enough", "raftctl member list")
 
 
 @pytest.mark.parametrize(

@@ -75,11 +75,12 @@ main()
         "raftnode.daemon.dev.greeting raftnode.storage.data_dir.DataDir.close shutil.rmtree",
     ],
 )
-def test_a_stop_at_any_time_and_its_repetition_leave_nothing(tmp_path, monkeypatch, moments):
-    """SIGTERM comes before each of these calls."""
+@pytest.mark.parametrize("prelude", ["", "import sys; sys.modules['uvloop'] = None"], ids=["uvloop", "asyncio"])
+def test_a_stop_at_any_time_and_its_repetition_leave_nothing(tmp_path, monkeypatch, moments, prelude):
+    """SIGTERM comes before each of these calls. Only asyncio's loop restores the default actions as it closes."""
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     words = ["run", "--dev", "--listen", f"127.0.0.1:{free_ports(1)[0]}", moments]
-    done = subprocess.run([sys.executable, "-c", STOPPED_AGAIN, *words], capture_output=True, text=True)
+    done = subprocess.run([sys.executable, "-c", prelude + STOPPED_AGAIN, *words], capture_output=True, text=True)
     assert (done.returncode, list(tmp_path.iterdir())) == (0, []), done.stderr
 
 
