@@ -11,7 +11,7 @@ from tests.gateway.processes import wait_until
 
 APPLIED = {
     *("build", "command", "depends_on", "entrypoint", "environment", "healthcheck", "hostname", "image", "networks"),
-    *("ports", "profiles", "read_only", "restart", "tmpfs", "user", "volumes", "working_dir"),
+    *("ports", "profiles", "read_only", "restart", "user", "volumes", "working_dir"),
 }
 IGNORED = {"cap_drop", "security_opt", "stop_grace_period", "ulimits"}
 """No container gains privileges, and only root has capabilities."""
@@ -67,7 +67,6 @@ class Project:
             hostname=service.get("hostname", "container"),
             network=self._network,
             aliases=[name],
-            tmpfs=service.get("tmpfs", []),
             ports=[(p.get("host_ip", ""), int(p["published"]), p["target"]) for p in service.get("ports", ())],
             directory=service.get("working_dir", "/"),
             is_read_only=service.get("read_only", False),
@@ -76,6 +75,8 @@ class Project:
         for volume in service.get("volumes", ()):
             source, target, is_read_only = volume["source"], volume["target"], volume.get("read_only", False)
             if volume["type"] == "bind":
+                if not Path(source).exists():
+                    Path(source).mkdir()
                 container.mounts.append(Mount(source, target, is_read_only))
             else:
                 container.add_volume(self._file["volumes"][source]["name"], target, is_read_only)

@@ -41,7 +41,6 @@ class Container(msgspec.Struct):
     network: str = "bridge"
     aliases: list[str] = []
     mounts: list[Mount] = []
-    tmpfs: list[str] = []
     ports: list[tuple[str, int, int]] = []
     """The host's address and port, and the container's port."""
     directory: str = "/"
@@ -126,8 +125,6 @@ class Container(msgspec.Struct):
         options += ["--hostname", self.hostname, "--ro-bind", str(state("networks", self.network)), "/etc/hosts"]
         for mount in self.mounts:
             options += ["--ro-bind" if mount.is_read_only else "--bind", mount.source, mount.target]
-        for target in self.tmpfs:
-            options += ["--perms", "1777", "--tmpfs", target]
         return [*options, "--chdir", self.directory, *["--remount-ro", "/"] * self.is_read_only]
 
     def _as_user(self, command: list[str]) -> list[str]:

@@ -32,8 +32,8 @@ def set_command(image: Image, given: argparse.Namespace) -> None:
 
 
 def run(words: list[str]) -> int:
-    given = parse(words, "--rm --detach --read-only", "--name -p -v --network --user --entrypoint")
-    container = Container(given.name or uuid.uuid4().hex, Image.named(given.subject), is_read_only=given.read_only)
+    given = parse(words, "--rm --detach", "--name -p -v --network --user --entrypoint")
+    container = Container(given.name or uuid.uuid4().hex, Image.named(given.subject))
     set_command(container.image, given)
     container.image.user = given.user or container.image.user
     container.aliases = [container.name]

@@ -18,6 +18,7 @@ EXAMPLE = "examples/clusters/docker"
 COMMENTS = "".join(re.findall(r"^#   (.*\n)", (ROOT / EXAMPLE / "compose.yaml").read_text(), re.MULTILINE))
 UP = "docker compose up --build --detach --wait"
 RAFTCTL = "docker compose run --rm raftctl"
+PKI = "--pki /cluster/pki"
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +34,7 @@ def compose(host):
     """Runs a script in the example's directory. Afterwards, the project and its files are gone."""
     directory = host.home / "source" / EXAMPLE
     yield lambda script: host.run(script, directory)
-    host.run("docker compose down --volumes; rm -rf ~/billing ~/backup.snap", directory)
+    host.run("docker compose down --volumes; rm -rf ~/billing ~/raft-files", directory)
 
 
 @pytest.fixture
@@ -124,7 +125,7 @@ def test_the_comments_of_the_compose_file_work(host, compose):
     said = compose(COMMENTS)
     assert said.count("\nhello\n") == 1
     assert said.endswith("hello\nhello\n")
-    assert json.loads(host.run("raftctl snapshot inspect backup.snap -o json"))["keys"] == 1
+    assert json.loads(host.run("raftctl snapshot inspect raft-files/backup.snap -o json"))["keys"] == 1
 
 
 def test_the_guides_commands_are_those_of_the_comments():
@@ -156,9 +157,9 @@ main()
 
 def test_the_data_outlasts_a_restart_of_docker_and_a_year_without_use(compose):
     long_ago = f"docker compose run --rm --entrypoint python raftctl -c '{LONG_AGO}'"
-    compose(f"docker build -t raft -f Dockerfile ../../..; {long_ago} tls init")
+    compose(f"docker build -t raft -f Dockerfile ../../..; {long_ago} tls init --name compose {PKI}")
     compose(f"{UP}; {RAFTCTL} kv put a 1; docker restart-daemon; {RAFTCTL} wait --health healthy; {RAFTCTL} kv incr a")
-    compose(f"docker compose down; {long_ago} tls renew admin n1 n2 n3")
+    compose(f"docker compose down; {long_ago} tls renew admin n1 n2 n3 {PKI}")
     assert compose(f"{UP} >&2; {RAFTCTL} kv get a") == "2\n"
 
 
@@ -167,19 +168,22 @@ def test_a_program_without_root_has_only_its_own_rights_until_it_is_revoked(host
     program = re.search(r"docker run (.*\\\n).*", COMMENTS)[0].replace('"$(id -u)"', "1000")
     assert compose(program) == "hello\n"
     assert host.attempt(program.replace("kv get greeting", "member drain n1")).returncode == 9
-    compose(f"{RAFTCTL} tls revoke billing; {UP}")
+    compose(f"{RAFTCTL} tls revoke billing {PKI}; {UP}")
     for name in ("n1", "n2", "n3"):
         compose(f"docker stop raft-{name}-1; {UP}")
     assert host.attempt(program).returncode == 9
 
 
-def test_a_file_that_would_vanish_is_refused_and_a_stream_works(compose):
+def test_a_file_that_the_command_line_saves_is_on_the_host_or_refused(host, compose):
     compose(f"{UP}; {RAFTCTL} kv put a 1")
-    for command in ("snapshot save backup.snap", "bundle create bundle.zip", "log export 1 2 --file log.jsonl"):
-        assert compose(f"{RAFTCTL} {command} || echo failed") == "failed\n"
+    for path in ("/tmp/a.snap", "/root/a.snap", "/a.snap", "/cluster/a.snap"):
+        assert compose(f"{RAFTCTL} snapshot save {path} || echo refused") == "refused\n"
+    compose(f"{RAFTCTL} snapshot save a.snap; {RAFTCTL} snapshot rehearse a.snap; {RAFTCTL} bundle create /data/b.zip")
     streaming = RAFTCTL.replace("--rm", "--rm -T")
     compose(f"{streaming} kv export a | {streaming} kv import - --from a --to b")
     assert compose(f"{RAFTCTL} kv get b") == "1\n"
+    assert host.run("ls -A raft-files; stat -c %a raft-files/a.snap").split() == ["a.snap", "b.zip", "600"]
+    assert "backup.none" not in compose(f"{RAFTCTL} doctor -o json")
 
 
 def test_a_node_without_a_quorum_is_unhealthy(compose):

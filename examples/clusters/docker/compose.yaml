@@ -4,12 +4,14 @@
 #   docker compose up --build --detach --wait
 #   docker compose run --rm raftctl status
 #   docker compose run --rm raftctl kv put greeting hello
-#   docker compose run --rm -T raftctl snapshot save - >~/backup.snap
+#   docker compose run --rm raftctl snapshot save backup.snap
 #
-# Each program needs its own certificate. This makes one, and copies it into ~/billing, which only you can read:
+# The service raftctl works in ~/raft-files on the host. What it saves there belongs to root.
 #
-#   docker compose run --rm raftctl tls client billing --role writer
-#   docker compose run --rm -T --entrypoint tar raftctl -c -C pki billing | tar -x -C ~
+# Each program needs its own certificate. This makes one for 90 days, and copies it into ~/billing, which only you can read:
+#
+#   docker compose run --rm raftctl tls client billing --role writer --pki /cluster/pki
+#   docker compose run --rm -T --entrypoint tar raftctl -c -C /cluster/pki billing | tar -x -C ~
 #
 # A program on the host connects to the published ports:
 #
@@ -21,7 +23,8 @@
 #   docker run --rm --network raft_default --user "$(id -u)" -v ~/billing:/credentials:ro --entrypoint raftctl raft \
 #     kv get greeting -e n1:7001,n2:7001,n3:7001 --credentials /credentials
 #
-# After `tls renew` or `tls revoke`, run `up` again, which copies the files to the nodes.
+# After `tls renew billing --pki /cluster/pki`, copy its directory again. If a command says to copy files with ssh, as
+# `tls revoke` does, repeat the first command above instead. That also replaces expired certificates of the nodes and admin.
 #
 # This stops the nodes. With --volumes, it also deletes their data and the certificates.
 #
@@ -71,10 +74,9 @@ services:
     environment:
       RAFTCTL_ENDPOINTS: n1:7001,n2:7001,n3:7001
       RAFTCTL_CREDENTIALS: /cluster/pki/admin
-    # A saved file would vanish with the container, so its directory is read-only. Use standard output and input.
+    # A file elsewhere would vanish with the container. The directory is outside the checkout, which a build copies.
     read_only: true
-    tmpfs: [/tmp]
-    working_dir: /cluster
-    volumes: ["./cluster.toml:/cluster/cluster.toml:ro", "pki:/cluster/pki"]
+    working_dir: /data
+    volumes: ["~/raft-files:/data", "pki:/cluster/pki"]
 
 volumes: {pki: , n1: , n2: , n3: }
