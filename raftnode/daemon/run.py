@@ -30,6 +30,7 @@ from raftnode.daemon.startup import open_data_dir
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.provisioning.ownership import denials_explained
+from raftnode.provisioning.peer_records import cluster_beside
 from raftnode.replica.replica import Replica
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.filesystem import NoSpaceError
@@ -56,7 +57,9 @@ def _run_node(data_path: Path, config: Path | None, make_daemon: MakeDaemon) -> 
     try:
         data_dir = open_data_dir(data_path)
     except NotFound as error:
-        error.next_step += "; " + TRY_DEV
+        # For a member of a known cluster, the advice ends with the command that brings it back.
+        if cluster_beside(data_path) is None:
+            error.next_step += "; " + TRY_DEV
         raise
     with node_log(data_dir.identity.node_name, settings) as log, PauseMonitor() as pause_monitor:
         try:

@@ -241,7 +241,7 @@ def test_run_beside_the_data_of_another_member_knows_what_was_lost(
     for _ in range(2):
         assert raftnode("run", "--data-dir", data / "n2") == 3
         assert "raftnode format" not in raftnode.err
-        assert f"raftctl recover {data / 'n1'}" in raftnode.err
+        assert raftnode.err.endswith(f"raftctl recover {data / 'n1'}\n")
         (data / "n2").mkdir(exist_ok=True)
 
 
