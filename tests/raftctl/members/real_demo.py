@@ -42,7 +42,7 @@ class Demo:
 
     def run(self, line):
         done = self.cli(line)
-        assert done.code == 0, (line, done.err)
+        assert done.code == 0, (line, done.out, done.err)
         return done
 
     def ask(self, line):

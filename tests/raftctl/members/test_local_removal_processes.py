@@ -13,6 +13,7 @@ import pytest
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.local.processes import send_signal
 from raftnode.storage.data_dir import read_identity
+from tests.gateway.processes import wait_until
 from tests.raftctl.members.real_demo import FILE, KILLED_AT_A_RENAME, Demo, kill, running, writer
 from tests.support.processes import python_module
 
@@ -148,6 +149,9 @@ def test_the_old_certificates_are_refused_at_once_and_the_name_returns_with_new_
     assert demo.add("n3")["id"] == 4
     demo.run(up)
     check(demo, "n1", "n2", "n3")
+    # A gateway looks at its files once a second, and a fast machine gets here sooner.
+    logs = [Path(f"demo/gateways/{name}/raftnode.log") for name in ("n1", "n2")]
+    wait_until(lambda: all("gateway.tls_reloaded" in log.read_text() for log in logs))
     assert demo.run("doctor -f demo -o json --timeout 60s").json["worst"] == "note"
 
 
