@@ -1,4 +1,4 @@
-"""What stands in for python:3.12-slim: this machine's /usr and this Python, with a pip that needs no network.
+"""Replaces python:3.12-slim with this machine's /usr and this Python, whose pip needs no network.
 
 So an image has no file of the checkout that its Dockerfile does not copy. But it has more programs than the real one.
 """
@@ -57,9 +57,8 @@ def make_wheels(folder: Path) -> None:
             continue
         library = distribution(requirement.name)
         wanted += library.requires or ()
-        with zipfile.ZipFile(
-            folder / f"{library.name.replace('-', '_')}-{library.version}-py3-none-any.whl", "w"
-        ) as wheel:
+        name = f"{library.name.replace('-', '_')}-{library.version}-py3-none-any.whl"
+        with zipfile.ZipFile(folder / name, "w") as wheel:
             for file in library.files:
                 if file.parts[0] != ".." and file.suffix != ".pyc":
                     wheel.write(file.locate(), str(file))

@@ -109,16 +109,8 @@ class Container(msgspec.Struct):
         assert self.image.health_check, f"{self.name} has no health check"
         assert self.exit_code is None, state("logs", self.name).read_text()
         inside = ["nsenter", f"--target={self._pid}", "--mount", "--net", "--pid", "--uts", "--root", "--wd"]
-        return (
-            subprocess.run(
-                [
-                    *inside,
-                    *self._as_user(self.image.health_check),
-                ],
-                stdout=sys.stderr,
-            ).returncode
-            == 0
-        )
+        check = [*inside, *self._as_user(self.image.health_check)]
+        return subprocess.run(check, stdout=sys.stderr).returncode == 0
 
     def _options(self) -> list[str]:
         options = ["--overlay-src", self.image.root, "--tmp-overlay", "/", *system_options(), "--as-pid-1"]
@@ -138,7 +130,7 @@ class Container(msgspec.Struct):
 
     @contextlib.contextmanager
     def _connected(self) -> Iterator[tuple[str, str]]:
-        """Give a new network namespace and its address, which has the container's names meanwhile."""
+        """Give a new network namespace and its address. Within the block, the container's names resolve to it."""
         with state("starts").open("ab", buffering=0) as counter:
             counter.write(b".")
             number = counter.tell()
@@ -150,7 +142,7 @@ class Container(msgspec.Struct):
         try:
             yield namespace, address
         finally:
-            # Only one byte changes, because other containers read the file meanwhile.
+            # Comment the line out with one byte, because other containers may be reading the file.
             with hosts.open("r+b") as file:
                 file.seek(file.read().index(line))
                 file.write(b"#")
@@ -193,4 +185,3 @@ def _carry(source: socket.socket, target: socket.socket) -> None:
 if __name__ == "__main__":
     code = Container.named(sys.argv[1]).run()
     state("ended", sys.argv[1]).write_text(str(code))
-    os._exit(0)

@@ -32,7 +32,6 @@ class Image(msgspec.Struct):
     command: list[str] = []
     health_check: list[str] = []
     volumes: list[str] = []
-    exposed: list[str] = []
 
     @classmethod
     def named(cls, name: str) -> "Image":
@@ -84,7 +83,7 @@ def _follow(line: str, image: Image, context: Path, stages: dict[str, Image]) ->
         case "VOLUME":
             image.volumes += rest.split()
         case "EXPOSE":
-            image.exposed += rest.split()
+            pass  # It only documents a port.
         case "ENTRYPOINT":
             image.entrypoint = json.loads(rest)
         case "CMD":

@@ -82,12 +82,12 @@ def check_client_guide(host, path, endpoints):
 
 
 def test_the_clients_guide_runs_against_the_default_port_which_is_only_on_loopback(host, tmp_path):
-    pid = host.run("raftnode run --dev &>dev.log & echo $!; raftctl wait --leader >&2")
+    pid = host.run("raftnode run --dev &>dev.log & echo $!; raftctl wait --leader >&2").strip()
     try:
         assert host.run("ss -Hltn").split()[3::5] == ["127.0.0.1:7001"]
         check_client_guide(host, tmp_path, ENDPOINTS)
     finally:
-        host.run(f"kill {pid} while ss -Hltn | grep .; do sleep 0.02; done")
+        host.run(f"kill {pid}; while ss -Hltn | grep .; do sleep 0.02; done")
 
 
 def test_the_clients_guide_runs_through_another_published_port(host, start_dev, tmp_path):

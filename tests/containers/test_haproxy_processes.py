@@ -43,6 +43,10 @@ def start_nodes(host):
         host.run(f"raftnode run --data-dir {name} &>{name}.log & echo $! >{name}.pid")
 
 
+def leader_of(host):
+    return json.loads(host.run(f"{RAFTCTL} wait --leader -o json"))["leader"]
+
+
 def test_clients_reach_the_leader_and_without_one_any_node(tmp_path):
     with running_host(tmp_path, "haproxy") as host:
         start_nodes(host)
@@ -50,12 +54,12 @@ def test_clients_reach_the_leader_and_without_one_any_node(tmp_path):
 
         def leader_gets_all():
             answering = set(host.run(f"python -c '{WHO_ANSWERS}'").split(",")[:-1])
-            return answering == {json.loads(host.run(f"{RAFTCTL} wait --leader -o json"))["leader"]}
+            return answering == {leader_of(host)}
 
         for count in ("1", "2"):
             wait_until(leader_gets_all)
             assert json.loads(host.run(f"{RAFTCTL} kv incr count --timeout 30s -o json"))["value"] == int(count)
-            leader = json.loads(host.run(f"{RAFTCTL} wait --leader -o json"))["leader"]
+            leader = leader_of(host)
             host.run(f"kill -KILL $(cat {leader}.pid); rm {leader}.pid")
 
         (survivor,) = (file.stem for file in tmp_path.glob("*.pid"))
