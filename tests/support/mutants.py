@@ -1,4 +1,4 @@
-"""Makes mutants: functions of the program with one small mistake, such as `<=` for `<` or an assignment left out."""
+"""Makes mutants: functions of the program with one small mistake, such as `<=` for `<`, or `a` for `a and b`."""
 
 import ast
 from collections.abc import Iterator, Sequence
@@ -67,7 +67,7 @@ def mutated(mutant: Mutant) -> CodeType:
     tree = ast.parse(_source(path))
     node, field, value = list(_changes(dict(_functions(tree))[place]))[mutant.number]
     setattr(node, field, value)
-    return _codes(tree, path)[place]
+    return _codes(_LoneOperands().visit(tree), path)[place]
 
 
 def probed(sample: Sequence[Mutant]) -> dict[Function, CodeType]:
@@ -93,6 +93,14 @@ class _Probes(ast.NodeTransformer):
     def visit(self, node: ast.AST) -> ast.AST | list[ast.AST]:
         self.generic_visit(node)
         return [*self.before[node], node] if node in self.before else node
+
+
+class _LoneOperands(ast.NodeTransformer):
+    """Replaces an `and` or `or` that has one operand left with that operand, because Python compiles no such node."""
+
+    def visit_BoolOp(self, node: ast.BoolOp) -> ast.AST:
+        self.generic_visit(node)
+        return node if len(node.values) > 1 else node.values[0]
 
 
 @cache
@@ -133,7 +141,11 @@ def _changes_of(node: ast.AST) -> Iterator[tuple[str, object]]:
     match node:
         case ast.Compare(ops=[op, *others]) if type(op) in SWAPPED:
             yield "ops", [SWAPPED[type(op)](), *others]
-        case ast.BoolOp(op=op) | ast.BinOp(op=op) | ast.AugAssign(op=op) if type(op) in SWAPPED:
+        case ast.BoolOp(op=op, values=operands):
+            yield "op", SWAPPED[type(op)]()
+            for dropped in filter(_may_be_dropped, operands):
+                yield "values", [operand for operand in operands if operand is not dropped]
+        case ast.BinOp(op=op) | ast.AugAssign(op=op) if type(op) in SWAPPED:
             yield "op", SWAPPED[type(op)]()
         case ast.Constant(value=bool(value)):
             yield "value", not value
@@ -141,12 +153,17 @@ def _changes_of(node: ast.AST) -> Iterator[tuple[str, object]]:
             yield "value", value + 1
         case ast.If(test=test) | ast.While(test=test) | ast.IfExp(test=test):
             yield "test", ast.UnaryOp(ast.Not(), test)
-        case ast.Expr(value=ast.Call() | ast.Await()) if "super()" not in ast.unparse(node):
+        case ast.Expr(value=ast.Call() | ast.Await()) if _may_be_dropped(node):
             yield "value", ast.Constant(None)
         case ast.Assign(targets=[ast.Attribute() | ast.Subscript()]):
             yield "targets", [ast.Name("_", ast.Store())]
         case ast.Name(id="min" | "max" as name):
             yield "id", {"min": "max", "max": "min"}[name]
+
+
+def _may_be_dropped(node: ast.AST) -> bool:
+    """Without `super()`, a method would lose its closure, and its new code could not replace the old."""
+    return "super()" not in ast.unparse(node)
 
 
 def _line_of(function: Definition, node: ast.AST) -> ast.AST:

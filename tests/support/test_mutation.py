@@ -3,18 +3,48 @@
 import shutil
 import signal
 import subprocess
+from itertools import product
 from pathlib import Path
+from types import FunctionType
 
 import pytest
 
 from tests.support import mutation
-from tests.support.mutants import Mutant, mutants
+from tests.support.mutants import Mutant, mutants, mutated
 from tests.support.mutation import Exit, Reach, Verdict, is_enough, mutants_of, verdict_of
 from tests.support.mutation_changes import changed_lines
 from tests.support.mutation_mirror import Distance, distance, mirroring_tests
 from tests.support.mutation_targets import EVERYTHING, TARGETS, files
 
 BOOT, PKI = "raftnode/daemon/boot/member.py", "raftctl/pki/rotation.py"
+
+
+@pytest.mark.parametrize(
+    ("expression", "shorter"),
+    [
+        ("a and b", ["a", "b"]),
+        ("a or b or c", ["a or b", "a or c", "b or c"]),
+        ("a or (b and c)", ["a", "b and c", "a or b", "a or c"]),
+        ("[x for x in (a, b) if x and c]", ["[x for x in (a, b) if x]", "[x for x in (a, b) if c]"]),
+    ],
+)
+def test_each_operand_is_dropped_in_turn(tmp_path: Path, expression: str, shorter: list[str]) -> None:
+    """What remains keeps its value, also if that is not a boolean."""
+
+    def results(function):
+        return [function(*values) for values in product((None, "a"), (0, "b"), ("", "c"))]
+
+    module = tmp_path / "module.py"
+    module.write_text(f"def function(a, b, c):\n    return {expression}\n")
+    found = [results(FunctionType(mutated(mutant), {})) for mutant in mutants(str(module))]
+    assert [text for text in shorter if results(eval(f"lambda a, b, c: {text}")) not in found] == []
+
+
+def test_every_mutant_of_a_method_fits_its_closure(tmp_path: Path) -> None:
+    """Otherwise it cannot replace the method's code, and the run ends."""
+    module = tmp_path / "module.py"
+    module.write_text("class Child:\n    def method(self, a):\n        return a and super().method()\n")
+    assert {mutated(mutant).co_freevars for mutant in mutants(str(module))} == {("__class__",)}
 
 
 @pytest.mark.skipif(not shutil.which("git"), reason="git is not installed")
