@@ -37,6 +37,7 @@ import pytest
 from tests.support.mutants import Mutant, mutants, mutated, probed
 from tests.support.mutation_changes import changed_lines
 from tests.support.mutation_mirror import Distance, distance, mirroring_tests
+from tests.support.mutation_processes import confine, end_processes
 from tests.support.mutation_targets import EVERYTHING, TARGETS, Target, files
 from tests.support.parts import is_slow
 from tests.support.patching import patch
@@ -202,6 +203,7 @@ class Mutation:
         # The longest first, so that no worker has a long one left when the others are done.
         tried = sorted(chosen, key=lambda mutant: -sum(reach.seconds[test] for test in chosen[mutant]))
         for mutant, code in in_processes(tried, lambda each: self._try(each, chosen[each], reach, directories[each])):
+            end_processes(str(directories[mutant]))
             if code == Exit.BROKEN:
                 raise RuntimeError(f"cannot try {mutant}")
             self._judge(mutant, verdict_of(code), reach, (directories[mutant] / "test").read_text())
@@ -230,6 +232,7 @@ class Mutation:
     def _try(self, mutant: Mutant, tests: Sequence[int], reach: Reach, directory: Path) -> Exit:
         """Run the tests of a mutant in this process, until one fails. The file `test` names the last one."""
         resource.setrlimit(resource.RLIMIT_AS, (MEMORY_MAX, MEMORY_MAX))
+        confine(str(directory))
         patch(directory, {mutant.function: mutated(mutant)})
         for test, following in _with_following(tests):
             (directory / "test").write_text(self._items[test].nodeid)
@@ -266,6 +269,7 @@ class Mutation:
             with (directories[path] / "notes").open("w", buffering=1) as notes:
                 if monotonic() >= self._reach_deadline:
                     return Exit.OUT_OF_TIME
+                confine(str(directories[path]))
                 marks = patch(directories[path], codes, len(self._sample))
                 for test, following in _with_following(tests[path]):
                     began = monotonic()
@@ -277,6 +281,7 @@ class Mutation:
             return Exit.PASSED
 
         for path, code in in_processes(paths, watch):
+            end_processes(str(directories[path]))
             name = os.path.relpath(path, ROOT)
             if code == Exit.BROKEN or (code and monotonic() < self._reach_deadline):
                 raise RuntimeError(f"the process that ran {name} ended with {code}")
@@ -359,7 +364,7 @@ def main() -> int:
         parser.error("there are no such mutants")
     sample = sorted(random.Random(arguments.seed).sample(every, min(arguments.mutants or target.mutants, len(every))))
     print(f"{len(sample)} of {len(every)} mutants are drawn", flush=True)
-    tests, seconds_max = arguments.tests or files(target.tests), math.inf
+    tests, seconds_max = arguments.tests or target.test_files(), math.inf
     if not tests:
         tests = mirroring_tests(mutant.function[0] for mutant in sample)
         seconds_max = max(SECONDS_PER_MUTANT * len(sample), RUN_SECONDS_MIN) - (monotonic() - began)

@@ -3,7 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatch
+from pathlib import Path
 
+from tests.support.parts import is_slow
 from tests.support.paths import ROOT
 
 LEFT_OUT = (
@@ -33,6 +35,12 @@ class Target:
     """The size of the sample."""
     tests: Sequence[str] = ()
     """Empty: the tests that mirror the modules (mutation_mirror.py), within a time limit."""
+    quick_tests: Sequence[str] = ()
+    """More tests, of which only the files without real processes count."""
+
+    def test_files(self) -> list[str]:
+        quick = (path for path in files(self.quick_tests) if not is_slow(Path(path)))
+        return sorted({*files(self.tests), *quick})
 
 
 NODE_PACKAGES = ("core", "storage", "machine", "wire", "replica")
@@ -64,6 +72,16 @@ TARGETS = {
             *(f"tests/raftctl/*/test_{name}.py" for name in ("past", "log_stamps", "kv_restore", "kv_undo", "recover")),
         ],
         mutants=150,
+    ),
+    "members": Target(
+        modules=[
+            *(f"raftctl/{package}/*" for package in ("members", "local", "snapshots")),
+            *(f"raftctl/commands/{group}/*" for group in ("member", "cluster")),
+            "raftnode/replica/membership/*",
+        ],
+        tests=[f"tests/raftctl/{package}/test_*" for package in ("members", "local", "snapshots", "locks")],
+        quick_tests=["tests/raftctl/*test_*", "tests/replica/*test_*"],
+        mutants=200,
     ),
     "boot": Target(modules=["raftnode/daemon/boot/*", "raftnode/provisioning/*"], mutants=60),
     "pki": Target(modules=["raftctl/pki/*"], mutants=60),

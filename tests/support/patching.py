@@ -1,4 +1,4 @@
-"""Replaces the code of functions: in this process, and in the gateways and boot lines that its tests start.
+"""Replaces the code of functions: in this process, and in the gateways, boot lines and locks that its tests start.
 
 python -m tests.support.patching DIRECTORY MODULE ARGUMENTS...    runs a program with the code in DIRECTORY
 """
@@ -19,7 +19,12 @@ from types import CodeType, FunctionType
 from tests.support.mutants import MARKS, Function
 from tests.support.paths import ROOT
 
-STARTERS = {"tests.gateway.processes": "start_module", "tests.daemon.boot.helpers": "python_module"}
+STARTERS = {
+    "tests.gateway.processes": "start_module",
+    "tests.daemon.boot.helpers": "python_module",
+    "tests.raftctl.local.test_process_tree_processes": "python_module",
+    "tests.raftctl.locks.support": "python_module",
+}
 """The modules of tests whose processes get the code, each with its function that takes a program and its arguments."""
 
 

@@ -1,19 +1,24 @@
 """Which mutants are drawn, which tests each gets, and what counts as caught."""
 
+import os
 import shutil
 import signal
 import subprocess
+from contextlib import contextmanager
 from itertools import product
 from pathlib import Path
 from types import FunctionType
 
 import pytest
 
+from raftctl.local import processes
+from raftnode.cli_common.errors import CommandError
 from tests.support import mutation
 from tests.support.mutants import Mutant, mutants, mutated
 from tests.support.mutation import Exit, Reach, Verdict, is_enough, mutants_of, verdict_of
 from tests.support.mutation_changes import changed_lines
 from tests.support.mutation_mirror import Distance, distance, mirroring_tests
+from tests.support.mutation_processes import OWNER, confine, end_processes
 from tests.support.mutation_targets import EVERYTHING, TARGETS, files
 
 BOOT, PKI = "raftnode/daemon/boot/member.py", "raftctl/pki/rotation.py"
@@ -120,8 +125,8 @@ def test_the_modules_take_turns_and_real_processes_follow_the_near_files() -> No
 @pytest.mark.parametrize("name", TARGETS)
 def test_each_target_has_modules_and_tests(name: str) -> None:
     target = TARGETS[name]
-    assert all(files([pattern]) for pattern in target.modules)
-    assert files(target.tests) or mirroring_tests(files(target.modules))
+    assert all(files([pattern]) for pattern in (*target.modules, *target.quick_tests))
+    assert target.test_files() or mirroring_tests(files(target.modules))
 
 
 def test_a_mutant_gets_its_nearest_tests_first_and_each_group_gets_time() -> None:
@@ -157,3 +162,36 @@ def test_undecided_mutants_count_neither_way_and_unfinished_ones_against_the_run
     assert not is_enough([Verdict.UNDECIDED])
     assert not is_enough([Verdict.CAUGHT, Verdict.UNFINISHED])
     assert not is_enough([Verdict.CAUGHT, Verdict.SURVIVED])
+
+
+@contextmanager
+def orphan():
+    """Yield the id and the pipes of a process whose parent has ended. It ends when its input is closed."""
+    line = "exec 3<&0; sh -c 'echo $$; exec cat' <&3 &"
+    with subprocess.Popen(line, shell=True, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as shell:
+        pid = int(shell.stdout.readline())
+        shell.stdin.write(b".")
+        assert (shell.stdout.read(1), shell.wait()) == (b".", 0)
+        yield pid, shell
+
+
+def test_a_mutant_signals_only_its_own_processes_and_leaves_none(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # `confine()` changes these for good.
+    monkeypatch.setenv(OWNER, "another mutant")
+    monkeypatch.setattr(os, "kill", os.kill)
+    monkeypatch.setattr(signal, "pidfd_send_signal", getattr(signal, "pidfd_send_signal", None), raising=False)
+    with orphan() as (other, others_pipes):
+        confine(str(tmp_path))
+        monkeypatch.setattr(processes, "locked_by", int)
+        with pytest.raises(CommandError):
+            processes.send_signal(str(other), signal.SIGKILL)
+        with pytest.raises(PermissionError):
+            os.kill(other, signal.SIGKILL)
+        with orphan() as (own, own_pipes):
+            processes.send_signal(str(own), signal.SIGCONT)
+            os.kill(os.getpid(), signal.SIGCONT)
+            end_processes(str(tmp_path))
+            assert own_pipes.stdout.read() == b""
+        assert others_pipes.communicate(b"alive")[0] == b"alive"

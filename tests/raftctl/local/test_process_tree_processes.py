@@ -10,24 +10,10 @@ from contextlib import contextmanager
 
 import pytest
 
+from tests.support.processes import python_module
 from tests.support.terminal import WITH_TERMINAL, Terminal
 
-RUNNER = """
-import os, sys
-from raftctl.local.process_tree import ProcessTree
-from raftnode.client.locks.lease import now
-grace, *words = sys.argv[1:]
-try:
-    with ProcessTree(words, os.environ, now() + 3600) as tree:
-        while tree.wait(60) is None:
-            pass
-        tree.end(now() + float(grace))
-except OSError as error:
-    sys.exit(f"{type(error).__name__}: {error}")
-print("the end", flush=True)
-sys.exit(tree.exit_code)
-"""
-"""Runs the command in its arguments. The first argument is the grace period in seconds."""
+RUNNER = "tests.raftctl.local.tree_runner"
 
 DAEMON = """
 import os, signal, sys, time
@@ -50,7 +36,7 @@ time.sleep(60)
 def started(grace: float, *words: str, shell: str = 'exec "$@"') -> Iterator["subprocess.Popen[str]"]:
     """Start a command, with a shell that runs this first. The output ends with the last process that inherits it."""
     with subprocess.Popen(
-        ["sh", "-c", shell, "sh", sys.executable, "-c", RUNNER, str(grace), *words],
+        ["sh", "-c", shell, "sh", *python_module(RUNNER), str(grace), *words],
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
@@ -196,7 +182,7 @@ raise SystemExit(10 + count)
 
 def test_control_c_arrives_once() -> None:
     """The terminal sends it to the command, too. Many programs end at once at the second one."""
-    with Terminal("0", *python(COUNTER), program=[sys.executable, "-c", RUNNER]) as terminal:
+    with Terminal("0", *python(COUNTER), program=python_module(RUNNER)) as terminal:
         terminal.wait_for("ready")
         # Another signal would not count if it came while the first one waits, so the command gets that first.
         terminal.process.send_signal(signal.SIGSTOP)
@@ -209,9 +195,7 @@ def test_control_c_arrives_once() -> None:
 
 def test_control_c_reaches_a_command_in_another_process_group() -> None:
     """timeout(1) makes such a group."""
-    with Terminal(
-        "0", *python(f"import os; os.setpgrp(){COUNTER}"), program=[sys.executable, "-c", RUNNER]
-    ) as terminal:
+    with Terminal("0", *python(f"import os; os.setpgrp(){COUNTER}"), program=python_module(RUNNER)) as terminal:
         terminal.wait_for("ready")
         terminal.type("\x03")
         terminal.wait_for("interrupted")
@@ -220,7 +204,7 @@ def test_control_c_reaches_a_command_in_another_process_group() -> None:
 def test_a_closed_terminal_hangs_up_on_the_command() -> None:
     """With `ssh -t HOST raftctl lock ...`, only raftctl gets that signal. The lock would be held for ever."""
     master, slave = os.openpty()
-    words = [*python(WITH_TERMINAL), *python(RUNNER), "0", "sh", "-c", "echo ready; exec sleep 100"]
+    words = [*python(WITH_TERMINAL), *python_module(RUNNER), "0", "sh", "-c", "echo ready; exec sleep 100"]
     with subprocess.Popen(words, stdin=slave, stdout=subprocess.PIPE, start_new_session=True) as process:
         os.close(slave)
         assert process.stdout is not None

@@ -1,7 +1,6 @@
 """Helpers for the tests of `lock` and `elect` against scripted nodes."""
 
 import subprocess
-import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -11,6 +10,7 @@ from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Outcome
 from tests.support.fake_node import FakeCluster
+from tests.support.processes import python_module
 
 KEY = b"cron/report"
 
@@ -47,14 +47,14 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
         yield nodes
 
 
-RAFTCTL = [sys.executable, "-m", "raftctl"]
+RAFTCTL = python_module("raftctl")
 
 
 @contextmanager
 def started(*words: str, command: str = "lock") -> Iterator["subprocess.Popen[str]"]:
     """Start a command under the lock, or what `command` says. The output ends with the last process."""
     with subprocess.Popen(
-        [*RAFTCTL, command, KEY.decode(), *words],
+        python_module("raftctl", command, KEY.decode(), *words),
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
