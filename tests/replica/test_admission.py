@@ -8,11 +8,13 @@ from raftnode.replica.membership.admission import Admission
 from raftnode.storage.data_dir import NodeIdentity, public_instance
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire import client as wire
+from raftnode.wire.calls import MachineId
 from raftnode.wire.hello import (
     PROTOCOL_VERSION,
     REJECT_BUSY,
     REJECT_CLUSTER,
     REJECT_INSTANCE,
+    REJECT_MACHINE,
     REJECT_NODE,
     REJECT_REMOVED,
     REJECT_TLS_NAME,
@@ -226,6 +228,62 @@ def test_whoever_answers_at_a_peers_address_is_checked(welcome: Welcome, reason:
     assert code(memory.admission.check_welcome(2, welcome)) == reason
     assert memory.kept == {}
     assert memory.admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2")) is None
+
+
+def test_a_peer_that_has_only_been_dialed_is_remembered() -> None:
+    """It may vote and store entries before it dials back."""
+    memory = Memory()
+    assert memory.admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2")) is None
+    assert memory.kept == {2: "instance-2"}
+    assert code(memory.admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "wiped"))) == REJECT_INSTANCE
+
+
+COUNTER = ("counter", 1, (11,))
+
+
+@pytest.mark.parametrize(
+    ("mine", "theirs"),
+    [
+        ({"level": 2}, {"level": 1}),
+        ({}, {"machine": COUNTER}),
+        ({"machine": COUNTER}, {}),
+        ({"machine": COUNTER}, {"machine": ("queue", 1, (11,))}),
+        ({"machine": COUNTER}, {"machine": ("counter", 1, (12,))}),
+        ({"machine": COUNTER}, {"machine": ("counter", 2, (22,))}),
+    ],
+)
+def test_a_peer_that_would_apply_entries_differently_is_refused_whoever_dials(mine: dict, theirs: dict) -> None:
+    admission = Admission(msgspec.structs.replace(ME, **mine), {}, lambda node, instance: None)
+    answers = (
+        admission.check_hello(msgspec.structs.replace(PEER, **theirs), MEMBERS, MEMBERS),
+        admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2", **theirs)),
+    )
+    assert [code(answer) for answer in answers] == [REJECT_VERSION if "level" in mine else REJECT_MACHINE] * 2
+    assert admission.known == {}
+
+
+@pytest.mark.parametrize(("field", "is_refused"), [("int", False), ("str", True)])
+def test_the_dialer_compares_the_declarations_of_equal_shapes(field: str, is_refused: bool) -> None:
+    one, two = (
+        Admission(
+            msgspec.structs.replace(ME, node_id=node, machine=COUNTER, declarations=({"count": declared},)),
+            {},
+            lambda node, instance: None,
+        )
+        for node, declared in ((1, "int"), (2, field))
+    )
+    welcome = two.check_hello(Hello(PROTOCOL_VERSION, "ours", 1, "a", 2, level=4, machine=COUNTER), MEMBERS, MEMBERS)
+    assert isinstance(welcome, Welcome)
+    refusal = one.check_welcome(2, welcome)
+    assert (refusal and refusal.code) == (REJECT_MACHINE if is_refused else None)
+
+
+def test_the_latest_machine_of_a_peer_is_known() -> None:
+    """The cluster switches to a version only if each member can run it. That also holds after a downgrade."""
+    admission = Admission(msgspec.structs.replace(ME, machine=COUNTER), {}, lambda node, instance: None)
+    for machine in COUNTER, ("counter", 2, (22, 11)), COUNTER:
+        assert admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2", machine=machine)) is None
+        assert admission.machines == {2: MachineId(*machine)}
 
 
 def test_a_removed_node_is_shut_out_of_a_running_cluster() -> None:
