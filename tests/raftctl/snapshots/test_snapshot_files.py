@@ -442,7 +442,7 @@ def test_restore_refuses_what_would_mix_or_overwrite(
     cluster_file.write_text(text.replace('id = "new-cluster"', "", 1))
     assert cli(restore).code == 2
     cluster_file.write_text(text)
-    assert cli(restore.replace("m1", "m9")).code == 3
+    assert cli(restore.replace("--name m1", "--name m9")).code == 3
     (tmp_path / "m1").mkdir()
     (tmp_path / "m1" / "precious").touch()
     (tmp_path / "m1" / "LOCK").touch()
