@@ -42,7 +42,7 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.settings import NodeSettings
 from raftnode.provisioning.format import check_writable
-from raftnode.wire.client import MemberAction, MemberOperation
+from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation
 
 STEPS: Final = {
     "certificate": "issue its certificate",
@@ -188,6 +188,8 @@ def _plan_join(local: LocalCluster, view: View | None, name: str | None, asked: 
         if found.is_member:
             check_never_had_data(now, view, local.nodes, advice)
         _check_can_join(local, view, node, is_member=found.is_member)
+        if not found.is_member and file.node(node.name) is not None:
+            node = replace(node, id=_next_id(local, node))
 
     is_stopped = not lock_held(node.data_path)
     turns_tls_off = is_stopped and needs_tls_off(file, Path(node.data_path))
@@ -218,6 +220,13 @@ def _operation(node: ClusterNode, *, is_member: bool) -> MemberOperation:
     if is_member:
         return MemberOperation(MemberAction.PROMOTE, node_id=node.id)
     return MemberOperation(MemberAction(f"add_{node.kind}"), name=node.name, address=node.address)
+
+
+def _next_id(local: LocalCluster, node: ClusterNode) -> int:
+    """Return the id that the leader would give a new member. If its table has another one, the file must change."""
+    addition = MemberOperation(MemberAction.ADD_LEARNER, name=node.name, address=node.address)
+    members = local.cluster.call_leader(ChangeMembers(0, [addition], dry_run=True)).members
+    return next(member.id for member in members if member.name == node.name)
 
 
 def _check_can_join(local: LocalCluster, view: View, node: ClusterNode, *, is_member: bool) -> None:

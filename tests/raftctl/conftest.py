@@ -19,6 +19,7 @@ from raftctl.main import run
 from raftnode.testing.nodes import reserved_ports
 from tests.raftctl.data_dirs import NEW_CLUSTER
 from tests.raftctl.past import LoggedCluster
+from tests.support.clock import Clock
 from tests.support.fake_node import FakeCluster
 from tests.support.printed_commands import commands_in, wrong_commands
 from tests.support.processes import neighboring_ports
@@ -102,6 +103,12 @@ def cli(capsys: pytest.CaptureFixture[str]) -> Cli:
         return Outcome(code, captured.out, captured.err)
 
     return call
+
+
+@pytest.fixture
+def no_pauses(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A command's pauses pass on the clock, but take no real time. Scripted nodes have nothing to do in them."""
+    monkeypatch.setattr("time.sleep", clock.advance)
 
 
 @pytest.fixture

@@ -2,7 +2,7 @@
 
 import time
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -21,15 +21,29 @@ DAMAGE = WalDamaged(SEGMENT, 80, 3, "wrong checksum")
 REASON = damage_summary(DAMAGE)
 
 
-def damage_n3(cluster: FakeCluster) -> None:
-    """Let the status of n3 have a damaged segment."""
+def report(
+    cluster: FakeCluster, about: Mapping[int, dict] | None = None, *, by: Collection[int] = (), **fields: Any
+) -> None:
+    """Change the statuses of the nodes `by`, or of all: these `fields`, and those of the members `about`.
+
+    What the cluster was told to answer before remains.
+    """
+    before, about = cluster.interfere, about or {}
 
     def interfere(node: int, request: Any) -> Reply | None:
-        if node != 3 or not isinstance(request, wire.GetStatus):
-            return None
-        return wire.StatusResult(0, msgspec.structs.replace(cluster.status(3), damaged_files={SEGMENT: REASON}))
+        reply = before(node, request)
+        if not isinstance(request, wire.GetStatus) or (by and node not in by):
+            return reply
+        status = cluster.status(node) if reply is None else reply.status
+        members = [msgspec.structs.replace(member, **about.get(member.id, {})) for member in status.members]
+        return wire.StatusResult(0, msgspec.structs.replace(status, **{"members": members} | fields))
 
     cluster.interfere = interfere
+
+
+def damage_n3(cluster: FakeCluster) -> None:
+    """Let the status of n3 have a damaged segment."""
+    report(cluster, by=[3], damaged_files={SEGMENT: REASON})
 
 
 def fill(cluster: FakeCluster, count: int) -> None:

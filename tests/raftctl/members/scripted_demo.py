@@ -5,6 +5,7 @@ import os
 import signal
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 from uuid import uuid4
 
 from msgspec.structs import replace
@@ -18,6 +19,7 @@ from raftnode.daemon.reload import Reloaded
 from raftnode.storage.data_dir import format_data_dir
 from raftnode.storage.event_files import EventFiles, StoredEvent
 from raftnode.storage.filesystem import RealFilesystem
+from raftnode.wire.client import ChangeMembers, ErrorCode, Failed
 from tests.support.fake_node import FakeCluster
 
 FILE = Path("demo/cluster.toml")
@@ -50,6 +52,7 @@ class ScriptedDemo(ExitStack):
             self.lock(f"demo/data/{node.name}")
         self.callback(lambda: [lock.close() for lock in self.locks.values()])
         monkeypatch.setattr("raftctl.members.local_steps.send_signal", self._signal)
+        monkeypatch.setattr("raftctl.members.local_steps.start_node", self._start)
         monkeypatch.setattr("raftnode.daemon.reload.request_reload", self._reload)
 
     def address(self, number):
@@ -60,10 +63,8 @@ class ScriptedDemo(ExitStack):
 
     def format(self, path, number, **changes):
         identity = {"cluster_id": self.id, "cluster_name": "demo", "node_id": number, "node_name": f"n{number}"}
-        configuration = self.file().configuration()
-        format_data_dir(
-            path, address=self.address(number), configuration=configuration, capacity="voter", **identity | changes
-        )
+        identity |= {"address": self.address(number), "capacity": "voter"}
+        format_data_dir(path, configuration=self.file().configuration(), **identity | changes)
 
     def lock(self, directory):
         os.makedirs(directory, exist_ok=True)
@@ -82,6 +83,11 @@ class ScriptedDemo(ExitStack):
         if path.parent.name != "gateways":
             self.nodes.stop(int(path.name[1:]))
 
+    def _start(self, name, directory, _command):
+        self.lock(directory)
+        self.nodes.restart(int(name[1:]))
+        return SimpleNamespace(name=name, log_path=f"{directory}/raftnode.log", poll=lambda: None)
+
     def _signal(self, directory, number):
         self.signals.append((os.path.relpath(directory), number))
         if number == signal.SIGTERM:
@@ -91,13 +97,27 @@ class ScriptedDemo(ExitStack):
         self.reloaded.append(directory.name)
         return Reloaded()
 
+    def make_read_only(self, directory):
+        access, denied = os.access, os.path.abspath(directory)
+        self.patch("os.access", lambda path, mode: path != denied and access(path, mode))
+
+    def deny_changes(self):
+        refusal = Failed(0, ErrorCode.DENIED, "no right")
+        self.nodes.interfere = lambda _, request: refusal if isinstance(request, ChangeMembers) else None
+
     def remove_by_hand(self, number):
         """Do what `member remove` does. n1 records it."""
         self.nodes.members = [member for member in self.nodes.members if member.id != number]
         self.record_removal(number)
 
-    def record_removal(self, number):
-        data = {"member": f"n{number}", "id": number, "kind": "voter", "address": self.address(number), "index": 1}
+    def record_removal(self, number, node_id=0):
+        data = {
+            "member": f"n{number}",
+            "id": node_id or number,
+            "kind": "voter",
+            "address": self.address(number),
+            "index": 1,
+        }
         events = EventFiles(f"{self.file().node('n1').data_path}/events", RealFilesystem())
         cursor = f"1:{events.last_sequence + 1}"
         events.append(StoredEvent(cursor, "2026-11-23T03:10:12.677Z", "n1", "member.removed", 1, data))

@@ -20,7 +20,8 @@ from raftnode.cli_common.errors import CommandError, Unreachable
 from raftnode.config.access_file import AccessList, render_revoked
 from raftnode.daemon.reload import Reloaded
 from raftnode.wire import client as wire
-from raftnode.wire.client import ChangeMembers, ErrorCode, Failed, MemberStatus
+from raftnode.wire.client import ChangeMembers, MemberStatus
+from raftnode.wire.details import NodeDetails
 from tests.raftctl.members.scripted_demo import FILE, ScriptedDemo
 from tests.support.printed_commands import commands_in
 
@@ -107,6 +108,27 @@ def run_elsewhere(demo):
     demo.lock("elsewhere/n4")
 
 
+def last_seen_elsewhere(demo):
+    demo.nodes.details[1] = NodeDetails(peer_data_dirs={4: os.path.abspath("elsewhere/n4")})
+
+
+def gone_unrecorded(demo):
+    del demo.nodes.members[3]
+
+
+def stray_file(_):
+    Path("demo/data/notes").touch()
+
+
+def holds_the_data_of_n3(demo):
+    os.rename("demo/data/n3", "demo/data/n4/n3")
+    FILE.write_text(FILE.read_text().replace("data/n3", "data/n4/n3"))
+
+
+def had_an_earlier_life(demo):
+    demo.record_removal(4, node_id=2)
+
+
 def name_taken(_):
     Path("demo/data/n4.removed-4").mkdir()
 
@@ -128,6 +150,11 @@ STATES = {
     "no id": ([without_id], ["id", *REMOVAL], "demo/data/n4.removed-4"),
     "no id, and nothing is left": ([without_id, gone, without_table, lost], [], None),
     "started by hand elsewhere": ([run_elsewhere], ["remove", "stop", "table"], "elsewhere/n4"),
+    "gone, and runs elsewhere": ([gone_unrecorded, run_elsewhere], ["stop", "table"], "elsewhere/n4"),
+    "lost elsewhere": ([lost, last_seen_elsewhere, stray_file], ["remove", "table"], None),
+    "another node's data is in its directory": ([holds_the_data_of_n3], ["remove", "stop", "table"], "demo/data/n4"),
+    "gone for the second time": ([had_an_earlier_life, gone], REMOVAL[1:], "demo/data/n4.removed-4"),
+    "no id, and no table": ([without_id, without_table], ["id", *REMOVAL[:-1]], "demo/data/n4.removed-4"),
     "the new name is taken": ([name_taken], REMOVAL, "demo/data/n4.removed-4.2"),
     "the parent as its directory": ([mistyped_directory], ["remove", "table"], "demo/data/n4"),
 }
@@ -203,11 +230,6 @@ def deployed(_):
     Path("demo/deployed/state.json").write_text("{}")
 
 
-def denied(demo):
-    refusal = Failed(0, ErrorCode.DENIED, "no right")
-    demo.nodes.interfere = lambda _, request: refusal if isinstance(request, ChangeMembers) else None
-
-
 REFUSALS = {
     "a typo": ([], "demo n9", "E_NOT_FOUND", "cluster list demo"),
     "an id": ([], "demo 4", "E_NOT_FOUND", ""),
@@ -221,11 +243,18 @@ REFUSALS = {
     "a copy, and a removed node": ([gone, copied], "copy n4", "E_ADDRESS_TAKEN", ""),
     "a copy of only a dead node": ([copied_with_only_a_dead_node], "copy n4", "E_ADDRESS_TAKEN", ""),
     "a copy in the node's place": ([copy_in_its_place], "demo n4", "E_ADDRESS_TAKEN", ""),
+    "a copy in a dead node's place": (
+        [copy_in_its_place, lambda demo: demo.stop("elsewhere/n4"), last_seen_elsewhere],
+        "demo n4",
+        "E_ADDRESS_TAKEN",
+        "",
+    ),
+    "a copy in another node's place": ([copy_in_its_place], "demo n3", "E_ADDRESS_TAKEN", ""),
     "a directory of another cluster": ([foreign_directory], "demo n4", "E_DATA_DIR", ""),
     "a member on another machine": ([on_another_machine], "demo n9", "E_CONFLICT", "member remove n9"),
     "a deployment": ([deployed], "demo n4", "E_REFUSED", "deploy demo/cluster.toml"),
     "no quorum": ([two_down, lambda demo: setattr(demo.nodes, "leader", 0)], "demo n4", "E_NO_LEADER", "cluster up"),
-    "no right": ([without_id, denied], "demo n4", "E_DENIED", ""),
+    "no right": ([without_id, ScriptedDemo.deny_changes], "demo n4", "E_DENIED", ""),
 }
 
 
@@ -263,10 +292,17 @@ def test_the_last_table_stays_until_the_file_has_another_voter(cli, demo):
     check_refusal(cli, demo, "cluster remove demo n4", "E_REFUSED", "cluster add demo n1")
 
 
+def test_a_learner_in_the_file_does_not_stand_in_for_its_last_voter(cli, start):
+    demo = start(learners=1)
+    for name in ("n1", "n2"):
+        demo.delete_table(name)
+    check_refusal(cli, demo, "cluster remove demo n3", "E_REFUSED", "cluster add demo n1")
+
+
+@pytest.mark.parametrize("directory", ["demo", "demo/data"])
 @pytest.mark.parametrize("line", ["remove demo n2", "add demo n4 --replace n2"])
-def test_no_member_is_removed_if_the_file_cannot_be_written(cli, demo, monkeypatch, line):
-    access = os.access
-    monkeypatch.setattr("os.access", lambda path, mode: path != os.path.abspath("demo") and access(path, mode))
+def test_no_member_is_removed_if_it_cannot_be_cleaned_up_after(cli, demo, line, directory):
+    demo.make_read_only(directory)
     check_refusal(cli, demo, f"cluster {line}", "E_PERMISSION")
 
 
@@ -672,6 +708,21 @@ def test_an_unknown_key_stops_only_the_commands_that_compare_the_file(cli, demo,
     FILE.write_text(FILE.read_text() + 'knid = "learner"\n')
     got = cli(f"cluster {line}")
     assert (got.code, "knid" in got.err) == (3 if line[:4] in ("plan", "appl") else 0, True)
+
+
+def test_up_starts_whom_the_leader_lists_whatever_its_kind_and_its_events(cli, start, monkeypatch):
+    dead(start(learners=1))
+    monkeypatch.setattr("raftctl.local.removed_nodes.has_recorded_removal", lambda _: True)
+    assert cli("cluster up demo --dry-run -o json").json["would_start"] == ["n4"]
+
+
+@pytest.mark.parametrize(
+    ("machine", "name", "stopped"), [(None, "n4", ["n4", "n4"]), (None, "n3", ["n3"]), (("app", 1, (1,)), "n4", ["n4"])]
+)
+def test_down_also_stops_a_removed_daemon_of_that_name_but_no_embedding_program(cli, demo, machine, name, stopped):
+    demo.format("earlier", 4, node_id=9, capacity="learner", machine=machine)
+    demo.lock("earlier")
+    assert cli(f"cluster down demo --node {name} --dry-run -o json").json["would_stop"] == stopped
 
 
 def test_list_marks_a_removed_node_in_its_last_column(cli, demo):
