@@ -7,7 +7,6 @@ by hand, leaves any combination of these.
 import os
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from itertools import count
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -46,11 +45,9 @@ def free_name(file: ClusterFile, roster: Roster | None) -> str:
     directories += [Path(node.data_path) for node in file.nodes]
     names = [*(node.name for node in known), *(path.name for path in directories)]
     names += [identity.node_name for identity in _identities(file)]
-    taken = set(map(str.casefold, names))
     # Counting on from the number of nodes gives n4 after n1 to n3, and also after a, b and c.
-    numbers = [int(name[1:]) for name in taken if name[0] == "n" and name[1:].isdecimal()]
-    first = max(len({node.name for node in known}), *numbers, 0) + 1
-    return next(name for name in map("n{}".format, count(first)) if name not in taken)
+    numbers = [int(name[1:]) for name in map(str.casefold, names) if name[0] == "n" and name[1:].isdecimal()]
+    return f"n{max([len({node.name for node in known}), *numbers]) + 1}"
 
 
 def free_address(file: ClusterFile, roster: Roster | None) -> str:

@@ -65,7 +65,7 @@ def address_reason(before: Configuration, after: Configuration, up: Set[NodeId],
     """
     kept, moved = set(after.voters) & up, set[NodeId]()
     for node in kept - {leader}:
-        if node in before.voters and member_context(before, node).address != member_context(after, node).address:
+        if member_context(before, node).address != member_context(after, node).address:
             moved.add(node)
     quorum = len(after.voters) // 2 + 1
     if not moved or len(kept - moved) >= quorum:
