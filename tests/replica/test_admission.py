@@ -8,7 +8,7 @@ from raftnode.replica.membership.admission import Admission
 from raftnode.storage.data_dir import NodeIdentity, public_instance
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire import client as wire
-from raftnode.wire.calls import MachineId
+from raftnode.wire.calls import EXACT_LEVEL, MachineId
 from raftnode.wire.hello import (
     PROTOCOL_VERSION,
     REJECT_BUSY,
@@ -167,9 +167,11 @@ def test_a_node_that_calls_itself_records_no_refusal() -> None:
     assert "node.refused" not in cluster.nodes[1].event_types()
 
 
-def test_a_removed_node_is_refused_and_told_how_to_come_back() -> None:
-    """Its id was used and belongs to no member any longer."""
-    answer = Memory().hello(PEER, committed=WITHOUT_2)
+@pytest.mark.parametrize("node", [2, 3])
+def test_a_removed_node_is_refused_and_told_how_to_come_back(node: int) -> None:
+    """Its id was used and belongs to no member any longer. That may be the highest id."""
+    left = msgspec.structs.replace(MEMBERS, voters=(1,))
+    answer = Memory().hello(msgspec.structs.replace(PEER, node_id=node), committed=left)
     assert code(answer) == REJECT_REMOVED
     assert isinstance(answer, Rejected)
     assert "raftnode join" in answer.reason
@@ -177,7 +179,9 @@ def test_a_removed_node_is_refused_and_told_how_to_come_back() -> None:
 
 def test_an_uncommitted_removal_refuses_nobody() -> None:
     """It may be rolled back, perhaps by the removed node as the next leader (thesis 4.1)."""
-    assert isinstance(Memory().hello(PEER, latest=WITHOUT_2), Welcome)
+    memory = Memory()
+    assert isinstance(memory.hello(PEER, latest=WITHOUT_2), Welcome)
+    assert memory.kept == {2: "instance-2"}
 
 
 def test_a_node_newer_than_this_ones_configuration_is_welcome_and_not_remembered() -> None:
@@ -272,7 +276,9 @@ def test_the_dialer_compares_the_declarations_of_equal_shapes(field: str, is_ref
         )
         for node, declared in ((1, "int"), (2, field))
     )
-    welcome = two.check_hello(Hello(PROTOCOL_VERSION, "ours", 1, "a", 2, level=4, machine=COUNTER), MEMBERS, MEMBERS)
+    welcome = two.check_hello(
+        Hello(PROTOCOL_VERSION, "ours", 1, "a", 2, level=EXACT_LEVEL, machine=COUNTER), MEMBERS, MEMBERS
+    )
     assert isinstance(welcome, Welcome)
     refusal = one.check_welcome(2, welcome)
     assert (refusal and refusal.code) == (REJECT_MACHINE if is_refused else None)
@@ -319,6 +325,29 @@ def test_two_wiped_nodes_do_not_form_an_empty_cluster_beside_the_last_copy() -> 
     assert "node.wiped" in cluster.nodes[2].event_types()
     reason = cluster.replica(2).status().no_leader_reason
     assert reason == "n2 has lost its data: the others know it with another data directory"
+
+
+@pytest.mark.parametrize(
+    ("refusal", "has_entries", "is_shut_out"),
+    [
+        (REJECT_REMOVED, True, True),
+        (REJECT_INSTANCE, False, True),
+        (REJECT_INSTANCE, True, False),
+        (REJECT_CLUSTER, False, False),
+        (REJECT_BUSY, False, False),
+    ],
+)
+def test_only_a_removed_or_empty_node_stops_campaigning_when_it_is_refused(
+    refusal: str, has_entries: bool, is_shut_out: bool
+) -> None:
+    """A node with entries may have the last copy, and be refused by a member that is itself wrong."""
+    cluster = Cluster()
+    if has_entries:
+        cluster.settle()
+    replica = cluster.replica(1)
+    replica.dial_refused(Rejected(refusal, "why"))
+    cluster.nodes[1].turn()
+    assert (bool(replica.address_book.shut_out), replica.is_removed) == (is_shut_out, refusal == REJECT_REMOVED)
 
 
 def test_a_node_that_was_wiped_is_shut_out_of_a_running_cluster() -> None:

@@ -206,6 +206,8 @@ def test_all_drained_voters_can_be_stopped_at_the_same_time(
             ChangeRefused, match=r"lose its quorum while .* stopped: \d of \d voters would be up, quorum"
         ):
             planned(last, status(configuration, up), force=False)
+        target = planned(last, status(configuration, up), force=False, accept=True).target
+        assert describe_changes(configuration, target) == [("member.drained", drained[-1], "voter")]
 
 
 def test_an_address_is_changed_if_a_wrong_one_could_be_corrected() -> None:
@@ -216,6 +218,7 @@ def test_an_address_is_changed_if_a_wrong_one_could_be_corrected() -> None:
     assert describe_changes(three, moved) == [("member.updated", 2, "voter")]
     assert planned([operation(MemberAction.UPDATE, 3, "h:9")], status(three, {2}), force=False).changes
     assert planned([operation(MemberAction.UPDATE, 1, "h:9")], status(two, {2}), force=False).changes
+    assert planned([operation(MemberAction.UPDATE, 1, "10.0.0.1:07000")], status(two, {2}), force=False).changes
     assert planned([operation(MemberAction.UPDATE, 2, address_of(2))], status(two, {2}), force=False).changes == []
     for now in (status(three, {2}), status(two, {2})):
         with pytest.raises(ChangeRefused, match=r"lose its quorum if nobody reaches n2 at the new address: 1 of \d"):
@@ -229,6 +232,28 @@ def test_an_address_that_is_taken_or_wrong_is_refused(address: str) -> None:
         planned(
             [operation(MemberAction.UPDATE, 2, address)], status(first_configuration([1, 2, 3]), {2, 3}), force=True
         )
+
+
+@pytest.mark.parametrize(
+    "operations",
+    [
+        [operation(MemberAction.UPDATE, 4, "h:9"), operation(MemberAction.UPDATE, 3, "h:9")],
+        [operation(MemberAction.UPDATE, 4, "h:9"), MemberOperation(MemberAction.ADD_LEARNER, 0, "n5", "h:9")],
+        [add_learner(5), MemberOperation(MemberAction.ADD_OBSERVER, 0, "n5", address_of(5))],
+        [add_learner(5), MemberOperation(MemberAction.ADD_LEARNER, 0, "n6", address_of(5))],
+    ],
+)
+def test_one_change_gives_no_address_away_twice(operations: list[MemberOperation]) -> None:
+    with pytest.raises(ChangeRefused) as refused:
+        planned(operations, status(first_configuration([1, 2, 3], [4]), {2, 3, 4}), force=True)
+    assert refused.value.refusal is Refusal.TAKEN
+
+
+def test_a_learner_cannot_get_its_vote_and_an_untried_address_at_once() -> None:
+    """The only voter would then need it for a quorum."""
+    operations = [operation(MemberAction.UPDATE, 2, "h:9"), promote(2)]
+    with pytest.raises(ProposalRejected, match="named twice"):
+        planned(operations, status(first_configuration([1], [2]), {2}, {2}), force=False)
 
 
 def test_a_drained_member_stays_so_when_it_moves_or_gets_a_vote() -> None:

@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftnode.core.membership import ConfChange
-from raftnode.replica.membership.address_book import member_context
+from raftnode.replica.membership.address_book import AddressBook, member_context
 from raftnode.storage.address_overrides import AddressOverride
 from raftnode.wire.client import MemberAction, MemberOperation, MembersChanged, TransferLeadership
 from raftnode.wire.peer import MemberContext
@@ -59,3 +59,17 @@ def test_an_operators_change_keeps_the_other_facts(action: MemberAction, differe
     assert isinstance(answer, MembersChanged), answer
     assert answer.changed
     assert applied(cluster, leader, member) == replace(before, **difference)
+
+
+def test_a_member_that_this_node_does_not_know_has_no_address() -> None:
+    """With this node's own address, a client would be sent back to it in place of a new leader."""
+    book = Cluster().replica(1).address_book
+    assert [book.address_of(node) for node in (1, 2, 9, None)] == [address_of(1), address_of(2), "", ""]
+
+
+def test_the_address_at_which_a_node_listens_is_kept_for_its_next_start() -> None:
+    replica, saved = Cluster().replica(1), []
+    book = AddressBook(replica.address_book.identity, replica.node, {}, saved.append)
+    for address in (address_of(1), NEW_ADDRESS, NEW_ADDRESS, address_of(1)):
+        book.keep_own_address(address)
+    assert [overrides[1].new for overrides in saved] == [NEW_ADDRESS, address_of(1)]

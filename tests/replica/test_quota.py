@@ -2,9 +2,11 @@
 
 from collections.abc import Callable
 from dataclasses import replace
+from unittest.mock import Mock
 
 import pytest
 
+from raftnode.replica.membership.member_quotas import MemberQuotas
 from raftnode.replica.requests.quota import RESERVE_BYTES_MIN
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -12,6 +14,7 @@ from raftnode.wire.client import ErrorCode, Failed, Written
 from raftnode.wire.codes import Refusal
 from raftnode.wire.leases import Grant
 from raftnode.wire.txn import Assign, Txn
+from tests.replica.requests.parts import Parts
 from tests.support.replicas import SETTINGS, Cluster, failed, get, promote, remove, value_of
 
 QUOTA = 50_000
@@ -168,6 +171,19 @@ def test_the_smallest_voter_counts_while_it_is_down_and_until_it_is_removed() ->
     assert {cluster.replica(node).status().quota.member for node in cluster.followers(small)} == {f"n{small}"}
     cluster.user.ask(cluster.leader(), wire.ChangeMembers(cluster.user.next_id(), [remove(small)]))
     assert cluster.admits(kv.Put(b"new", VALUE))
+
+
+def test_a_restarted_node_knows_the_quotas_of_members_that_are_down() -> None:
+    saved = {}
+    process = Mock(saved_quotas=lambda: dict(saved), save_quotas=saved.update)
+
+    def started() -> MemberQuotas:
+        return MemberQuotas(Parts(3).context, process=process, own_bytes=0)
+
+    started().welcomed(2, {2: QUOTA})
+    assert started().smallest() == (QUOTA, 2)
+    started().welcomed(2, {})
+    assert started().smallest() == (0, 0)
 
 
 def test_a_learner_counts_once_it_votes_and_a_restart_raises_its_quota() -> None:

@@ -16,7 +16,8 @@ def test_a_removed_node_has_no_leader_and_fails_its_probes(node: int, learns_of_
     removed = cluster.replica(node)
     if learns_of_it:
         client.ask(leader, change(client, remove(node)))
-        cluster.run_until(lambda: removed.address_book.shut_out)
+        assert not cluster.replica(cluster.followers(node)[0]).is_removed
+        cluster.run_until(lambda: removed.is_removed)
     else:
         cluster.network.cut(node, *cluster.followers(node))
         client.ask(cluster.leader(but=[node]), change(client, remove(node)))

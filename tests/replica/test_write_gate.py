@@ -39,3 +39,13 @@ def test_without_a_cluster_file_the_other_nodes_stay_awaited():
     assert cluster.replica(leader).write_gate.awaited == ("n4",)
     cluster.run_for(2 * REVIEW_SECONDS)
     assert recorded_voters(cluster.replica(leader).node.configuration) == ("n4",)
+
+
+def test_a_node_that_leaves_the_cluster_file_later_is_no_longer_awaited(monkeypatch):
+    cluster, leader = cluster_that_awaits("n4", "n5")
+    listed = {"n1", "n2", "n3", "n4", "n5"}
+    monkeypatch.setattr(cluster.nodes[leader].process, "listed_voters", lambda: listed)
+    for name, awaited in ("n1", ("n4", "n5")), ("n5", ("n4",)), ("n4", ()):
+        listed.remove(name)
+        cluster.run_for(2 * REVIEW_SECONDS)
+        assert cluster.replica(leader).write_gate.awaited == awaited
