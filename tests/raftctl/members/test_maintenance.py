@@ -7,11 +7,18 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftctl.cluster.gateway_probe import Gateway
+from raftctl.cluster.health import build_view
+from raftctl.members.stop import evaluate_stop
 from raftnode.wire import client as wire
+from raftnode.wire import kv
 from raftnode.wire.details import NodeDetails
+from raftnode.wire.gateway import member_key
 from tests.raftctl.conftest import Cli
 from tests.raftctl.scripted import damage_n3
-from tests.support.fake_node import FakeCluster, Reply, report_as_unreached
+from tests.support.fake_node import FakeCluster, Reply, make_status, report_as_unreached
+
+pytestmark = pytest.mark.usefixtures("no_pauses")
 
 
 def test_can_stop_answers_by_exit_code(cluster: FakeCluster, cli: Cli) -> None:
@@ -72,6 +79,32 @@ def test_can_stop_does_not_count_who_is_drained_or_behind(cluster: FakeCluster, 
     assert "n3 has 5 of 2000 entries" in cli("member can-stop n2").err
 
 
+@pytest.mark.parametrize(
+    ("n3", "joint", "is_allowed"),
+    [
+        ({"state": "up"}, False, True),
+        ({"state": "up"}, True, False),
+        ({"state": None, "last_contact_ms": 120}, False, False),
+        ({"state": "down"}, False, False),
+        ({"state": "rejected"}, False, False),
+        ({"state": "full"}, False, False),
+        ({"state": "lost-log"}, False, False),
+        ({"state": "up", "kind": "learner"}, False, False),
+        ({"state": "up", "match_index": None}, False, False),
+    ],
+)
+def test_a_voter_that_only_the_leader_reaches_counts_if_it_has_just_answered(n3, joint, is_allowed):
+    """Without a state, the leader is too old to ask it, and its last contact may be from before the command."""
+    members = [
+        wire.MemberStatus(i, f"n{i}", f"127.0.0.1:{i}", "voter", match_index=5000, state="up") for i in (1, 2, 3)
+    ]
+    members[2] = msgspec.structs.replace(members[2], **n3)
+    view = build_view(
+        [make_status(1, members, role="leader", leader_id=1, commit_index=5000, last_log_index=5000, joint=joint)]
+    )
+    assert evaluate_stop(view, view.members[1]).allowed is is_allowed
+
+
 def report_links(cluster, lost, field="cannot_dial", seconds=math.inf):
     """For this long, each node in `lost` has no connection to the peers that are given for it."""
     until = time.monotonic() + seconds
@@ -106,7 +139,6 @@ def test_one_follower_that_reaches_the_other_is_enough(cluster, cli):
     assert (got.code, got.json["voters_left"], got.json["reasons"]) == (0, 2, [])
 
 
-@pytest.mark.long
 def test_can_stop_waits_for_a_link_that_is_being_dialed_again(cluster, cli):
     report_links(cluster, {2: (3,), 3: (2,)}, seconds=4)
     assert cli("member can-stop n1").code == 0
@@ -120,6 +152,8 @@ def test_a_learner_can_always_stop(cluster: FakeCluster, cli: Cli) -> None:
         cli("member can-stop n3").out == "n3 can be stopped: it is a learner, which does not count toward the quorum\n"
     )
     assert cli("member can-stop n2 --timeout 0.3s").code == 5
+    cluster.stop(2)
+    assert cli("member can-stop n3").code == 0, "the voters lack a quorum with it, too"
 
 
 def test_drain_and_undrain_are_idempotent_and_shown(cluster: FakeCluster, cli: Cli) -> None:
@@ -145,11 +179,34 @@ def test_a_drain_ends_when_another_node_leads(cluster: FakeCluster, cli: Cli) ->
     got = cli("member drain n1 --timeout 0.5s")
     assert got.code == 7
     assert "n1 still leads" in got.err
+    assert cli("member transfer n1 -o json").json["changed"] is False
     cluster.leader, cluster.term = 2, 8
     assert cli("member drain n1 -o json").json["changed"] is False
 
 
-@pytest.mark.long
+def test_a_drain_that_would_cost_the_quorum_names_the_drained_voter(cluster: FakeCluster, cli: Cli) -> None:
+    assert cli("member drain n2 -o json").json["drained"] is True
+    got = cli("member drain n3")
+    assert (got.code, got.error, got.advice) == (6, "E_QUORUM", ["member undrain n2"])
+    assert cli(f"{got.advice[0]} -o json").json["drained"] is False
+    assert cli("member drain n3").code == 0
+
+
+@pytest.mark.parametrize(
+    ("answering", "options", "code", "left"),
+    [((1,), "", 0, [1]), ((), "", 0, [1]), ((), "--dry-run", 0, [1, 2]), ((2,), "", 6, [1, 2])],
+)
+def test_only_the_stopped_gateway_of_the_named_member_is_forgotten(
+    cluster, cli, monkeypatch, answering, options, code, left
+):
+    gateways = [Gateway(node, f"n{node}", "", "healthy" if node in answering else "down", "") for node in (1, 2)]
+    monkeypatch.setattr("raftctl.commands.member.forget_gateway.ask_gateways", lambda *_: gateways)
+    for node in (1, 2):
+        cluster.machine.apply(cluster.append(b"", ""), kv.encode(kv.Put(member_key(node, 1), b"http://127.0.0.1:9")))
+    assert cli(f"member forget-gateway n2 {options}").code == code
+    assert [node for node in (1, 2) if cluster.machine.record(member_key(node, 1))] == left
+
+
 def test_update_changes_an_address_once(cluster: FakeCluster, cli: Cli) -> None:
     """It asks who answers there: nobody, or the member itself."""
     old, new = cluster.members[2].address, "127.0.0.1:9"

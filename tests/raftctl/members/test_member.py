@@ -16,9 +16,9 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.codes import Refusal
-from raftnode.wire.hello import REJECT_VERSION, Rejected
+from raftnode.wire.hello import REJECT_DENIED, REJECT_VERSION, Rejected
 from tests.raftctl.conftest import Cli, interrupt_the_command
-from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode, Reply
+from tests.support.fake_node import HANG_UP, FakeCluster, FakeNode, Reply, make_status
 from tests.support.processes import free_ports
 
 ADDRESS = "127.0.0.1:9"
@@ -128,6 +128,9 @@ def test_add_repeated_is_changed_false(cluster: FakeCluster, cli: Cli) -> None:
 def test_add_can_stop_at_a_learner_or_an_observer(cluster: FakeCluster, cli: Cli, flag: str, kind: str) -> None:
     """Then nothing is promoted."""
     assert cli(f"member add n4 -o json {flag} --address", ADDRESS).json["kind"] == kind
+    assert cli(f"member add n4 -o json {flag} --dry-run --address", ADDRESS).json["would_change"] is False
+    assert cli(f"member add n5 -o json {flag} --no-wait --address 127.0.0.1:8").json["kind"] == kind
+    assert [member.kind for member in cluster.members[3:]] == [kind, kind]
 
 
 def test_add_goes_on_with_a_learner_that_is_there(cluster: FakeCluster, cli: Cli) -> None:
@@ -239,6 +242,8 @@ def test_a_dry_run_of_an_addition_under_way_says_what_would_happen(cluster: Fake
     assert got.code == 0
     assert "voters     3 -> 4" in got.out
     assert "0 of 0 entries" in got.err
+    assert cli("member promote n4 --dry-run").code == 6
+    assert cli("member promote n4 --dry-run --force").code == 0
     waits = cli("member add n4 --timeout 0.3s --address", ADDRESS)
     assert waits.code == 7
     assert "\n  raftnode run --data-dir DIR\n" in waits.err
@@ -586,14 +591,38 @@ def test_a_cluster_id_that_was_given_is_the_only_one_that_is_spoken_to(cluster: 
     assert cluster.count(wire.Write) == 2
 
 
-def test_add_refuses_an_address_at_which_someone_else_answers(cluster: FakeCluster, cli: Cli) -> None:
-    """One mistyped address would make a stranger a member: exit 6, naming its cluster, and nothing is proposed."""
-    with FakeCluster(1, cluster_id="other") as stranger:
-        for more in ("", "--dry-run", "--no-wait"):
-            got = cli(f"member add o1 {more} --address", stranger.nodes[1].address)
-            assert got.code == 6
-            assert "node n1 of cluster other (other) listens there; this is cluster demo (c0ffee)" in got.err
-    assert cluster.count(wire.ChangeMembers) == 0
+@pytest.mark.parametrize("command", [*JOINS, "member add n4 --no-wait", "member add n4 --dry-run", "member update n3"])
+@pytest.mark.parametrize(
+    ("who", "said"),
+    [
+        ("stranger", "node n1 of cluster other (other) listens there; this is cluster demo (c0ffee)"),
+        ("removed", "a removed node is still running"),
+        ("member", "a member is already running"),
+        ("denier", "another node answers"),
+    ],
+)
+def test_an_address_at_which_someone_else_answers_is_refused(
+    cluster: FakeCluster, cli: Cli, command: str, who: str, said: str
+) -> None:
+    """One mistyped address would make a stranger a member, or give one node two votes. Nothing is proposed."""
+    cluster_id, number = {"removed": (cluster.cluster_id, 9), "member": (cluster.cluster_id, 2)}.get(who, ("other", 1))
+    status = make_status(number, [], cluster_id=cluster_id, cluster_name=cluster_id)
+    with FakeNode(lambda _: wire.StatusResult(0, status), node_id=number, cluster_id=cluster_id) as node:
+        if who == "denier":
+            node.refuse(Rejected(REJECT_DENIED, "the token is unknown"))
+        got = cli(f"{command} --address", node.address)
+    assert (got.code, said in got.err, cluster.count(wire.ChangeMembers)) == (6, True, 0), got.err
+
+
+def test_a_member_may_move_to_an_address_at_which_it_answers_already(cluster: FakeCluster, cli: Cli) -> None:
+    with FakeNode(cluster.nodes[3].handler, node_id=3) as second:
+        for address in (second.address, second.address.replace("127.0.0.1", "localhost")):
+            assert (cli("member update n3 --address", address).code, cluster.members[2].address) == (0, address)
+
+
+@pytest.mark.parametrize("command", ["member add 'n 4'", "member replace n3 '' --yes"])
+def test_an_invalid_name_is_a_usage_error(cluster: FakeCluster, cli: Cli, command: str) -> None:
+    assert (cli(f"{command} --address", ADDRESS).code, cluster.count(wire.ChangeMembers)) == (2, 0)
 
 
 def test_a_removed_member_that_still_runs_is_told_from_a_new_one(cluster: FakeCluster, cli: Cli) -> None:
@@ -616,6 +645,9 @@ def test_an_observer_is_not_turned_into_a_voter(cluster: FakeCluster, cli: Cli) 
         assert got.code == 8
         assert "n4 is already an observer" in got.err
         assert "raftctl member remove n4" in got.err
+    for command in ("promote", "demote", "transfer"):
+        assert cli(f"member {command} n4").code == 6
+    assert cluster.count(wire.TransferLeadership) == 0
     assert cluster.count(wire.ChangeMembers) == changes
 
 
@@ -665,6 +697,14 @@ def test_a_quorum_is_given_up_by_the_clusters_name_only(cluster: FakeCluster, cl
         shown = cli(f"member {command} --accept-quorum-loss demo --dry-run -o {form}").out
         assert "quorum_lost" in shown
         assert "-1" not in shown
+    lost = cli(f"member {command} --accept-quorum-loss demo --dry-run -o json").json["quorum_lost"]
+    assert lost == {"before": False, "after": True}
+
+
+def test_a_cluster_that_tolerates_no_failure_has_not_lost_its_quorum(cluster: FakeCluster, cli: Cli) -> None:
+    cluster.stop(3)
+    got = cli("member remove n3 --dry-run -o json").json
+    assert (got["tolerates"], "quorum_lost" in got) == ({"before": 0, "after": 0}, False)
 
 
 def behind(cluster: FakeCluster, then: Callable[[], None]) -> Callable[[int, Any], Reply | None]:

@@ -1,12 +1,17 @@
 """member update --data-dir: what stopped nodes are told of members that moved."""
 
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
+from raftnode.core.membership import make_configuration
+from raftnode.core.types import EntryKind, HardState, LogEntry
 from raftnode.storage.address_overrides import FILE_NAME, AddressOverride, read_overrides
 from raftnode.storage.data_dir import DataDir
+from raftnode.storage.wal import Wal
 from raftnode.testing.nodes import NodeProcesses
+from raftnode.wire.peer import encode_member_context
 from tests.raftctl.conftest import Cli
 
 
@@ -22,6 +27,17 @@ def test_a_new_address_is_told_once_and_can_be_corrected(data_dir: str, cli: Cli
         got = cli(f"member update n2 -o json --address {address} --data-dir", data_dir).json
         assert [directory["changed"] for directory in got["directories"]] == [changed]
     assert read_overrides(data_dir) == {2: AddressOverride("127.0.0.1:7002", "10.0.0.3:7001")}
+
+
+def test_the_last_members_in_the_log_count(data_dir: str, cli: Cli) -> None:
+    """n2 has returned as node 4, and n3 has left."""
+    contexts = {1: encode_member_context("n1", "127.0.0.1:7001"), 4: encode_member_context("n2", "127.0.0.1:7004")}
+    with closing(Wal.open(f"{data_dir}/wal")) as wal:
+        wal.save_hard_state(HardState(1, 1))
+        wal.append([LogEntry(1, 1, make_configuration([1, 4], contexts=contexts).encode(), EntryKind.CONFIGURATION)])
+        wal.sync()
+    assert cli("member update n2 --address 127.0.0.1:7003 --data-dir", data_dir).code == 0
+    assert read_overrides(data_dir) == {4: AddressOverride("127.0.0.1:7004", "127.0.0.1:7003")}
 
 
 def test_a_dry_run_tells_nothing(data_dir: str, cli: Cli) -> None:

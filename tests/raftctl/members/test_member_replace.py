@@ -10,6 +10,7 @@ import pytest
 
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
+from tests.raftctl.scripted import report
 from tests.support.fake_node import HANG_UP, FakeCluster, Reply
 
 ADDRESS = "127.0.0.1:9"
@@ -104,6 +105,30 @@ def test_a_voter_is_not_replaced_by_another_voter(cluster: FakeCluster, cli: Cli
     assert got.code == 6
     assert "2 of 3 voters" in got.err
     assert changes(cluster) == []
+
+
+def test_a_learner_is_not_replaced_because_another_one_waits_for_its_vote(cli: Cli) -> None:
+    with FakeCluster(3) as nodes:
+        nodes.members[1:] = [msgspec.structs.replace(member, kind="learner") for member in nodes.members[1:]]
+        report(nodes, by=[2], joining=wire.Joining("catching-up", "it is behind"))
+        assert (cli(f"{REPLACE} -e {nodes.endpoints}").code, changes(nodes)) == (6, [])
+        assert cli(f"{REPLACE.replace('n3', 'n2')} -e {nodes.endpoints}").code == 0
+
+
+def test_a_swap_that_is_in_its_joint_phase_is_continued(cluster: FakeCluster, cli: Cli) -> None:
+    """Two voters are left, which would be a refusal if the old one were not on its way out."""
+    report(cluster, {3: {"kind": "outgoing"}}, joint=True)
+    assert cli("member replace n3 n2 --dry-run").code == 0
+
+
+@pytest.mark.usefixtures("no_pauses")
+def test_an_uncommitted_removal_of_the_old_member_gives_no_vote(cluster: FakeCluster, cli: Cli) -> None:
+    """It may be rolled back. While the old member is listed, another uncommitted change is no reason to wait."""
+    cli(f"member add n4 --learner --address {ADDRESS}")
+    report(cluster, configuration_index=1, applied_index=0)
+    assert cli(f"{REPLACE} --dry-run --timeout 1s").code == 0
+    del cluster.members[2]
+    assert (cli(f"{REPLACE} --timeout 1s").code, cluster.members[-1].kind) == (5, "learner")
 
 
 def test_a_member_that_does_not_catch_up_is_exit_7_and_how_to_go_on(cluster: FakeCluster, cli: Cli) -> None:

@@ -19,6 +19,8 @@ from tests.raftctl.conftest import Cli
 from tests.raftctl.members.planned_demo import Demo
 from tests.support.fake_node import HANG_UP, FakeCluster
 
+pytestmark = pytest.mark.usefixtures("no_pauses")
+
 MINUTE = 60_000
 THREE = {"n1": "voter", "n2": "voter", "n3": "voter"}
 
@@ -97,18 +99,24 @@ def test_silence_is_not_enough_if_something_answers(group: Group, cli: Cli, stat
 
 
 @pytest.mark.parametrize(
-    ("code", "owner", "is_dead"),
-    [(REJECT_TLS_NAME, "n5", True), (REJECT_TLS_NAME, "", False), (REJECT_DENIED, "n4", False)],
+    ("code", "owner", "state", "is_dead"),
+    [
+        (REJECT_TLS_NAME, "n5", "down", True),
+        (REJECT_TLS_NAME, "n5", "up", False),
+        (REJECT_TLS_NAME, "n5", "full", False),
+        (REJECT_TLS_NAME, "", "down", False),
+        (REJECT_DENIED, "n4", "down", False),
+    ],
 )
 def test_a_successors_certificate_shows_that_a_member_is_not_at_its_address(
-    group: Group, code: str, owner: str, is_dead: bool
+    group: Group, code: str, owner: str, state: str, is_dead: bool
 ) -> None:
-    """A member that only refuses this client may run."""
+    """A member that only refuses this client may run. So may one whose `state` shows that the leader reaches it."""
     status = group.nodes.status(1)
-    members = [replace(m, state="down" if m.id == 4 else "up", silent_ms=MINUTE) for m in status.members]
+    members = [replace(m, state=state if m.id == 4 else "up", silent_ms=MINUTE) for m in status.members]
     answers = Answers([ConnectionDenied(group.all["n4"].address, "", code, owner=owner)])
     view = view_of([replace(status, members=members)], answers)
-    assert [member.is_displaced for member in view.members] == [False, False, False, is_dead]
+    assert [member.is_displaced for member in view.members] == [False, False, False, owner == "n5"]
     (step,) = plan_steps([ClusterNode(m.id, m.name, m.address, None) for m in members[:3]], view)
     assert (refusal_unless_dead(view, view.members[3], step, 60) is None) == is_dead
 
@@ -197,7 +205,14 @@ def test_only_the_option_waits_for_a_boot_line(
     assert ("its advice; then repeat: raftctl" in got.err) == bool(code and option)
 
 
-@pytest.mark.long
+def test_a_dead_member_is_removed_although_its_boot_line_waits_elsewhere(group: Group, cli: Cli) -> None:
+    """It can join only after that."""
+    group.kill(4)
+    group.nodes.nodes[5].wait_for_data("n4", "its name is taken", "remove the member", is_cause_known=True)
+    got = cli(f"cluster apply {group.write(**THREE)} --dead-after 1m --yes -e {group.nodes.endpoints}")
+    assert (got.code, group.changes) == (0, ["remove 4"]), got.err
+
+
 def test_a_node_that_was_not_started_is_awaited_only_briefly(group: Group, cli: Cli) -> None:
     group.nodes.stop(5)
     at_least, at_most = Deadline(5), Deadline(60)
