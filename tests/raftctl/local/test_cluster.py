@@ -11,6 +11,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -52,6 +53,7 @@ def test_init_never_replaces_a_cluster(cli: Cli, made: Path) -> None:
     refused = cli("cluster init", str(made.parent))
     assert (refused.code, f"raftctl cluster up {shlex.quote(str(made.parent))};" in refused.err) == (6, True)
     assert cli("cluster init --if-not-exists -o json", str(made.parent)).json["changed"] is False
+    assert cli("cluster init --if-not-exists --dry-run -o json", str(made.parent)).json["would_change"] is False
     assert made.read_bytes() == before
     made.unlink()
     assert cli("cluster init", str(made.parent)).code == 6
@@ -60,11 +62,18 @@ def test_init_never_replaces_a_cluster(cli: Cli, made: Path) -> None:
 
 def test_init_shows_first_what_it_would_do(cli: Cli, tmp_path: Path) -> None:
     """--dry-run makes nothing."""
-    assert cli("cluster init --dry-run", str(tmp_path / "new")).code == 0
+    assert cli("cluster init --dry-run -o json", str(tmp_path / "new")).json["would_change"] is True
     assert not (tmp_path / "new").exists()
 
 
-@pytest.mark.parametrize("arguments", ["--nodes 0", "--nodes three", "--base-port 65535", "--name 'a b'"])
+def test_init_takes_an_empty_disk_and_the_last_ports(cli: Cli, tmp_path: Path) -> None:
+    (tmp_path / "data").mkdir()
+    assert cli("cluster init --base-port 65533", str(tmp_path)).code == 0
+
+
+@pytest.mark.parametrize(
+    "arguments", ["--nodes 0", "--nodes three", "--base-port 65534", "--name 'a b'", "--host 0.0.0.0"]
+)
 def test_init_refuses_numbers_and_names_that_cannot_be(cli: Cli, tmp_path: Path, arguments: str) -> None:
     """Exit 2, and nothing was made."""
     assert cli(f"cluster init {arguments}", str(tmp_path / "new")).code == 2
@@ -122,14 +131,16 @@ def test_up_names_a_node_that_has_recorded_its_removal(cli: Cli, made: Path, mon
     assert (planned["would_start"], planned["not_members"]) == (["n1", "n2"], ["n3"])
 
 
-def test_a_stranger_at_a_nodes_address_is_reported(cli: Cli, made: Path) -> None:
-    """The same node id in another cluster is not the node."""
-    own = load_cluster_file(str(made)).nodes[0]
-    status = make_status(own.id, [], cluster_name="other")
+@pytest.mark.parametrize("is_member", [False, True])
+def test_a_stranger_at_a_nodes_address_is_reported(cli: Cli, made: Path, is_member: bool) -> None:
+    """Neither the same node id in another cluster, nor another member, is the node."""
+    file = load_cluster_file(str(made))
+    own = file.nodes[0]
+    status = make_status(2, [], cluster_id=file.id) if is_member else make_status(own.id, [], cluster_name="other")
     with fixed_node(own.address, status):
         got = cli("cluster up --node n1 --timeout 5s -f", str(made))
     assert got.code == 8
-    assert "node 1 of cluster other" in got.err or "n1 exited with code" in got.err
+    assert f"node {status.node_id} of cluster {status.cluster_name}" in got.err or "n1 exited with code" in got.err
 
 
 def test_a_node_without_its_data_is_not_started_nor_formatted_again(cli: Cli, made: Path) -> None:
@@ -182,6 +193,7 @@ def test_only_the_node_of_this_machine_is_started(
     assert got.out == "changed: false  would start: n2\n"
     assert got.err == "not on this machine: n1, n3\n"
     assert cli("cluster up --dry-run --node n3 -f", str(file)).code == 3
+    assert cli("cluster up --dry-run --node n2 --node n3 -f", str(file)).code == 3
     file.write_text(file.read_text() + "kind='observer'\n")
     assert "first: raftnode join --cluster h1:1,h2:1 --name n3" in cli("cluster up --node n3 -f", str(file)).err
     with (data / "LOCK").open("w") as lock:
@@ -211,6 +223,7 @@ def test_a_node_of_this_machine_that_has_lost_its_data_is_named(
     got = cli("cluster up --dry-run -f", str(file))
     assert got.out == "changed: false  would start: n2\n"
     assert f"n3 belongs to this machine, but {tmp_path}/n3 has no data for it" in got.err
+    assert cli("cluster up --dry-run --node n2 --node n3 -f", str(file)).error == "E_NO_DATA_DIR"
     # A copy of another node's data must not be started in its place.
     (tmp_path / "n2").rename(tmp_path / "n3")
     got = cli("cluster up --dry-run -f", str(file))
@@ -241,8 +254,42 @@ def test_a_node_that_does_not_stop_is_killed_only_on_request(cli: Cli, made: Pat
     assert cli("cluster down --timeout 0.1s --kill -o json -f", str(made)).json["killed"] == ["n1"]
 
 
-def test_only_the_holder_of_the_lock_is_signalled(tmp_path: Path) -> None:
+@pytest.mark.parametrize("has_other_device", [False, True], ids=["ext4", "btrfs"])
+@pytest.mark.parametrize(
+    ("lock", "kind", "name", "is_node"),
+    [
+        (fcntl.flock, fcntl.LOCK_EX, "LOCK", True),
+        (fcntl.flock, fcntl.LOCK_SH, "LOCK", False),
+        (fcntl.lockf, fcntl.LOCK_EX, "LOCK", False),
+        (fcntl.flock, fcntl.LOCK_EX, "other", False),
+    ],
+    ids=["a node", "a probe", "a backup program", "another file"],
+)
+def test_only_the_exclusive_flock_shows_a_node(tmp_path, monkeypatch, lock, kind, name, is_node, has_other_device):
+    """Any other process that has the file open would get the node's SIGTERM."""
+    if has_other_device:
+        monkeypatch.setattr("os.major", lambda _: 0xFFF)
+    with contextlib.ExitStack() as stack:
+        files = {each: stack.enter_context((tmp_path / each).open("w+")) for each in ("LOCK", "other")}
+        lock(files[name], kind)
+        assert processes.locked_by(str(tmp_path)) == (os.getpid() if is_node else None)
+        assert (str(tmp_path) in processes.locked_directories()) == is_node
+
+
+def test_a_process_that_has_got_the_id_of_an_ended_node_is_not_signalled(monkeypatch: pytest.MonkeyPatch) -> None:
+    with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as other:
+        monkeypatch.setattr(processes, "locked_by", Mock(side_effect=[other.pid, None]))
+        processes.send_signal("data", signal.SIGKILL)
+    assert other.returncode == 0
+
+
+@pytest.mark.parametrize("has_pidfd", [True, False])
+def test_only_the_holder_of_the_lock_is_signalled(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, has_pidfd: bool
+) -> None:
     """The number in LOCK may be stale, or that of a node in a container: here it belongs to another process."""
+    if not has_pidfd:
+        monkeypatch.setattr("os.pidfd_open", Mock(side_effect=OSError(errno.ENOSYS, "old kernel")), raising=False)
     (tmp_path / "LOCK").write_text(f"{os.getpid()}\n", encoding="utf-8")
     processes.send_signal(str(tmp_path), signal.SIGKILL)
     lock = "import fcntl, time; f = open('LOCK'); fcntl.flock(f, fcntl.LOCK_EX); print(flush=True); time.sleep(99)"
@@ -356,6 +403,7 @@ def test_directories_that_were_made_for_other_machines_are_not_started(
     assert cli("cluster up --dry-run --node n1 -f", str(file)).error == "E_NO_NODE"
     (tmp_path / "n3" / "identity.json").write_text("damaged")
     assert cli("cluster up --dry-run --node n2 -f", str(file)).code == 0
+    assert cli("cluster up --dry-run --node n1 -f", str(file)).error == "E_NO_NODE"
     # Behind NAT, a machine does not have the address of its node.
     for name in ("n2", "n3"):
         shutil.rmtree(tmp_path / name)

@@ -1,5 +1,6 @@
 """How long raftctl cluster up waits for nodes, and what it says about them."""
 
+import fcntl
 from itertools import chain, repeat
 from pathlib import Path
 from unittest.mock import Mock
@@ -69,17 +70,37 @@ def test_a_denial_is_not_blamed_on_a_node_that_is_still_launching(made: Path, mo
     assert not flock.called, "a node exits if a probe has its lock at the wrong moment"
 
 
-def failing_gateway(directory, exit_codes):
+def failing_child(directory, exit_codes):
     log = directory / "raftnode.log"
     log.write_text("cannot listen\n")
-    child = Child("gateway", 0, str(log), 0)
+    child = Child("child", 0, str(log), 0)
     child.poll = exit_codes.__next__
     return child
 
 
+@pytest.mark.usefixtures("no_pauses")
+@pytest.mark.parametrize(("exit_code", "reported"), [(6, 6), (0, 1), (77, 1), (-9, 1)])
+def test_without_waiting_a_node_that_fails_after_a_slow_launch_is_an_error(made, clock, exit_code, reported):
+    """The command takes over the node's exit code only if that means the same for both programs."""
+    file, ends_at = load_cluster_file(str(made)), clock.now() + processes.SETTLE_S + 1
+    child = failing_child(made.parent, (exit_code if clock.now() > ends_at else None for _ in repeat(None)))
+    with pytest.raises(CommandError) as caught:
+        processes.wait_for_start(file.nodes[:1], file.id, [child], Deadline(60), None)
+    assert (caught.value.code, caught.value.exit_code) == ("E_NODE_EXITED", reported)
+
+
+def test_a_node_that_ends_because_another_command_has_started_it_is_no_failure(tmp_path):
+    child = failing_child(tmp_path, repeat(8))
+    with (tmp_path / "LOCK").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        processes.check_alive([child])
+    with pytest.raises(CommandError):
+        processes.check_alive([child])
+
+
 def test_a_gateway_that_fails_later_than_another_is_awaited(tmp_path):
     """Otherwise, the error would list it as running."""
-    early, late = (failing_gateway(tmp_path, chain([None] * polls, repeat(8))) for polls in (0, 3))
+    early, late = (failing_child(tmp_path, chain([None] * polls, repeat(8))) for polls in (0, 3))
     with pytest.raises(CommandError) as caught:
         wait_for_gateways([early, late], Deadline(60))
     assert (caught.value.code, late.poll()) == ("E_NODE_EXITED", 8)
@@ -88,5 +109,5 @@ def test_a_gateway_that_fails_later_than_another_is_awaited(tmp_path):
 @pytest.mark.parametrize(("exit_code", "error"), [(8, "E_NODE_EXITED"), (None, "E_TIMEOUT")])
 def test_a_gateway_that_hangs_does_not_hide_the_failure_of_another(tmp_path, exit_code, error):
     with pytest.raises(CommandError) as caught:
-        wait_for_gateways([failing_gateway(tmp_path, repeat(code)) for code in (None, exit_code)], Deadline(0.1))
+        wait_for_gateways([failing_child(tmp_path, repeat(code)) for code in (None, exit_code)], Deadline(0.1))
     assert caught.value.code == error

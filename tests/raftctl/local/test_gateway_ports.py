@@ -57,6 +57,8 @@ def test_a_name_that_returns_does_not_take_its_port_back():
     start(1, 2, 3)
     start(2, 3, 4)
     assert ports((2, 3, 4, 1), 100) == [101, 102, 100, 103]
+    start(2, 4, 5)
+    assert ports((2, 4, 5, 3), 100) == [101, 100, 102, 103]
 
 
 def test_the_port_of_a_running_gateway_is_not_given_away_after_its_node_has_left():

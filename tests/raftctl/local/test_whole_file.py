@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.local.atomic_write import whole_directory, whole_file
+from raftctl.local.atomic_write import rename, whole_directory, whole_file
 from raftnode.cli_common.errors import RefusedError, UsageError
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import make_data_dir
@@ -29,6 +29,61 @@ def test_a_file_appears_when_it_is_whole(tmp_path: Path) -> None:
         write(b"two")
     assert os.listdir(tmp_path) == ["file"]
     assert ((tmp_path / "file").read_bytes(), mode(tmp_path / "file")) == (b"one two", 0o600)
+
+
+def test_the_data_is_on_the_disk_before_its_name_and_the_name_before_the_end(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise a power failure could leave an empty file under the name, after the older backups were removed."""
+    synced = []
+
+    def note(descriptor: int) -> None:
+        names = sorted(name for name in os.listdir(tmp_path) if ".part" not in name)
+        synced.append(("parent" if os.path.samestat(os.fstat(descriptor), tmp_path.stat()) else "part", *names))
+
+    monkeypatch.setattr("os.fsync", note)
+    with whole_file(str(tmp_path / "a")) as write:
+        write(b"data")
+    rename(str(tmp_path / "a"), str(tmp_path / "b"))
+    with whole_directory(str(tmp_path / "c")):
+        pass
+    assert synced == [("part",), ("parent", "a"), ("parent", "b"), ("part", "b"), ("parent", "b", "c")]
+
+
+def test_a_directory_is_replaced_whole_and_only_on_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """If the new one cannot get the name, the old one gets it back."""
+    path, move = tmp_path / "tls", os.rename
+
+    def write(name: str, *, replace: bool) -> None:
+        with whole_directory(str(path), replace=replace) as part:
+            Path(part, name).touch()
+
+    def fail_for_the_new_one(source: str, target: str) -> None:
+        if source.endswith(".part"):
+            raise OSError(errno.EIO, "Input/output error")
+        move(source, target)
+
+    write("first", replace=False)
+    with pytest.raises(RefusedError):
+        write("second", replace=False)
+    with monkeypatch.context() as patch:
+        patch.setattr("os.rename", fail_for_the_new_one)
+        with pytest.raises(UsageError):
+            write("second", replace=True)
+    assert (os.listdir(tmp_path), os.listdir(path)) == (["tls"], ["first"])
+    write("third", replace=True)
+    assert (os.listdir(tmp_path), os.listdir(path)) == (["tls"], ["third"])
+
+
+def test_an_edited_file_keeps_its_mode_and_its_owner(tmp_path: Path) -> None:
+    """The nodes' user must still be able to read a cluster file that root has changed."""
+    path, owner = tmp_path / "file", os.geteuid() or 65534
+    path.touch()
+    path.chmod(0o640)
+    os.chown(path, owner, -1)
+    with whole_file(str(path), replace=True, keep_access=True) as write:
+        write(b"data")
+    assert (mode(path), path.stat().st_uid) == (0o640, owner)
 
 
 def test_a_backup_may_be_for_others_too(tmp_path: Path, cli: Cli) -> None:

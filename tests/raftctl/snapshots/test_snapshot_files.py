@@ -22,7 +22,7 @@ from raftctl.local.processes import raftnode_command
 from raftctl.offline.snapshot_contents import prefix_of
 from raftctl.output.progress import progress_line, progress_text
 from raftnode.core.errors import StorageError
-from raftnode.core.types import LogEntry
+from raftnode.core.types import FEATURE_LEVEL, LogEntry
 from raftnode.machine.sessions.machine import encode_write
 from raftnode.storage.data_dir import DataDir, read_identity
 from raftnode.storage.snapshots import SnapshotStore
@@ -31,7 +31,7 @@ from raftnode.wire import client as wire
 from raftnode.wire.kv import Put, encode
 from tests.raftctl.conftest import Cli, Outcome
 from tests.raftctl.data_dirs import OLD_CLUSTER, flip, log_entries, make_data_dir, make_snapshot
-from tests.raftctl.scripted import SnapshotNode
+from tests.raftctl.scripted import SnapshotNode, report
 from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, HANG_UP, FakeCluster, FakeNode, Reply, make_status
 from tests.support.processes import free_ports
@@ -139,6 +139,8 @@ def test_save_goes_on_where_it_was_when_the_connection_breaks(node: SnapshotNode
             ),
             3,
         ),
+        (lambda piece: msgspec.structs.replace(piece, data=b"", checksum=0), 1),
+        (lambda piece: msgspec.structs.replace(piece, offset=0), 1),
         (lambda piece: wire.Failed(0, wire.ErrorCode.NOT_FOUND, "gone"), 3),
         (lambda piece: msgspec.structs.replace(piece, snapshot=wire.SnapshotInfo(61, 2, 1, "", "", [])), 8),
     ],
@@ -150,6 +152,81 @@ def test_a_copy_that_fails_leaves_nothing_behind(
     node.spoil = lambda piece: spoil(piece) if piece.offset == 300 else piece
     assert cli(f"snapshot save {tmp_path / 'b.snap'} --timeout 2s").code == code
     assert not list(tmp_path.glob("b.snap*"))
+
+
+@pytest.mark.parametrize(("announced", "code"), [({"index": 61}, 1), ({"term": 3}, 1), ({"size_bytes": 300}, 3)])
+def test_a_copy_that_is_not_the_announced_snapshot_is_not_saved(
+    node: SnapshotNode, tmp_path: Path, cli: Cli, announced: dict[str, int], code: int
+) -> None:
+    """Each of its pieces is intact."""
+    node.info = msgspec.structs.replace(node.info, **announced)
+    assert (cli(f"snapshot save {tmp_path / 'b.snap'}").code, list(tmp_path.glob("b.snap*"))) == (code, [])
+
+
+@pytest.mark.usefixtures("no_pauses")
+@pytest.mark.parametrize("target", ["-", "/dev/null --force"])
+@pytest.mark.parametrize(
+    ("fault", "code"),
+    [(HANG_UP, 4), (wire.Failed(0, wire.ErrorCode.NOT_FOUND, "gone"), 3)],
+    ids=["lost", "unavailable"],
+)
+def test_a_copy_into_a_stream_does_not_begin_again_with_another_member(
+    cluster: FakeCluster, node: SnapshotNode, cli: Cli, monkeypatch: pytest.MonkeyPatch, target, fault, code
+) -> None:
+    """The stream would hold a part of one snapshot, and then another, under exit code 0."""
+    monkeypatch.setattr("raftctl.output.output.Output.emit_bytes", lambda *_: None)
+
+    def answer(member: int, request: Any) -> Reply | None:
+        fails = member == 1 and isinstance(request, wire.ReadSnapshot) and request.offset == 300
+        return fault if fails else node(member, request)
+
+    cluster.interfere = answer
+    got = cli(f"snapshot save {target} --timeout 1s")
+    assert (got.code, "only part of it was written" in got.err, node.offsets.count(0)) == (code, True, 1), got.err
+
+
+@pytest.mark.usefixtures("no_pauses")
+@pytest.mark.parametrize(
+    ("refusal", "times", "giver"),
+    [("BUSY", 2, "n1"), ("BUSY", 10**6, ""), ("SHUTTING_DOWN", 10**6, "n2"), ("NO_SPACE", 1, "n2")],
+)
+def test_only_a_busy_member_is_asked_again(
+    cluster: FakeCluster, node: SnapshotNode, cli: Cli, tmp_path: Path, refusal: str, times: int, giver: str
+) -> None:
+    def answer(member: int, request: Any) -> Reply | None:
+        is_asked = member == 1 and isinstance(request, wire.TriggerSnapshot)
+        refuses = is_asked and cluster.count(wire.TriggerSnapshot) <= times
+        return wire.Failed(0, wire.ErrorCode[refusal], "not now") if refuses else node(member, request)
+
+    cluster.interfere = answer
+    got = cli(f"snapshot save {tmp_path / 'b.snap'} --timeout 1s -o json {'' if giver else '--from n1'}")
+    assert got.json["node"] == giver if giver else got.code == 5, got.err
+
+
+def test_the_newest_existing_snapshot_is_taken_even_from_a_follower(
+    cluster: FakeCluster, node: SnapshotNode, cli: Cli, tmp_path: Path
+) -> None:
+    report(cluster, by=[3], snapshot_index=60)
+    assert cli(f"snapshot save {tmp_path / 'b.snap'} --existing -o json").json["node"] == "n3"
+
+
+def test_a_backup_that_cannot_be_removed_is_an_error_after_the_report(
+    cluster: FakeCluster, tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Under exit code 0, the disk would fill up unnoticed."""
+    ours = Path(make_snapshot(tmp_path / "ours", log_entries(60), CLUSTER_ID).path)
+    cluster.interfere = SnapshotNode(ours)
+    old, unlink = ours.rename(tmp_path / "demo-20200101T000000.000Z.snap"), os.unlink
+
+    def refuse_the_old_one(path, **options):
+        if path == str(old):
+            raise PermissionError(13, "Permission denied", path)
+        unlink(path, **options)
+
+    monkeypatch.setattr("os.unlink", refuse_the_old_one)
+    got = cli(f"snapshot save --to {tmp_path} --keep 1 -o json")
+    assert (got.code, got.json["removed"], Path(got.json["file"]).exists()) == (1, [], True)
+    assert cli(f"snapshot save --to {tmp_path} --dry-run -o json").json["would_remove"] == []
 
 
 @pytest.mark.long
@@ -256,7 +333,11 @@ def test_a_copy_that_rots_while_it_is_written_is_not_called_saved(node: Snapshot
 
 
 @pytest.mark.parametrize(
-    "words", ["", "--keep 3", "b.snap --keep 3", "b.snap --to .", "--to . --keep 0", "--to . --force", "--to nowhere"]
+    "words",
+    [
+        *("", "--keep 3", "b.snap --keep 3", "b.snap --to .", "--to . --keep 0", "--to . --force", "--to nowhere"),
+        *("--to . --data-dir .", "b.snap --accept-damage", "b.snap --revision 1 --accept-damage", "missing/"),
+    ],
 )
 def test_save_needs_one_destination(cluster: FakeCluster, cli: Cli, words: str) -> None:
     """snapshot save: FILE, or --to with or without --keep; all else is exit 2, and takes no snapshot."""
@@ -279,8 +360,9 @@ def test_verify_and_inspect_read_standard_input(snapshot: Path, cli: Cli, monkey
     got = piped("snapshot verify", data[:300] + b"?" + data[301:])
     assert (got.code, "standard input is damaged at byte" in got.err) == (3, True)
     assert piped("snapshot verify", data[:-1]).code == piped("snapshot verify", b"").code == 3
-    monkeypatch.setattr("sys.stdin", None)
-    assert cli("snapshot verify -").code == 2
+    for unusable in (None, SimpleNamespace(isatty=lambda: True)):
+        monkeypatch.setattr("sys.stdin", unusable)
+        assert cli("snapshot verify -").code == 2
 
 
 def test_inspect_counts_and_weighs_by_prefix(snapshot: Path, tmp_path: Path, cli: Cli) -> None:
@@ -441,6 +523,8 @@ def test_restore_refuses_what_would_mix_or_overwrite(
     assert "E_SAME_CLUSTER" in got.err
     cluster_file.write_text(text.replace('id = "new-cluster"', "", 1))
     assert cli(restore).code == 2
+    cluster_file.write_text(text + 'kind = "learner"\n')
+    assert cli(restore.replace("--name m1", "--name m2")).error == "E_KIND"
     cluster_file.write_text(text)
     assert cli(restore.replace("--name m1", "--name m9")).code == 3
     (tmp_path / "m1").mkdir()
@@ -454,6 +538,15 @@ def test_restore_refuses_what_would_mix_or_overwrite(
     assert cli(f"{restore} --data-dir {tmp_path / 'other'}").code == 3
     assert not list(tmp_path.glob("other*"))
     assert sorted(os.listdir(tmp_path / "m1")) == ["LOCK", "precious"]
+
+
+@pytest.mark.parametrize(("later", "code"), [(0, 0), (1, 3)])
+def test_restore_refuses_a_snapshot_of_a_later_feature_level(
+    snapshot: Path, cluster_file: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch, later: int, code: int
+) -> None:
+    monkeypatch.setattr("raftctl.snapshots.files.read_level", lambda _: FEATURE_LEVEL + later)
+    got = cli(f"snapshot restore {snapshot} -f {cluster_file} --name m1")
+    assert (got.code, cluster_file.with_name("m1").exists()) == (code, not later), got.err
 
 
 def test_restore_refuses_a_member_that_lost_its_data(
