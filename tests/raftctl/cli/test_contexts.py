@@ -79,6 +79,13 @@ def test_a_context_for_other_nodes_says_what_it_keeps(cli: Cli) -> None:
     assert "kept: /c" in cli("context set prod -e h5:1 --cluster-id other").err
 
 
+@pytest.mark.parametrize("value", ['"a:1"', "[]", "[7001]", "7001"])
+def test_endpoints_that_are_no_list_of_addresses_are_named(cli: Cli, file: Path, value: str) -> None:
+    file.write_text(f"[contexts.a]\nendpoints = {value}\n")
+    got = cli("context list")
+    assert (got.code, "contexts.a.endpoints is not a list" in got.err) == (2, True)
+
+
 def test_a_misspelled_list_of_endpoints_is_named(cli: Cli, file: Path) -> None:
     """The context cannot be used without it."""
     file.write_text('[contexts.a]\nendpoint = ["a:1"]\n')

@@ -195,6 +195,9 @@ def test_a_token_is_read_from_a_file_that_only_its_owner_can_read(
         assert (got.code, "E_TLS_FILES" in got.err, "chmod 600" in got.err) == (2, True, True)
         file.chmod(0o600)
         assert cli("member list --credentials", str(tmp_path / "ci")).code == 0
+    for text in ("\n", "sécret"):
+        file.write_text(text)
+        assert cli("member list --credentials", str(tmp_path / "ci")).error == "E_TLS_FILES"
     monkeypatch.delenv("RAFTCTL_TOKEN_FILE")
     assert cli("context set ci --credentials ci --token-file", str(tmp_path / "elsewhere"), "-e", "h:1").code == 0
     assert "s3cret" not in cli("config explain --context ci -o json").out + (tmp_path / "contexts.toml").read_text()

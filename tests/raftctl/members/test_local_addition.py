@@ -1,7 +1,8 @@
 """raftctl cluster add on scripted nodes, and the states in which a local cluster is not changed."""
 
+import errno
 import shutil
-from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -55,8 +56,8 @@ def answers(demo):
     demo.nodes.restart(4)
 
 
-def file_in_its_place(_):
-    Path("demo/data/n4").touch()
+def full_disk(demo):
+    demo.patch("tempfile.TemporaryFile", Mock(side_effect=OSError(errno.ENOSPC, "No space left on device")))
 
 
 REFUSALS = {
@@ -64,7 +65,7 @@ REFUSALS = {
     "a member that runs without this directory": ([as_member("learner"), answers], "E_DATA_DIR"),
     "a removed node at its address": ([answers], "E_REFUSED"),
     "a file that cannot be written": ([lambda demo: demo.make_read_only("demo")], "E_PERMISSION"),
-    "a directory that cannot be made": ([file_in_its_place], "E_DATA_DIR"),
+    "a full disk": ([full_disk], "E_NO_SPACE"),
     "no right": ([ScriptedDemo.deny_changes], "E_DENIED"),
 }
 
@@ -96,6 +97,14 @@ def test_a_leader_whose_members_may_be_rolled_back_is_not_believed(cli, demo, ca
     before = demo.state()
     got = cli(f"cluster {line} --yes --timeout 1s")
     assert (got.code, got.error, demo.state()) == (5, "E_NO_LEADER", before), got.err
+
+
+def test_a_member_whose_removal_is_not_committed_is_started(cli, demo):
+    """The advice for a removed node would rename its directory."""
+    demo.stop("demo/data/n3")
+    del demo.nodes.members[2]
+    report(demo.nodes, configuration_index=1)
+    assert cli("cluster add demo n3 --dry-run --timeout 1s -o json").json["steps"] == ["start"]
 
 
 @pytest.mark.parametrize(

@@ -207,6 +207,11 @@ def test_only_the_stopped_gateway_of_the_named_member_is_forgotten(
     assert [node for node in (1, 2) if cluster.machine.record(member_key(node, 1))] == left
 
 
+def test_a_member_without_a_gateway_has_none_to_forget(cluster, cli):
+    cluster.machine.apply(cluster.append(b"", ""), kv.encode(kv.Put(member_key(3, 1), b"http://127.0.0.1:9")))
+    assert cli("member forget-gateway n2 -o json").json["changed"] is False
+
+
 def test_update_changes_an_address_once(cluster: FakeCluster, cli: Cli) -> None:
     """It asks who answers there: nobody, or the member itself."""
     old, new = cluster.members[2].address, "127.0.0.1:9"

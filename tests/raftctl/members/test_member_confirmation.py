@@ -78,6 +78,12 @@ def test_a_member_that_answers_without_the_change_is_exit_7(cluster, run, line):
     assert (got.code, got.error, "not yet on n2" in got.err) == (7, "E_TIMEOUT", True), got.err
 
 
+def test_a_moved_member_need_not_have_its_own_new_address(cluster, run):
+    """It gets the change only when it listens there, which may need a restart."""
+    freeze_n2(cluster)
+    assert run(f"update n2 --address {ELSEWHERE}").code == 0
+
+
 def test_apply_removes_the_old_leader_only_when_all_follow_the_new_one(cluster, run):
     freeze_n2(cluster)
     cluster.members[1] = replace(cluster.members[1], drained=True)

@@ -30,7 +30,7 @@ from raftnode.storage.wal import Wal
 from raftnode.wire import client as wire
 from raftnode.wire.kv import Put, encode
 from tests.raftctl.conftest import Cli, Outcome
-from tests.raftctl.data_dirs import OLD_CLUSTER, flip, log_entries, make_data_dir, make_snapshot
+from tests.raftctl.data_dirs import OLD_CLUSTER, configuration, flip, log_entries, make_data_dir, make_snapshot, tree
 from tests.raftctl.scripted import SnapshotNode, report
 from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, HANG_UP, FakeCluster, FakeNode, Reply, make_status
@@ -164,16 +164,15 @@ def test_a_copy_that_is_not_the_announced_snapshot_is_not_saved(
 
 
 @pytest.mark.usefixtures("no_pauses")
-@pytest.mark.parametrize("target", ["-", "/dev/null --force"])
 @pytest.mark.parametrize(
     ("fault", "code"),
     [(HANG_UP, 4), (wire.Failed(0, wire.ErrorCode.NOT_FOUND, "gone"), 3)],
     ids=["lost", "unavailable"],
 )
-def test_a_copy_into_a_stream_does_not_begin_again_with_another_member(
-    cluster: FakeCluster, node: SnapshotNode, cli: Cli, monkeypatch: pytest.MonkeyPatch, target, fault, code
+def test_only_a_copy_into_a_file_begins_again_with_another_member(
+    cluster: FakeCluster, node: SnapshotNode, cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fault, code
 ) -> None:
-    """The stream would hold a part of one snapshot, and then another, under exit code 0."""
+    """A stream would hold a part of one snapshot, and then another, under exit code 0."""
     monkeypatch.setattr("raftctl.output.output.Output.emit_bytes", lambda *_: None)
 
     def answer(member: int, request: Any) -> Reply | None:
@@ -181,8 +180,11 @@ def test_a_copy_into_a_stream_does_not_begin_again_with_another_member(
         return fault if fails else node(member, request)
 
     cluster.interfere = answer
-    got = cli(f"snapshot save {target} --timeout 1s")
-    assert (got.code, "only part of it was written" in got.err, node.offsets.count(0)) == (code, True, 1), got.err
+    for stream in ("-", "/dev/null --force"):
+        got = cli(f"snapshot save {stream} --timeout 1s")
+        assert (got.code, "only part of it was written" in got.err) == (code, True), got.err
+    assert cli(f"snapshot save {tmp_path / 'b.snap'} --timeout 1s -o json").json["node"] == "n2"
+    assert (tmp_path / "b.snap").read_bytes() == node.data
 
 
 @pytest.mark.usefixtures("no_pauses")
@@ -392,6 +394,19 @@ def test_inspect_orders_prefixes_by_size_and_then_by_name(tmp_path: Path, cli: C
         log.append(LogEntry(1, index, encode_write(2, index - 2, 0, encode(Put(key, b"")))))
     file = make_snapshot(tmp_path / "store", log).path
     assert [p["prefix"] for p in cli(f"snapshot inspect {file} -o json").json["prefixes"]] == ["d/", "", "a/", "b/"]
+
+
+def test_inspect_leaves_the_snapshot_that_a_running_node_is_writing(tmp_path: Path, cli: Cli) -> None:
+    directory = make_data_dir(tmp_path / "n1")
+    writer = SnapshotStore(f"{directory}/snapshots").writer(1000, 9, configuration())
+    before = tree(tmp_path)
+    assert (cli(f"snapshot inspect --data-dir {directory}").code, tree(tmp_path)) == (0, before)
+    writer.finish()
+
+
+def test_a_snapshot_of_all_members_leaves_out_those_that_are_down(cluster: FakeCluster, cli: Cli) -> None:
+    cluster.stop(3)
+    assert [each["node"] for each in cli("snapshot trigger --all -o json").json["snapshots"]] == ["n1", "n2"]
 
 
 def test_inspect_needs_one_source(snapshot: Path, cli: Cli) -> None:
