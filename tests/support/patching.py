@@ -22,7 +22,6 @@ from tests.support.paths import ROOT
 STARTERS = {
     "tests.gateway.processes": "start_module",
     "tests.daemon.boot.helpers": "python_module",
-    "tests.raftctl.local.test_process_tree_processes": "python_module",
     "tests.raftctl.locks.support": "python_module",
 }
 """The modules of tests whose processes get the code, each with its function that takes a program and its arguments."""

@@ -335,6 +335,9 @@ def test_a_started_node_gets_nothing_of_the_command_that_started_it(
     print(signal.pthread_sigmask(signal.SIG_BLOCK, ()), signal.getsignal(signal.SIGHUP))""".replace("\n    ", "\n")
     read, write = os.pipe()
     os.set_inheritable(write, True)
+    # flock(1) leaves its lock on descriptor 3. If that was free, the pipe has it now.
+    was_inheritable = os.get_inheritable(3)
+    os.set_inheritable(3, True)
     ignored = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
     monkeypatch.chdir("/")
@@ -343,6 +346,7 @@ def test_a_started_node_gets_nothing_of_the_command_that_started_it(
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
         signal.signal(signal.SIGHUP, ignored)
+        os.set_inheritable(3, was_inheritable)
     os.close(write)
     assert os.read(read, 1) == b"", "the child has the pipe open"
     os.close(read)

@@ -1,6 +1,7 @@
 """How long raftctl cluster up waits for nodes, and what it says about them."""
 
 import fcntl
+import shlex
 from itertools import chain, repeat
 from pathlib import Path
 from unittest.mock import Mock
@@ -11,10 +12,11 @@ from raftctl.local import processes
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.gateways import wait_for_gateways
 from raftctl.local.processes import Child, loading_s, still_running, wait_for_answers
-from raftctl.local.taken_ports import is_unused
+from raftctl.local.taken_ports import init_command, is_unused
 from raftnode.cli_common.errors import CommandError, UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionDenied
+from tests.support.processes import neighboring_ports
 
 
 def test_a_node_that_was_running_at_the_start_has_ended(made: Path) -> None:
@@ -45,6 +47,13 @@ def test_a_missing_or_damaged_directory_does_not_count_as_unused(made: Path) -> 
     Path(nodes[1].data_path).rename(made.parent / "unmounted")
     next(Path(nodes[2].data_path).glob("wal/*.wal")).write_bytes(b"damage" * 100)
     assert [is_unused(node) for node in nodes] == [True, False, False]
+
+
+@pytest.mark.parametrize("options", ["--nodes 2", "--nodes 1 --host 127.0.0.2", "--nodes 1 --host 127.0.0.2 --tls"])
+def test_the_cluster_that_is_advised_for_taken_ports_is_like_the_first(cli, tmp_path, options):
+    assert cli(f"cluster init {options} --base-port {neighboring_ports(2)}", str(tmp_path / "first")).code == 0
+    words = shlex.split(init_command(load_cluster_file(str(tmp_path / "first/cluster.toml"))))
+    assert words[4:-2] == options.split()
 
 
 def test_a_denial_is_not_blamed_on_a_node_that_is_still_launching(made: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -6,14 +6,14 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from subprocess import PIPE
 
 import pytest
 
-from tests.support.processes import python_module
+from raftctl.local import process_tree
+from tests.raftctl.locks.support import tree_runner
 from tests.support.terminal import WITH_TERMINAL, Terminal
-
-RUNNER = "tests.raftctl.local.tree_runner"
 
 DAEMON = """
 import os, signal, sys, time
@@ -36,9 +36,9 @@ time.sleep(60)
 def started(grace: float, *words: str, shell: str = 'exec "$@"') -> Iterator["subprocess.Popen[str]"]:
     """Start a command, with a shell that runs this first. The output ends with the last process that inherits it."""
     with subprocess.Popen(
-        ["sh", "-c", shell, "sh", *python_module(RUNNER), str(grace), *words],
-        stdout=subprocess.PIPE,
-        stderr=subprocess.PIPE,
+        ["sh", "-c", shell, "sh", *tree_runner(), str(grace), *words],
+        stdout=PIPE,
+        stderr=PIPE,
         text=True,
         process_group=0,
     ) as process:
@@ -132,6 +132,16 @@ def test_a_process_that_looks_like_a_zombie_ends_too() -> None:
     assert ended(30, *python(HEADLESS)) == (128 + signal.SIGTERM, "works\nthe end\n", "")
 
 
+def test_the_search_in_an_outer_namespace_skips_an_ended_process_and_a_spared_one(monkeypatch) -> None:
+    """The first ends between two reads of /proc. If the search failed there, the last would outlive the lock."""
+    says_its_id = "read -r pid _ </proc/self/stat; echo $pid; exec cat"
+    with ExitStack() as stack:
+        children = (subprocess.Popen(says_its_id, shell=True, stdin=PIPE, stdout=PIPE) for _ in range(3))
+        gone, spared, last = (int(stack.enter_context(child).stdout.readline()) for child in children)
+        monkeypatch.setattr(process_tree, "_ids", lambda pid: [] if pid == gone else [pid, -pid])
+        assert {-gone, -spared, -last}.intersection(process_tree._descendants([-spared])) == {-last}
+
+
 def test_processes_are_found_in_the_proc_of_an_outer_namespace() -> None:
     """They have other ids there. The daemon shows that it got SIGTERM, and did not just end with its namespace."""
     inside = "unshare --pid --fork --kill-child --map-root-user"
@@ -157,7 +167,7 @@ def test_a_signal_is_passed_on(name: str) -> None:
 def test_a_pause_is_no_signal() -> None:
     """After Ctrl-Z and fg, Python's sigtimedwait() returned uninitialized memory, which could be SIGHUP."""
     program = "import sys; from raftctl.local.process_tree import _take_signal as take; print(flush=True); "
-    with subprocess.Popen(python(f"{program}sys.exit(take([], 0.5) is not None)"), stdout=subprocess.PIPE) as process:
+    with subprocess.Popen(python(f"{program}sys.exit(take([], 0.5) is not None)"), stdout=PIPE) as process:
         assert process.stdout is not None
         process.stdout.readline()
         for number, seconds in ((signal.SIGSTOP, 0.1), (signal.SIGCONT, 0.5)):
@@ -182,7 +192,7 @@ raise SystemExit(10 + count)
 
 def test_control_c_arrives_once() -> None:
     """The terminal sends it to the command, too. Many programs end at once at the second one."""
-    with Terminal("0", *python(COUNTER), program=python_module(RUNNER)) as terminal:
+    with Terminal("0", *python(COUNTER), program=tree_runner()) as terminal:
         terminal.wait_for("ready")
         # Another signal would not count if it came while the first one waits, so the command gets that first.
         terminal.process.send_signal(signal.SIGSTOP)
@@ -195,7 +205,7 @@ def test_control_c_arrives_once() -> None:
 
 def test_control_c_reaches_a_command_in_another_process_group() -> None:
     """timeout(1) makes such a group."""
-    with Terminal("0", *python(f"import os; os.setpgrp(){COUNTER}"), program=python_module(RUNNER)) as terminal:
+    with Terminal("0", *python(f"import os; os.setpgrp(){COUNTER}"), program=tree_runner()) as terminal:
         terminal.wait_for("ready")
         terminal.type("\x03")
         terminal.wait_for("interrupted")
@@ -204,8 +214,8 @@ def test_control_c_reaches_a_command_in_another_process_group() -> None:
 def test_a_closed_terminal_hangs_up_on_the_command() -> None:
     """With `ssh -t HOST raftctl lock ...`, only raftctl gets that signal. The lock would be held for ever."""
     master, slave = os.openpty()
-    words = [*python(WITH_TERMINAL), *python_module(RUNNER), "0", "sh", "-c", "echo ready; exec sleep 100"]
-    with subprocess.Popen(words, stdin=slave, stdout=subprocess.PIPE, start_new_session=True) as process:
+    words = [*python(WITH_TERMINAL), *tree_runner(), "0", "sh", "-c", "echo ready; exec sleep 100"]
+    with subprocess.Popen(words, stdin=slave, stdout=PIPE, start_new_session=True) as process:
         os.close(slave)
         assert process.stdout is not None
         process.stdout.readline()

@@ -84,3 +84,8 @@ def line(process: "subprocess.Popen[str]") -> str:
 def change(nodes: FakeCluster, command: kv.KvCommand) -> None:
     """Change something as another client would."""
     nodes.machine.apply(nodes.append(b"", "another client"), kv.encode(command))
+
+
+def tree_runner() -> list[str]:
+    """Return the command line that runs a command as `raftctl lock` does, but without a cluster."""
+    return python_module("tests.raftctl.local.tree_runner")

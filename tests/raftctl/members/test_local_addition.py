@@ -37,6 +37,12 @@ def test_the_members_the_file_and_the_directory_get_the_same_node(cli, demo, opt
     assert read_identity("demo/data/n4").node_id == 4
 
 
+def test_those_who_could_read_the_file_still_can(cli, demo):
+    FILE.chmod(0o640)
+    assert "file" in cli("cluster add demo n4 -o json").json["steps"]
+    assert FILE.stat().st_mode & 0o777 == 0o640
+
+
 def test_a_file_that_has_the_right_id_need_not_be_writable(cli, demo):
     FILE.write_text(FILE.read_text().replace("id = 9", "id = 4"))
     demo.make_read_only("demo")

@@ -362,9 +362,11 @@ def test_verify_and_inspect_read_standard_input(snapshot: Path, cli: Cli, monkey
     got = piped("snapshot verify", data[:300] + b"?" + data[301:])
     assert (got.code, "standard input is damaged at byte" in got.err) == (3, True)
     assert piped("snapshot verify", data[:-1]).code == piped("snapshot verify", b"").code == 3
-    for unusable in (None, SimpleNamespace(isatty=lambda: True)):
-        monkeypatch.setattr("sys.stdin", unusable)
-        assert cli("snapshot verify -").code == 2
+    with open(os.open(os.devnull, os.O_WRONLY)) as write_only:
+        for unusable in (None, SimpleNamespace(isatty=lambda: True), write_only):
+            monkeypatch.setattr("sys.stdin", unusable)
+            got = cli("snapshot verify -")
+            assert (got.code, got.error) == (2, "E_USAGE")
 
 
 def test_inspect_counts_and_weighs_by_prefix(snapshot: Path, tmp_path: Path, cli: Cli) -> None:
