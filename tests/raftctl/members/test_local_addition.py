@@ -58,6 +58,14 @@ def as_member(kind):
     return lambda demo: demo.nodes.members.append(wire.MemberStatus(4, "n4", demo.address(4), kind))
 
 
+@pytest.mark.parametrize("kind", ["learner", "observer"])
+def test_an_addition_that_was_cut_off_before_the_directory_is_finished(cli, demo, kind):
+    as_member(kind)(demo)
+    got = cli(f"cluster add demo n4 --{kind}")
+    assert got.code == 0, got.err
+    assert (demo.file().node("n4").id, demo.file().node("n4").kind) == (read_identity("demo/data/n4").node_id, kind)
+
+
 def answers(demo):
     demo.nodes.restart(4)
 
