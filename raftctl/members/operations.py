@@ -186,9 +186,7 @@ def make_move(change: MemberChange, view: View, member: Member) -> bool:
     except RefusedError as error:
         if error.code != "E_QUORUM":
             raise
-        # With only two voters, the change cannot be committed while one is stopped.
-        stop = f"stop {member.name} first; or " if view.voters > 2 else ""
-        way_out = advise(f"{stop}make it the leader", "member transfer", member.name)
+        way_out = advise(f"first make {member.name} the leader", "member transfer", member.name)
         raise RefusedError(error.what, error.why, way_out, code=error.code) from error
 
 

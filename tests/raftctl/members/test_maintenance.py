@@ -226,6 +226,17 @@ def test_update_changes_an_address_once(cluster: FakeCluster, cli: Cli) -> None:
     assert f"--address {old} " in said.partition("or revert it: raftctl member update")[2]
 
 
+@pytest.mark.parametrize(("voters", "stopped"), [(2, []), (3, [3]), (5, [4, 5])])
+def test_a_voter_that_the_quorum_needs_moves_as_the_leader_and_is_not_to_be_stopped(cli, voters, stopped):
+    with FakeCluster(voters) as nodes:
+        for node in stopped:
+            nodes.stop(node)
+        update = f"member update n2 --address 127.0.0.1:9 --no-wait -e {nodes.endpoints}"
+        got = cli(update)
+        assert (got.code, got.error, "stop" in got.err) == (6, "E_QUORUM", False), got.err
+        assert [cli(line).code for line in (*got.advice, update)] == [0, 0]
+
+
 @pytest.mark.parametrize("dry_run", ["", "--dry-run"])
 def test_update_refuses_an_address_that_is_anothers(cluster: FakeCluster, cli: Cli, dry_run: str) -> None:
     """A member's, or a stranger's who answers there, unless that is not to be checked."""
