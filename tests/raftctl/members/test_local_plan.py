@@ -232,6 +232,7 @@ def deployed(_):
 
 REFUSALS = {
     "a typo": ([], "demo n9", "E_NOT_FOUND", "cluster list demo"),
+    "a typo, and a node runs elsewhere": ([run_elsewhere], "demo n9", "E_NOT_FOUND", "cluster list demo"),
     "an id": ([], "demo 4", "E_NOT_FOUND", ""),
     "an empty name": ([], "demo ''", "E_NOT_FOUND", ""),
     "a path": ([], "demo ../data/n4", "E_NOT_FOUND", ""),
@@ -285,6 +286,12 @@ def test_a_removal_has_the_refusals_of_member_remove(cli, start):
 
 def test_the_last_voter_stays(cli, start):
     check_refusal(cli, start(2, learners=1), "cluster remove demo n1", "E_REFUSED", "member list")
+
+
+def test_another_node_that_runs_elsewhere_is_not_stopped(cli, demo):
+    run_elsewhere(demo)
+    demo.stop("demo/data/n3")
+    assert (cli("cluster remove demo n3 --yes").code, demo.signals) == (0, [])
 
 
 def test_the_last_table_stays_until_the_file_has_another_voter(cli, demo):
