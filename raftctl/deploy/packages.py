@@ -19,7 +19,7 @@ from raftctl.deploy.standing import related_reports
 from raftctl.deploy.state import Placement
 from raftctl.deploy.versions import fits, programs_of, release_of
 from raftnode.cli_common.errors import Unreachable, UsageError, linux_error
-from raftnode.config.values import version_key
+from raftnode.wire.versions import version_key
 
 BUILD: Final = "packaging/build.sh"
 

@@ -84,9 +84,3 @@ def rfc3339(epoch: float) -> str:
     milliseconds = round(epoch * 1000)
     head = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(milliseconds // 1000))
     return f"{head}.{milliseconds % 1000:03d}Z"
-
-
-def version_key(version: str) -> list[tuple[int, str]]:
-    """Return a key that sorts versions by their numbers. As text, 0.10.0 would come before 0.9.0."""
-    # The limit is for a version that a node has sent, because int() rejects thousands of digits.
-    return [(int(number), rest) for number, rest in re.findall(r"(\d{1,20})(\D*)", version)]

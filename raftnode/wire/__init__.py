@@ -5,7 +5,7 @@ to clients that watch       progress.py
 who is connected            traffic.py, for nodes and gateways
 the store's commands        kv.py, txn.py and leases.py; calls.py has those of an embedded machine
 the store's other queries   usage.py measures keys; replay.py copies the store for a gateway
-between nodes               peer.py
+between nodes               peer.py; versions.py says which nodes are too old
 in the log and snapshots    entries.py, snapshot.py; window.py limits the chunks of a snapshot in flight
 security                    tls.py, pem.py, identity.py
 reasons for programs        codes.py; legacy.py derives them from the sentences of older nodes

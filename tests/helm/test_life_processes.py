@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.config.values import version_key
+from raftnode.wire.versions import version_key
 from tests.compatibility.releases import RELEASES
 from tests.deployment.machines import host
 from tests.helm.guide import NODES, RAFTCTL, Operator, documented
