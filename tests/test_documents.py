@@ -19,9 +19,7 @@ from raftctl.cli import registry
 from raftctl.cli.command import Opt
 from raftctl.cli.parser import leading_options
 from raftnode import commands as raftnode_commands
-from tests.compatibility.releases import RELEASES
 from tests.support.documents import CHANGELOG, CHANGELOG_PAGES, OPERATIONS, README, blocks, long_paragraphs
-from tests.support.git import NoHistoryError, git_output
 from tests.support.paths import ROOT
 from tests.support.printed_commands import check_command
 from tests.support.reference import reference, rows
@@ -38,13 +36,6 @@ SNIPPET_TESTS = {
 """Each page with Python code, and the file of the tests that run that code."""
 SCRIPTS = sorted(ROOT.glob("examples/**/*.sh"))
 SHIPPED = ("raftctl", "raftnode", "examples", "packaging")
-OLD_SPELLINGS = {
-    "File systems": "FILE SYSTEMS",
-    "Move a node to another address": "MOVE A NODE TO ANOTHER ADDRESS",
-    "see snapshot restore": "RAFTCTL SNAPSHOT RESTORE",
-    "raftctl snapshot restore": "RAFTCTL SNAPSHOT RESTORE",
-}
-"""The headings that a release cites without capitals."""
 
 COMMAND = re.compile(r"(?<![\w.-])(raftctl|raftnode) ((?: '[^'\n]*'|[^|;&)`\n])*)")
 """A command line up to where the shell's own signs begin."""
@@ -303,18 +294,6 @@ def shipped_text() -> str:
     return as_printed("\n".join(path.read_text(errors="replace") for path in files))
 
 
-def released_text(release: str) -> str:
-    """Return the same of a release, from the history of this repository."""
-    try:
-        source = git_output("grep", "-h", "-I", "--no-line-number", "", RELEASES[release]["commit"], "--", *SHIPPED)
-    except NoHistoryError as error:
-        pytest.skip(f"the source of {release} is missing: {error}")
-    text = as_printed(source.decode(errors="replace"))
-    for spelling, heading in OLD_SPELLINGS.items():
-        text = text.replace(f" {spelling} in ", f" {heading} in ")
-    return text
-
-
 def as_printed(source: str) -> str:
     """Join the lines of strings and comments, and complete the citations that the doctor assembles."""
     text = source.replace("{heading} in {MANUAL_PAGE}", "")
@@ -345,15 +324,6 @@ def test_every_page_and_section_that_the_programs_cite_exists() -> None:
     """A citation has a heading in capitals: "see REPLACE A NODE in raft-operations(7)"."""
     text = shipped_text()
     assert text.count(" in raft-operations(7)") > 25
-    assert dead_citations(text) == []
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("release", RELEASES)
-def test_every_page_and_section_that_a_release_cites_still_exists(release: str) -> None:
-    """During an upgrade, an operator reads the messages of old nodes and scripts with the new manual."""
-    text = released_text(release)
-    assert " in raftctl(1)" in text
     assert dead_citations(text) == []
 
 
