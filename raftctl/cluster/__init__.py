@@ -5,7 +5,7 @@ Asking the nodes:
     connection.py        sends requests under one deadline
     errors.py            turns the client library's errors into errors for the user
     fetch.py             asks all nodes for their status
-    gateways.py          asks the store and the gateways about the gateways
+    gateways.py          asks a gateway for its metrics and its TLS files
     gateway_probe.py     asks the gateways for their health
     gateway_request.py   sends a gateway a request with the caller's credentials
     traffic.py           asks the nodes and the gateways for their clients

@@ -107,6 +107,8 @@ def deploy(
             adopt=bool(adopt),
             stop=stop,
             short_revisions=short_revisions,
+            package=package or "",
+            user=user or "",
         )
         locks = Locks(Path(file), machines)
         if not dry_run:

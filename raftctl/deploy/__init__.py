@@ -11,6 +11,7 @@ The planner does no I/O:
 
     standing.py         gives each machine its standing, which decides whether a run may touch it
     outsiders.py        refuses the steps that would touch a spared machine
+    too_old.py          refuses to work beside nodes of a release that is too old, or to start them
     clocks.py           refuses wrong clocks
     read_only.py        refuses a new node on a read-only disk, and warns of an old one
     founding.py         plans a new cluster, empty or restored
@@ -18,7 +19,7 @@ The planner does no I/O:
     upkeep.py           plans the joins, removals and certificates of a cluster that exists
     rollout.py          plans its starts, reloads, restarts and upgrades
     quota.py            predicts the quota after a plan
-    versions.py         reads the versions of packages
+    versions.py         reads the versions of packages, and refuses those that are too old
 
 The operator's directory:
 

@@ -106,10 +106,7 @@ def examine(site: Site, facts: Facts, backup: Backup) -> tuple[Evidence, int]:
 
 
 def restore_options(cluster_id: str, backup: Path) -> list[str]:
-    """Return the options of `snapshot restore`. Without them, a machine would refuse an id ahead of its clock.
-
-    One before 0.5.0 would also ignore a short id's time.
-    """
+    """Return the options of `snapshot restore`. Without them, a machine would refuse an id ahead of its clock."""
     if scale_of(cluster_id) is None:
         return []
     with opened(str(backup)) as (stored, _):

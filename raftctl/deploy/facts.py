@@ -34,6 +34,9 @@ class Wishes:
     stop: tuple[str, ...] = ()
     """The hosts of a cluster outside the file that may be stopped: see standing.py."""
     short_revisions: bool = False
+    package: str = ""
+    """Like `user`, it is only repeated in advice."""
+    user: str = ""
 
     @property
     def replaces_cluster(self) -> bool:
@@ -74,6 +77,8 @@ class ServiceReport(msgspec.Struct, frozen=True):
     is_running: bool = False
     is_outdated: bool = False
     """Whether it runs other programs than the installed ones."""
+    release: str = ""
+    """The release in the environment of its process; "": unknown."""
     tls: dict[str, str] = {}
     """The SHA-256 of each of its TLS files."""
     certificate: str = ""
@@ -107,6 +112,10 @@ class MachineReport(msgspec.Struct, frozen=True, dict=True):
     has_programs: bool = False
     package: str = ""
     """The version of the installed package."""
+    programs: str = ""
+    """The directory of the installed programs."""
+    release: str = ""
+    """The release in their environment, which shows it even without a package; "": unknown."""
     has_data: bool = False
     """Whether the data directory has any file of a node, even without an identity."""
     has_run: bool = False
@@ -120,7 +129,7 @@ class MachineReport(msgspec.Struct, frozen=True, dict=True):
     credentials: str = ""
     """The directory of the node's --credentials, which gets no file from `deploy`; "": it has no such directory."""
     record: str = ""
-    """The text of `deployment` in the data directory. Version 0.5.0 reads and writes only this one."""
+    """The text of `deployment` in the data directory."""
     spare_record: str = ""
     """The copy beside the backups."""
     data_dir: str = ""
@@ -162,6 +171,18 @@ class MachineReport(msgspec.Struct, frozen=True, dict=True):
     def stays_enabled(self) -> bool:
         """Whether a reboot starts the node even after a stop."""
         return self.node.is_enabled and not self.can_disable
+
+    @property
+    def installed_release(self) -> str:
+        """The release that the node runs after a restart; "": unknown."""
+        return self.package.partition("+")[0] or self.release
+
+    @property
+    def running_release(self) -> str:
+        """The release of the node's process; "": it does not run, or its release is unknown."""
+        if not self.node.is_running:
+            return ""
+        return self.node.release if self.node.is_outdated else self.installed_release
 
     @property
     def runs_package(self) -> bool:
@@ -228,7 +249,7 @@ class Facts:
     cluster_id: str = ""
     """The cluster that exists or has existed; "": a new one may be formed."""
     view: View | None = None
-    """None: no node of that cluster answers."""
+    """None: no node of that cluster answers, or they are too old to be asked."""
     certificates: Mapping[str, IssuedFiles] = field(default_factory=dict)
     settings: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """By node: the keys whose values from node.toml are not in force."""
@@ -255,6 +276,8 @@ class Facts:
     """Why this directory cannot issue a certificate now."""
     forgotten_ca: CommandError | None = None
     """Why this directory must not restore a backup: see forgotten_ca.py."""
+    too_old: CommandError | None = None
+    """Why there is no view, if a node has answered with a release that is too old: see too_old.py."""
     inheritance: Inheritance = field(default_factory=Inheritance)
     lost_keys: tuple[LostKey, ...] = ()
     """The certificates that a restore must revoke because of a record: see lost_keys.py."""

@@ -17,7 +17,7 @@ from raftctl.deploy.machines import Machines
 from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.standing import related_reports
 from raftctl.deploy.state import Placement
-from raftctl.deploy.versions import fits, programs_of, release_of
+from raftctl.deploy.versions import check_release, fits, is_old, programs_of, release_of
 from raftnode.cli_common.errors import Unreachable, UsageError, linux_error
 from raftnode.wire.versions import version_key
 
@@ -81,12 +81,14 @@ class Packages:
         return None
 
     def kept_copy(self, platform: Platform, version: str) -> Path | None:
-        """Return the kept package of a version, or the newest for the version ""; None if none fits."""
+        """Return the kept package of a version, or the newest for the version ""; None if none is usable."""
         found = self._kept.glob(f"{glob.escape(version) or '*'}/*-{platform.python}-{platform.machine}/raftctl*")
-        usable = [path for path in found if path.is_dir() or platform.format == "deb"]
+        fitting = [path for path in found if path.is_dir() or platform.format == "deb"]
+        usable = [path for path in fitting if not is_old(path.parents[1].name)]
         return max(usable, key=lambda path: (version_key(path.parents[1].name), path), default=None)
 
     def _fitting_source(self, platform: Platform) -> Path:
+        check_release(self._source_version)
         if not _is_checkout(self.source) and not fits(self._source_version, platform):
             why = f"it was built for another Python than {platform.python}"
             result = f"the result of {BUILD} --python-version {platform.python}"

@@ -13,6 +13,7 @@ from raftctl.deploy.outsiders import check_steps
 from raftctl.deploy.standing import Standing, Standings, find_standings
 from raftctl.deploy.state import RESCUE, State
 from raftctl.deploy.steps import DeployStep, Do, Plan, Planner, explained
+from raftctl.deploy.too_old import check_old_nodes, check_old_programs
 from raftctl.deploy.upkeep import UpkeepPlanner
 from raftctl.deploy.versions import check_level
 from raftnode.cli_common.advice import advise, advise_shell
@@ -63,9 +64,11 @@ def _wrong_cluster(file: ClusterFile, why: str, advice: str = "") -> ConflictErr
 
 def make_plan(facts: Facts, wishes: Wishes) -> Plan:
     """Return the steps that are safe now. Raises CommandError if the wishes cannot or must not be met."""
+    check_old_nodes(facts, wishes)
     standings = find_standings(facts, wishes)
     plan = _choose_plan(facts, wishes, standings)
     check_steps(facts, wishes, standings, plan)
+    check_old_programs(facts, wishes, plan)
     return plan
 
 

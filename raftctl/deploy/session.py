@@ -36,7 +36,8 @@ from raftctl.deploy.standing import related_reports
 from raftctl.deploy.state import RESCUE, Placement
 from raftctl.deploy.steps import ADMIN, DeployStep, Do, Plan
 from raftctl.deploy.survey import survey, with_reports
-from raftctl.deploy.versions import supported_level
+from raftctl.deploy.too_old import check_old_nodes
+from raftctl.deploy.versions import can_go_back, is_old
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.output import note
 from raftctl.recovery.survivors import can_restart, voters_of
@@ -76,6 +77,8 @@ class DeploySession:
         """Survey the machines, and plan the next steps."""
         site = self._site
         facts = self._survey()
+        # The planner checks this too, but a recovery compares the survivors before it.
+        check_old_nodes(facts, self._wishes)
         if self._wishes.replaces_cluster:
             self._require_routes(facts)
         notes: list[str] = []
@@ -186,7 +189,7 @@ class DeploySession:
         else:
             former = plan.state.former_package if _is_failed_restart(facts, plan, failed) else ""
             reason = f"if the nodes fail since their upgrade to {plan.state.package}, go back to version {former}"
-        if not former or supported_level(former) < facts.level:
+        if not can_go_back(former, facts.level):
             return ""
         platform = next(iter(related_reports(facts).values() or facts.reports.values())).platform
         package = self._site.packages.kept_copy(platform, former) or "PACKAGE"
@@ -227,6 +230,9 @@ class DeploySession:
                 notes.append(f"the package comes from {origin}")
         if former := sorted({step.former for step in plan.steps if step.former}):
             notes.append(f"the first machine that fails ends the run, and gets {' or '.join(former)} again")
+        for place in plan.places(Do.INSTALL):
+            if is_old(release := facts.reports[place.host].installed_release):
+                notes.append(f"a machine that fails keeps the new package, because {release} cannot run beside it")
         return list(dict.fromkeys(notes))
 
     def closing_notes(self) -> list[str]:

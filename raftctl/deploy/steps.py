@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from raftctl.deploy.facts import Facts, MachineReport, Wishes
 from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Placement, State
-from raftctl.deploy.versions import fits, programs_of, running_version
+from raftctl.deploy.versions import can_go_back, fits, programs_of, running_version
 from raftctl.pki.rules import check_no_lockout
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.data_files import DEPLOYED_FROM
@@ -180,7 +180,7 @@ class Planner:
         installed = programs_of(report.package)
         coming = self.facts.package if wishes.upgrade else installed
         known = (installed if report.runs_package else "", self.plan.state.package)
-        return next((version for version in known if version not in ("", coming)), "")
+        return next((version for version in known if version != coming and can_go_back(version, self.facts.level)), "")
 
     @contextmanager
     def trial(self, place: Placement) -> Iterator[None]:

@@ -23,6 +23,8 @@ from raftctl.deploy.settings import changed_keys
 from raftctl.deploy.site import Site
 from raftctl.deploy.standing import related_reports
 from raftctl.deploy.state import Deployment, Placement
+from raftctl.deploy.too_old import old_nodes
+from raftctl.deploy.versions import check_release
 from raftctl.local.contexts import config_path, load_contexts
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotAllowedError, RefusedError, Unreachable
@@ -45,7 +47,10 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str], beside_backup:
     cluster_id = existing_cluster(site.file, state, facts.reports, list(_traces(site, listed.values())))
     # A restore on other machines may have another CA.
     check_authority(site.pki, site.file, listed if wishes.replaces_cluster else related_reports(facts))
-    facts = replace(facts, cluster_id=cluster_id, view=find_view(site, cluster_id))
+    facts = with_view(site, replace(facts, cluster_id=cluster_id))
+    if wishes.package and old_nodes(facts):
+        # The advice to upgrade them repeats this option, and must not fail after it has stopped the cluster.
+        check_release(site.packages.version())
     facts = with_certificates(site.pki, with_reports(site, facts, facts.members))
     if site.pki.current and not admin_credentials(site.pki):
         # To a clock that is far ahead, all certificates have expired, and the cluster seems to be down.
@@ -79,6 +84,19 @@ def with_reports(site: Site, facts: Facts, places: Iterable[Placement], *, probe
     return replace(facts, asked={**facts.asked, **new})
 
 
+def with_view(site: Site, facts: Facts) -> Facts:
+    """Add the cluster's view, or the fact that a node is too old for one. Raises CommandError."""
+    running = [report for report in facts.reports.values() if report.node.is_running]
+    if running and not facts.failures and len(running) == len(old_nodes(facts)):
+        return facts
+    try:
+        return replace(facts, view=find_view(site, facts.cluster_id))
+    except CommandError as error:
+        if error.code != "E_VERSION":
+            raise
+        return replace(facts, too_old=error)
+
+
 def _traces(site: Site, reports: Iterable[MachineReport]) -> Iterator[str]:
     """Give the ids of the clusters that were formed from this directory or on these machines."""
     for context in load_contexts(config_path()).saved.values():
@@ -92,7 +110,10 @@ def _traces(site: Site, reports: Iterable[MachineReport]) -> Iterator[str]:
 
 
 def find_view(site: Site, cluster_id: str) -> View | None:
-    """Return the view of a cluster after any change of its members; None if none of its nodes can be asked."""
+    """Return the view of a cluster after any change of its members; None if none of its nodes can be asked.
+
+    Raises CommandError, also if no leader answers and a node is too old, because the old nodes may have a leader.
+    """
     if not cluster_id or not admin_credentials(site.pki):
         return None
     try:

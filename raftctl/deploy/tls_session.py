@@ -16,16 +16,17 @@ from raftctl.deploy.outsiders import check_members
 from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.site import Site
 from raftctl.deploy.standing import find_standings, related_reports
-from raftctl.deploy.survey import with_reports
+from raftctl.deploy.survey import with_reports, with_view
+from raftctl.deploy.too_old import check_old_nodes, old_nodes
 
 
 @contextmanager
 def tls_session(
     path: Path, machines: Machines, warn: Callable[[str], None], *, signs: bool
 ) -> Iterator[Callable[[], str]]:
-    """Lock the machines, and refuse a stale directory. If the command `signs`, check the clock. Raises CommandError.
+    """Lock the machines, and refuse a stale directory or an old cluster. If the command `signs`, check the clock.
 
-    Yields a function that publishes the changes of pki/, and returns the id of their stamp.
+    Yields a function that publishes the changes of pki/, and returns the id of their stamp. Raises CommandError.
     """
     with Locks(path, machines):
         site = Site(str(path), machines)
@@ -35,6 +36,8 @@ def tls_session(
             warn(f"warning: cannot lock {facts.asked[host]}: {reason}")
         check_authority(site.pki, site.file, related_reports(facts))
         check_members(facts, find_standings(facts, Wishes()))
+        if old_nodes(facts):
+            check_old_nodes(with_view(site, facts), Wishes(user=machines.user))
         if signs:
             check_signing_clock(facts.listed_reports)
         inheritance = find_inheritance(site.pki, facts)

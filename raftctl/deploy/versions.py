@@ -1,14 +1,16 @@
-"""Reads the versions of packages, such as 0.5.0+20261228090000.level4.1a2b3c4d+py3.11, without I/O."""
+"""Reads the versions of packages, such as 0.13.0+20261228090000.level4.1a2b3c4d+py3.11, without I/O."""
 
 import re
 from statistics import mode
 from typing import Final
 
 from raftctl.deploy.facts import Facts, Platform
-from raftnode.cli_common.errors import RefusedError
+from raftnode.cli_common.errors import RefusedError, UsageError
+from raftnode.wire.versions import COMMON_LEVEL, OLDEST_VERSION, is_too_old
 
-EARLY_LEVELS: Final = {"0.1.0": 1, "0.2.0": 2, "0.3.0": 3, "0.4.0": 4}
-"""The feature levels of the releases whose packages do not name theirs."""
+WHY_TOO_OLD: Final = (
+    f"this raftctl needs nodes of {OLDEST_VERSION} or later: see UPGRADE FROM AN OLDER RELEASE in raft-operations(7)"
+)
 
 
 def programs_of(version: str) -> str:
@@ -25,10 +27,31 @@ def fits(version: str, platform: Platform) -> bool:
     return version.partition("+py")[2] in ("", platform.python)
 
 
+def is_old(version: str) -> bool:
+    """Return whether a version is known, and is older than OLDEST_VERSION."""
+    return bool(version) and is_too_old(release_of(version))
+
+
+def check_release(version: str) -> None:
+    """Raise UsageError if a package is too old to be installed."""
+    if is_old(version):
+        raise UsageError(
+            f"the package has version {version}, which is too old",
+            WHY_TOO_OLD,
+            f"pass a package or a checkout of {OLDEST_VERSION} or later with --package",
+            code="E_VERSION",
+        )
+
+
+def can_go_back(version: str, level: int) -> bool:
+    """Return whether a machine may get a former package again, if its data has this feature level."""
+    return bool(version) and not is_old(version) and supported_level(version) >= level
+
+
 def supported_level(version: str) -> int:
-    """Return the highest feature level of a package."""
+    """Return the highest feature level of a package that is not too old."""
     named = re.search(r"\.level(\d+)\b", version)
-    return int(named[1]) if named else EARLY_LEVELS.get(release_of(version), max(EARLY_LEVELS.values()))
+    return int(named[1]) if named else COMMON_LEVEL
 
 
 def check_level(version: str, level: int) -> None:
@@ -52,5 +75,5 @@ def running_version(facts: Facts, *, gateways: bool = True) -> str:
     is_complete = len(proven) == len(reports) and not any(gateways and report.gateway.is_behind for report in reports)
     if is_complete and len(set(proven)) == 1:
         return proven[0]
-    last = facts.state.package if supported_level(facts.state.package) >= facts.level else ""
+    last = facts.state.package if can_go_back(facts.state.package, facts.level) else ""
     return last or mode(proven or [programs_of(report.package) for report in reports] or [""])

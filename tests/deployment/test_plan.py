@@ -16,7 +16,7 @@ from raftctl.deploy.state import State
 from raftctl.deploy.steps import Do
 from raftctl.recovery.dated_id import SHORT, dated_id
 from raftnode.cli_common.errors import CommandError
-from tests.deployment.world import EMPTY, Killed, World, drill, kill_after, node, refusal
+from tests.deployment.world import EMPTY, Killed, World, drill, kill_after, make_old, node, refusal
 
 Options = dict[str, Any]
 
@@ -113,6 +113,17 @@ def return_after_a_restore(world: World) -> Options:
     return {}
 
 
+def upgrade_an_old_minority(world: World) -> Options:
+    make_old(world, "m3")
+    return {"upgrade": True}
+
+
+def restore_over_a_stopped_old_cluster(world: World) -> Options:
+    make_old(world, "m1", "m2", "m3")
+    world.deploy(retire=True)
+    return {"restore_sha256": "backup", "upgrade": True}
+
+
 def upgrade(world: World) -> Options:
     world.version, world.state = "2", State()
     return {"upgrade": True}
@@ -131,6 +142,7 @@ def change_settings(world: World) -> Options:
 TASKS = [
     *(form, form_with_a_new_id, add, upgrade, renew, change_settings),
     *(replace_dead, replace_all, replace_under_the_same_name, replace_on_the_same_machine, remove_leader),
+    *(upgrade_an_old_minority, restore_over_a_stopped_old_cluster),
     *(dead_disk, damaged_disk_without_a_leader),
     *(restore, restore_elsewhere, restore_on_empty_machines, return_after_a_restore),
 ]
@@ -184,6 +196,8 @@ def test_no_step_is_unsafe_while_any_machine_is_off(world: World, task: Callable
             assert refusal(trial, **options) == "E_LOST_DATA"
         elif task is restore and machine <= "m2":
             assert refusal(trial, **options) == "E_QUORUM"
+        elif task is upgrade_an_old_minority and machine <= "m2":
+            assert refusal(trial, **options) == "E_VERSION"
         else:
             trial.deploy(**options)
         trial.off.remove(machine)
@@ -296,25 +310,11 @@ def test_an_upgrade_restarts_the_leader_last(world: World) -> None:
     assert world.log.index((Do.RESTART, "n1")) < world.log.index((Do.RESTART_GATEWAY, "n1"))
 
 
-@pytest.mark.parametrize(("level", "sizes"), [(3, [3]), (4, [1, 1, 1])])
-def test_gateways_restart_together_if_the_first_would_fence_the_others(
-    world: World, level: int, sizes: list[int]
-) -> None:
+@pytest.mark.parametrize("level", [3, 4])
+def test_gateways_restart_in_turn(world: World, level: int) -> None:
     world.level = level
     steps = world.deploy(**upgrade(world)).steps
-    assert [len(step.places) for step in steps if step.action is Do.RESTART_GATEWAY] == sizes
-
-
-@pytest.mark.parametrize("fault", ["off", "without_ssh"])
-def test_old_gateways_keep_running_until_every_member_is_upgraded(world: World, fault: str) -> None:
-    """A new gateway would only wait for that member."""
-    world.level, world.version = 3, "2"
-    getattr(world, fault).add("m3")
-    assert any("gateways" in line and "n3" in line for line in world.deploy(upgrade=True).left)
-    assert world.did(Do.RESTART_GATEWAY) == []
-    getattr(world, fault).clear()
-    assert not world.deploy(upgrade=True).left
-    assert world.did(Do.RESTART_GATEWAY) == ["n1", "n2", "n3"]
+    assert [len(step.places) for step in steps if step.action is Do.RESTART_GATEWAY] == [1, 1, 1]
 
 
 def test_an_upgrade_can_go_back_after_an_interruption_at_any_step(world: World) -> None:
@@ -341,9 +341,8 @@ def test_a_stopped_cluster_is_upgraded_in_turn(world: World) -> None:
     assert [action for action, _ in world.log[:6]] == [Do.INSTALL, Do.START] * 3
 
 
-@pytest.mark.parametrize("version", ["0.3.0+1", "0.5.0+1.level3.1a2b"])
-def test_a_package_below_the_feature_level_is_refused(world: World, version: str) -> None:
-    world.version = version
+def test_a_package_below_the_feature_level_is_refused(world: World) -> None:
+    world.level, world.version = 5, "0.13.0+1.level4.1a2b"
     assert refusal(world, upgrade=True) == "E_REFUSED"
 
 
@@ -362,8 +361,11 @@ def test_a_new_machine_gets_the_version_that_runs(world: World) -> None:
 
 
 def test_no_machine_goes_back_below_the_feature_level(world: World) -> None:
-    """The new gateways have raised the level, and one of them is down."""
-    world.state = replace(world.state, package="0.3.0+1")
+    """The new nodes have raised the level, and a gateway is down."""
+    world.level, world.version = 5, "1+1.level5"
+    world.state = replace(world.state, package="0.13.0+1.level4")
+    for machine in ("m1", "m2", "m3"):
+        world.change(machine, package=world.version)
     world.change("m2", "gateway", is_running=False)
     assert {step.former for step in world.deploy(upgrade=True).steps} == {""}
 
@@ -486,7 +488,7 @@ def test_only_a_setting_that_needs_it_causes_a_restart(world: World) -> None:
 def test_new_options_restart_each_gateway_that_knows_them_once(world: World) -> None:
     world.gateway_arguments = ("--max-txn-ops=512",)
     assert (len(world.deploy(may_restart=False).notes), world.did(Do.RESTART_GATEWAY)) == (3, [])
-    world.change("m3", package="0.4.0+1")
+    world.change("m3", package="")
     assert [len(step.places) for step in world.deploy().steps if step.action is Do.RESTART_GATEWAY] == [1, 1]
     assert "--upgrade" in world.deploy().left[0]
     assert (world.did(Do.RESTART_GATEWAY), world.did(Do.RESTART)) == (["n2", "n1"], [])
@@ -528,7 +530,7 @@ def test_outdated_records_are_the_only_step(world: World) -> None:
 
 
 def test_a_new_machine_gets_the_version_that_all_run_whatever_was_recorded(world: World) -> None:
-    world.state = replace(world.state, package="0.4.0+9")
+    world.state = replace(world.state, package="0.13.0+9")
     world.deploy(**add(world))
     assert world.machines["m4"].package == "1"
 
@@ -582,10 +584,10 @@ def test_a_lost_majority_is_looked_for_until_it_is_stopped_or_forgotten(world: W
 def test_a_new_machine_gets_the_release_of_members_that_have_no_package(world: World) -> None:
     for machine in world.machines:
         world.change(machine, package="")
-    world.state, world.version = replace(world.state, package=""), "0.6.0+1"
+    world.state, world.version = replace(world.state, package=""), "0.14.0+1"
     world.nodes.append(node(4))
     steps = make_plan(world.facts(), Wishes()).steps
-    assert [step.arguments for step in steps if step.action is Do.INSTALL] == [("0.5.0",)]
+    assert [step.arguments for step in steps if step.action is Do.INSTALL] == [("0.13.0",)]
 
 
 def test_a_new_machine_gets_the_version_of_the_members_while_a_gateway_lags(world: World) -> None:

@@ -84,18 +84,12 @@ def test_a_command_gets_the_id_of_the_deployment(monkeypatch: pytest.MonkeyPatch
     assert run_command.call_args.args[1]["cluster_id"] == expected
 
 
-def test_the_job_keeps_its_limit_with_any_raftctl(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert job.save_command()[-4:] == (f"{job.PATIENT}; patiently()", "120", "snapshot", "save")
-    monkeypatch.setattr(job, "PATIENT", "from raftctl.main import absent")
-    assert job.save_command()[-2:] == ("--timeout", "120s")
-
-
 @pytest.mark.long
-def test_the_limit_of_the_job_reaches_the_command(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_the_limit_of_the_job_reaches_the_command(tmp_path: Path) -> None:
     """A limit of 0 is refused before any connection."""
-    monkeypatch.setattr(job, "CLUSTER_TIMEOUT", "0s")
+    command = (*job.PATIENT_RAFTCTL[:-1], 0, "snapshot", "save")
     with socket.create_server(("127.0.0.1", 0)) as own, pytest.raises(job.Failure, match="cannot be 0"):
-        job.run(*job.save_command(), "--to", tmp_path, "-e", f"127.0.0.1:{own.getsockname()[1]}", "-o", "json")
+        job.run(*command, "--to", tmp_path, "-e", f"127.0.0.1:{own.getsockname()[1]}", "-o", "json")
 
 
 def test_a_recovery_warns_of_a_machine_that_an_earlier_step_blocks() -> None:

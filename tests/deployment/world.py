@@ -19,11 +19,14 @@ from raftctl.deploy.schedule import Schedule
 from raftctl.deploy.state import Deployment, Founding, Placement, State
 from raftctl.deploy.steps import DeployStep, Do, Plan
 from raftctl.deploy.upkeep import settled
-from raftnode.cli_common.errors import CommandError
+from raftctl.deploy.versions import is_old, release_of
+from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
 from raftnode.config.data_files import DEPLOYED_FROM
 
 EMPTY = MachineReport(Platform("deb", "3.11", "x86_64"))
+OLD = "0.11.0+1"
+"""A package that is too old."""
 
 
 class Killed(Exception):
@@ -74,12 +77,16 @@ class World:
             fields = {service: replace(getattr(self.machines[machine], service), **fields)}
         self.machines[machine] = replace(self.machines[machine], **fields)
 
+    def running_old(self) -> set[str]:
+        """Return the machines whose nodes refuse this version."""
+        return {at for at, machine in self.machines.items() if is_old(machine.running_release)} - self.off
+
     def view(self, cluster_id: str) -> View | None:
-        members, status = [], SimpleNamespace(level=self.level, tls=None, quota=None, version="0.5.0")
+        members, status = [], SimpleNamespace(level=self.level, tls=None, quota=None, version="0.13.0")
         for one in self.clusters.get(cluster_id, {}).values():
             machine = self.machines[place_of(one).host]
             is_own = machine.identity == DataOwner(cluster_id, "prod", one.id, one.name)
-            up = is_own and machine.node.is_running and place_of(one).host not in self.off
+            up = is_own and machine.node.is_running and place_of(one).host not in self.off | self.running_old()
             role = "leader" if up and not any(member.up for member in members) else one.kind
             members.append(
                 Member(one.id, one.name, one.address, one.kind, role, "", up, *[None] * 7, status if up else None)
@@ -105,6 +112,8 @@ class World:
         }
         found = (cluster_id, self.view(cluster_id), certificates, dict(self.settings), self.version)
         facts = Facts(self.file, self.state, reports, failures, *found, revoked=frozenset(self.revoked))
+        if self.running_old() and not facts.has_leader:
+            facts = dataclasses.replace(facts, view=None, too_old=UsageError("too old", "", "", code="E_VERSION"))
         return dataclasses.replace(facts, gateway_arguments=self.gateway_arguments)
 
     def deploy(self, kill_after: int = -1, **options: Any) -> Plan:
@@ -131,9 +140,9 @@ class World:
                     own = self.serials.setdefault(name, [])
                     own.append(f"{name}/{len(own)}")
             case Do.RESCUE | Do.SAVE_STOPPED | Do.OUTWAIT_LOCKS:
-                assert self.view(self.state.cluster_id) is None
+                assert (self.view(self.state.cluster_id), self.running_old()) == (None, set())
             case Do.NEW_ID:
-                assert self.view(self.state.cluster_id) is None
+                assert (self.view(self.state.cluster_id), self.running_old()) == (None, set())
                 self.last_id += 1
                 self.given_id = f"new{self.last_id}"
                 founding = Founding(self.given_id, wishes.recorded_source, voters_digest(self.file))
@@ -179,10 +188,14 @@ class World:
 
     def _on_machine(self, step: DeployStep, place: Placement) -> None:
         at, name, machine = place.host, place.name, self.machines[place.host]
+        assert not is_old(step.former)
+        if step.action in (Do.FORMAT, Do.RESTORE, Do.JOIN, Do.START, Do.RESTART, Do.START_GATEWAY):
+            assert not is_old(machine.installed_release)
         match step.action:
             case Do.INSTALL:
+                assert not is_old(step.arguments[0] or self.version)
                 self.change(at, has_programs=True, package=step.arguments[0] or self.version)
-                self.change(at, "node", is_outdated=machine.node.is_running)
+                self.change(at, "node", is_outdated=machine.node.is_running, release=machine.running_release)
                 self.change(at, "gateway", is_outdated=machine.gateway.is_running)
             case Do.SEND_CERTIFICATE:
                 self.change(at, "node", tls={**self.files(name), DEPLOYED_FROM: ""})
@@ -241,6 +254,13 @@ def kill_after(world: World, action: Do, **options: Any) -> None:
     whole.deploy(**options)
     with pytest.raises(Killed):
         world.deploy([done for done, _ in whole.log].index(action) + 1, **options)
+
+
+def make_old(world: World, *machines: str, has_package: bool = True) -> None:
+    """Let these machines run a release that is too old, as the whole cluster did before."""
+    world.state = replace(world.state, package=OLD if has_package else "")
+    for machine in machines:
+        world.change(machine, package=world.state.package, release=release_of(OLD))
 
 
 def drill(world: World) -> World:

@@ -26,9 +26,9 @@ def output(*command: str) -> str:
     return subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
 
 
-def text(path: Path) -> str:
+def text(path: Path, encoding: str = "utf-8") -> str:
     try:
-        return path.read_bytes().decode(errors="replace")
+        return path.read_bytes().decode(encoding, errors="replace")
     except (FileNotFoundError, ProcessLookupError):
         return ""
 
@@ -71,6 +71,18 @@ def package_version(python: str) -> str:
     return ""
 
 
+def release(python: str) -> str:
+    """Return the release in the virtual environment of a Python; "" if it has none.
+
+    This runs nothing there, because a process can name any path as its program.
+    """
+    found = sorted(Path(python).parent.parent.glob("lib/python3*/site-packages/raftnode/__init__.py"))
+    if not os.path.isabs(python) or not found or not found[-1].is_file():
+        return ""
+    named = re.search(r'^__version__ = "([\w.]+)"$', text(found[-1]), re.MULTILINE)
+    return named[1] if named else ""
+
+
 def digests(directory: Path) -> dict[str, str]:
     return {path.name: hashlib.sha256(path.read_bytes()).hexdigest() for path in directory.glob("*") if path.is_file()}
 
@@ -83,6 +95,7 @@ def service(unit: str, python: str, tls: Path) -> dict[str, object]:
         "is_enabled": found.get("UnitFileState") == "enabled",
         "is_running": found["ActiveState"] in ("active", "reloading"),
         "is_outdated": bool(command) and not command.startswith(os.path.realpath(os.path.dirname(python))),
+        "release": release(command.partition("\0")[0]),
         "arguments": command.split("\0"),
         "certificate": text(tls / "node.crt") or text(tls / "client.crt"),
         "tls": digests(tls),
@@ -135,6 +148,8 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
         "platform": [package_format, ".".join(platform.python_version_tuple()[:2]), platform.machine()],
         "has_programs": bool(python),
         "package": package_version(python),
+        "programs": os.path.dirname(python),
+        "release": release(python),
         "has_data": has_data,
         "has_run": "boots.json" in names,
         **identity(data),
@@ -147,7 +162,7 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
         "record": text(data / "tls" / "deployment.json"),
         "spare_record": text(BACKUPS / "deployment.json"),
         "staged_sha256": staged_sha256(),
-        "cluster_file": text(prefix / "cluster.toml").removeprefix("\ufeff"),
+        "cluster_file": text(prefix / "cluster.toml", "utf-8-sig"),
         "settings": text(data / "node.toml"),
         "authorities": text(data / "tls" / "ca.crt"),
         "backup_job": backup_job(data, python),

@@ -137,16 +137,11 @@ put_spare_record() { # The directory is private. Its owner, who copies the file 
 step_gateway_certificate() { put_tls "$gateway_dir"; }
 
 step_reload() {
-  local process words
+  local process
   process=$(systemctl show --property MainPID --value raftnode.service) || return
   if [ "$process" = 0 ]; then return; fi
-  mapfile -d '' words <"/proc/$process/cmdline" || return
-  if [[ ${words[*]} == */lib/raftctl/* ]]; then
-    raftnode config reload --data-dir "$data"
-  else
-    # Without a package, the node may be too old for that command.
-    kill -HUP "$process"
-  fi
+  # A node that was set up by hand may have its programs anywhere.
+  if [ -n "$python" ]; then raftnode config reload --data-dir "$data"; else kill -HUP "$process"; fi
 }
 
 step_settings() { # "reload" to apply them now
