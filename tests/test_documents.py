@@ -19,7 +19,8 @@ from raftctl.cli import registry
 from raftctl.cli.command import Opt
 from raftctl.cli.parser import leading_options
 from raftnode import commands as raftnode_commands
-from tests.support.documents import CHANGELOG, CHANGELOG_PAGES, OPERATIONS, README, blocks, long_paragraphs
+from raftnode.wire.versions import OLDEST_VERSION
+from tests.support.documents import CHANGELOG, OPERATIONS, README, blocks, long_paragraphs
 from tests.support.paths import ROOT
 from tests.support.printed_commands import check_command
 from tests.support.reference import reference, rows
@@ -36,6 +37,13 @@ SNIPPET_TESTS = {
 """Each page with Python code, and the file of the tests that run that code."""
 SCRIPTS = sorted(ROOT.glob("examples/**/*.sh"))
 SHIPPED = ("raftctl", "raftnode", "examples", "packaging")
+HISTORY = (
+    r"\b(?:older|earlier|former|old) (?:release|version)s?\b|\bolder (?:node|leader|gateway|client|raftctl)s?\b"
+    r"|\bpredates\b|\bdeprecated\b"
+)
+"""Phrases that mean another release. An "old node" does not: it belongs to the cluster before a restore."""
+FORMATS_TABLE = re.compile(r"^#+ \w+ of earlier releases\n\n(?:\|.*\n)+", re.MULTILINE)
+LINK_TO_RELEASES = re.compile(r"\[[^]]*\]\([^)]*#[^)]*release[^)]*\)")
 
 COMMAND = re.compile(r"(?<![\w.-])(raftctl|raftnode) ((?: '[^'\n]*'|[^|;&)`\n])*)")
 """A command line up to where the shell's own signs begin."""
@@ -147,7 +155,7 @@ def test_every_path_and_module_that_a_page_names_is_there(document: Path) -> Non
         assert any(map(Path.is_file, files)), f"{document} runs {name}"
 
 
-@pytest.mark.parametrize("document", [page for page in DOCUMENTS if ROOT / page not in CHANGELOG_PAGES], ids=str)
+@pytest.mark.parametrize("document", [page for page in DOCUMENTS if page.name != "CHANGELOG.md"], ids=str)
 def test_every_command_in_a_page_is_one_that_the_programs_take(document: Path) -> None:
     """A command line that a reader copies has a known command, known options and their arguments.
 
@@ -163,7 +171,7 @@ def test_every_command_in_an_upgrade_step_is_one_that_the_programs_take() -> Non
     """Unlike the rest of the changelog, these steps are followed with the present version."""
     steps = "".join(re.findall(r"^### Before you upgrade\n(.*?)^#{2,3} ", CHANGELOG, re.MULTILINE | re.DOTALL))
     commands = [found for span in re.findall(r"`(raft(?:ctl|node) [^`]+)`", steps) for found in commands_in(span)]
-    assert len(commands) > 10
+    assert commands
     for program, arguments in commands:
         check_mention(program, arguments)
 
@@ -343,12 +351,43 @@ def test_a_dead_citation_is_noticed(text: str) -> None:
     assert len(dead_citations(text)) == 1
 
 
-def test_only_some_pages_name_releases() -> None:
-    """The other pages describe the present version. What an upgrader needs belongs in the changelog."""
-    releases = re.findall(r"^## ([\d.]+)", CHANGELOG, re.MULTILINE)
-    release = re.compile(rf"(?<![\d.])(?:{'|'.join(map(re.escape, releases))})(?!\.?\d)")
-    naming = {page.name for page in pages.all_pages() if release.search(page.read_text())}
-    assert naming == {"CHANGELOG.md", "older-releases.md", "upgrade.md", "protocol.md", "files.md"}
+def remarks_on_releases(text: str) -> list[str]:
+    """Return the words with which a page speaks of other releases, outside its table of their formats."""
+    numbers = re.findall(r"^(?:##|\|) (\d+\.\d+\.\d+) ", CHANGELOG + OPERATIONS["upgrade"], re.MULTILINE)
+    number = rf"(?<![\d.])(?:{'|'.join(map(re.escape, numbers))})(?!\.?\d)"
+    prose = " ".join(LINK_TO_RELEASES.sub("", FORMATS_TABLE.sub("", text)).split())
+    return re.findall(f"{number}|{HISTORY}", prose, re.IGNORECASE)
+
+
+def test_only_the_changelog_and_the_upgrade_guide_speak_of_other_releases() -> None:
+    """The other pages describe the present version. The protocol also names the oldest node that it accepts."""
+    remarks = {}
+    for page in pages.all_pages():
+        found = remarks_on_releases(page.read_text())
+        if found and page.name not in ("CHANGELOG.md", "upgrade.md"):
+            remarks[str(page.relative_to(ROOT))] = found
+    assert remarks == {"docs/reference/protocol.md": [OLDEST_VERSION]}
+
+
+@pytest.mark.parametrize(
+    ("text", "remarks"),
+    [
+        ("Since 0.7.0, and in 0.13.0.", ["0.7.0", "0.13.0"]),
+        ("Older nodes omit it, as an earlier\nrelease did.", ["Older nodes", "earlier release"]),
+        ("The directory predates TLS.", ["predates"]),
+        ("Stop the old nodes at 10.0.1.0, which have an older snapshot.", []),
+        ("See [an older release](upgrade.md#upgrade-from-an-older-release).", []),
+        ("## Data of earlier releases\n\n| 0.2.0 | no events |\n\nSince 0.3.0.", ["0.3.0"]),
+    ],
+)
+def test_a_remark_on_another_release_is_noticed(text: str, remarks: list[str]) -> None:
+    assert remarks_on_releases(text) == remarks
+
+
+def test_the_changelog_has_two_releases_with_their_upgrade_steps() -> None:
+    """The upgrade guide keeps the commits and steps of the others."""
+    first_headings = re.findall(r"^## .*?^### (.*?)$", CHANGELOG, re.MULTILINE | re.DOTALL)
+    assert first_headings == ["Before you upgrade"] * 2
 
 
 def test_every_job_of_prometheus_reads_its_targets_again_soon() -> None:

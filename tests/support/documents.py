@@ -17,8 +17,7 @@ ENDPOINTS = "127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
 README = (ROOT / "README.md").read_text()
 OPERATIONS = {task: (ROOT / "docs" / "how-to" / f"{task}.md").read_text() for task in TASKS}
 """The pages of the operator's manual."""
-CHANGELOG_PAGES = (ROOT / "CHANGELOG.md", ROOT / "docs" / "reference" / "older-releases.md")
-CHANGELOG = "\n".join(page.read_text() for page in CHANGELOG_PAGES)
+CHANGELOG = (ROOT / "CHANGELOG.md").read_text()
 
 
 def blocks(text: str, languages: str = r"\w+") -> list[str]:

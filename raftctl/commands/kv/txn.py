@@ -58,8 +58,6 @@ def txn(
     keys and values with printf %q. Put JSON in single quotes: a word that begins with an unquoted { or [ and has quotes
     is refused.
 
-    The first transaction raises the feature level, which prevents a downgrade.
-
     Example: raftctl kv txn if owner/17 absent then put owner/17 anna incr taken else get owner/17
     """
     change = transaction(

@@ -83,8 +83,7 @@ def delete(
 
     With --prefix, it shows the number of keys, and needs confirmation. If no key has the prefix, the exit code is 0.
     Keys are removed in byte order, in batches of usually 1,000 with one revision each. If the command stops, run it
-    again. The first use of --prefix raises the feature level, which prevents a downgrade. --locked works only without
-    --prefix.
+    again. --locked works only without --prefix.
 
     It prints the command that brings a prefix back, and warns beforehand if that may not be possible, or may not
     survive the next snapshot. In JSON, `undo` is such a line that does not ask, or null, and `warnings` lists these
