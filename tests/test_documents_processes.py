@@ -126,6 +126,33 @@ def test_a_terminal_shows_the_transcript_of_the_membership_guide(tmp_path: Path)
     follow(steps_of(local), tmp_path, nodes=5)
 
 
+def test_a_terminal_shows_the_transcripts_of_tokens_certificates_and_authors(tmp_path: Path) -> None:
+    """They need a cluster with TLS. Lines with a date, a serial number or a path differ in each run."""
+    keys = (ROOT / "docs" / "how-to" / "keys.md").read_text()
+    issue_certificate, _whoami = steps_of(section_of(OPERATIONS["tls"], "Give a client a certificate"))
+    writes = (
+        "raftctl kv put billing/plan monthly && raftctl kv put billing/plan yearly --credentials pki/billing &&"
+        " raftctl kv delete billing/plan\n"
+    )
+    shown = [
+        *steps_of(section_of(OPERATIONS["tls"], "Issue a token")),
+        *steps_of(section_of(OPERATIONS["tls"], "List the certificates and tokens")),
+        *steps_of(section_of(keys, "See who changed a key")),
+    ]
+    steps = [
+        ("raftctl cluster init demo --tls && raftctl cluster up demo && cd demo\n", ""),
+        (issue_certificate[0], ""),
+        (writes, ""),
+        *((typed, re.sub(r"(?m)^(changed:|  SERIAL:|  export) .*$", "...", output)) for typed, output in shown),
+        ("cd .. && raftctl cluster down demo && rm -r demo\n", ""),
+    ]
+    follow(steps, tmp_path, nodes=3)
+
+
+def section_of(page: str, heading: str) -> str:
+    return page.partition(f"# {heading}\n")[2].partition("\n##")[0]
+
+
 def follow(steps: list[tuple[str, str]], folder: Path, nodes: int) -> None:
     """Run the steps in one shell on a terminal. Each must succeed and print its output, and no node may remain."""
     base = neighboring_ports(nodes)

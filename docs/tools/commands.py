@@ -40,7 +40,8 @@ TIMEOUT: Final = Command("").timeout
 COMMON: Final = f"""\
 These options may also come before the command. Every command that connects to a cluster accepts `--timeout` and the
 options that select a cluster. The timeout is {format_duration(TIMEOUT)}, unless the command lists another default.
-When a command lists, exports, imports or deletes many keys, or reads a log, it applies to each page or batch."""
+When a command lists, exports, imports or deletes many keys, or reads a log, it applies to each page or batch.
+Without `--timeout`, a command [waits as long as](conventions.md#timeouts) a snapshot or a new member advances."""
 
 SHARED: Final = {
     "--dry-run": "Show what would happen, and [change nothing](conventions.md#changes).",

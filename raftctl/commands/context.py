@@ -234,8 +234,7 @@ def explain(
 ) -> None:
     """Show every source of endpoints, in order of precedence, and which one is used.
 
-    It also shows the cluster id and the credentials that a command would use, and says why a source is unusable. See
-    CHOOSING A CLUSTER in raftctl(1).
+    It also shows the cluster id and the credentials. See CHOOSING A CLUSTER in raftctl(1).
 
     Example: RAFTCTL_ENDPOINTS=10.0.0.1:7001 raftctl config explain
     """

@@ -61,18 +61,15 @@ def doctor(
     - warning: It works, but needs attention soon.
     - note: Worth knowing. Nothing is wrong. Without other findings, notes are on standard error.
 
-    A terminal shows a finding that several members share once, and folds notes beside a critical finding. If the
-    findings do not fit on the screen, notes and the details of later warnings are folded. -o wide shows all.
+    A terminal folds repeated findings, and those that do not fit on the screen. -o wide shows all.
 
-    Without findings, it says so on a terminal, and prints nothing elsewhere, so cron sends no mail. For scripts, see
-    FINDING CODES in raftctl(1).
+    Without findings, it prints nothing outside a terminal, so cron sends no mail. For scripts, see FINDING CODES in
+    raftctl(1).
 
-    If a member is behind, a gateway is unhealthy, or a disk or the writes are slow, it measures the clients' load for a
-    second. From 100 requests, 1 MiB or 100 ms of work a second on, the next step is `raftctl clients`.
+    If a member, a gateway or a disk is slow, it measures the clients' load for a second.
 
     With --data-dir, it checks the local node's data, settings, certificate, disk and connections, and asks no other
-    machine. For a stopped node, it says why it exited and what prevents a restart. It leaves a retained past of more
-    than 16 MiB to `log verify`.
+    machine. It leaves a retained past of more than 16 MiB to `log verify`.
 
     The exit codes are those of `cluster health`, with 3 for any warning or critical finding. With --check, the code is
     1 for warnings, and 2 for critical findings or if no node answers.

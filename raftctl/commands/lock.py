@@ -84,7 +84,7 @@ def lock(
     stops a calling script. As a systemd service with Type=notify, a waiting host counts as started.
 
     The first answer of the cluster must come within --timeout. After that, an outage or a full disk counts as waiting
-    time. If --wait expires during an outage, the exit code is 124 or 125, and the error names the outage.
+    time. If --wait expires during an outage, the exit code is 124 or 125.
 
     The exit code is that of COMMAND, or 128 + n if signal n killed it, except:
 
@@ -127,8 +127,8 @@ def elect(
     while its earlier processes survive. SIGTERM, SIGINT and SIGQUIT stop both COMMAND and raftctl. SIGHUP stops raftctl
     only if it terminates COMMAND.
 
-    A candidate waits through any outage or full disk, even at startup, and reports when that begins and ends. Only
-    --wait limits each wait, with the exit codes of `raftctl lock`.
+    A candidate waits through any outage or full disk, even at startup. Only --wait limits each wait, with the exit
+    codes of `raftctl lock`.
 
     Permanent errors, such as wrong credentials, are fatal only before the cluster has accepted its first request.
     Likewise, a COMMAND that cannot be run is fatal only if it has never started.

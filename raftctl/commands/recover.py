@@ -50,14 +50,13 @@ def recover(
     """Print the commands that save the data if a majority is lost.
 
     Use it only if a majority of the voters cannot come back, and do not restart the survivors first. It changes nothing
-    in any DIR, and takes no lock there.
+    in any DIR.
 
     The best directory has the highest last term, then index. COMMITTED is the last entry that a directory proves to be
     committed.
 
     The commands form a new cluster with the same names, addresses and use of TLS: see RECOVER A LOST MAJORITY BY HAND
-    in raft-operations(7). If the cluster had locks, first stop any lost node that still runs. For the nodes of raftctl
-    deploy, the only command is raftctl deploy FILE --recover.
+    in raft-operations(7). If the cluster had locks, first stop any lost node that still runs.
 
     Standard output has only the commands, as comments if the directories form a quorum. The states of a directory are:
 

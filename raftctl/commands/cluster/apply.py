@@ -225,14 +225,11 @@ def plan(
 ) -> None:
     """Show the steps that make the cluster's members match the cluster file.
 
-    Each step has its command and its effect on voters, quorum and fault tolerance. New voters are added before others
-    are removed. For a local cluster or a deployment, the text has the commands that also start and stop the nodes. In
-    JSON, `commands` has the `member` and `raftnode` commands, which work in any cluster.
+    New voters are added before others are removed. In JSON, `commands` has the `member` and `raftnode` commands, which
+    work in any cluster.
 
-    Nodes in the file are matched to members by name. The command asks the nodes in the file, unless an option, a
-    variable or a current context of that cluster names others. The exit code is 0 even if there are steps; in a script,
-    -o name prints one line for each step. With --dead-after, it is 6 if `cluster apply` would refuse a step for that
-    option.
+    Nodes in the file are matched to members by name. The exit code is 0 even if there are steps; in a script, -o name
+    prints one line for each step. With --dead-after, it is 6 if `cluster apply` would refuse a step for that option.
 
     Example: raftctl cluster plan demo
     """
@@ -259,11 +256,7 @@ def apply(
 ) -> None:
     """Change the cluster's members to match the cluster file, with the steps of `raftctl cluster plan`.
 
-    Repeating the command continues where it stopped. Removing a member needs confirmation. A demotion needs none, but
-    causes a warning if it lowers the fault tolerance.
-
-    Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
-    progress. With --timeout, the limit is for the whole command.
+    Repeating the command continues where it stopped. Removing a member needs confirmation, but a demotion does not.
 
     Use --dead-after if a program writes the file, and its list may be stale. Each member to remove, demote or move must
     then be down or rejected, and the present leader must have led for that long without hearing from it. So an election
@@ -274,7 +267,7 @@ def apply(
 
     - 6: After the next step, the cluster would tolerate fewer failures than it does now and than it will at the end.
       Or a new voter's quota is too small for the data, or --dead-after forbids a step.
-    - 7: The command timed out, or you must start a new or moved node on its machine; the output says how.
+    - 7: The command timed out, or you must start a new or moved node on its machine.
 
     Example: raftctl cluster apply demo --dry-run
     """

@@ -48,8 +48,7 @@ def down(
 ) -> None:
     """Stop the nodes of a cluster file that run on this machine and their gateways, and wait until they have exited.
 
-    It also stops a removed node of the cluster that is no longer in the file, and names other nodes of the cluster that
-    keep running here.
+    It also stops a removed node of the cluster that is no longer in the file.
 
     It sends SIGTERM. If a running node's process is not visible, for example in another container, it stops no node.
 
@@ -122,8 +121,8 @@ def list_nodes(
 ) -> None:
     """List the nodes of a cluster file and the processes that run for them on this machine.
 
-    RUNS is "-" for a node of another machine. A node of this machine is marked if it was removed from the cluster. The
-    leader tells that, or else the data directories do. In JSON, `removed` is null for the other nodes.
+    RUNS is "-" for a node of another machine. A node of this machine is marked if it was removed from the cluster. In
+    JSON, `removed` is null for the other nodes.
 
     Example: raftctl cluster list demo
     """

@@ -58,13 +58,12 @@ def add(
     be running or dead. The command asks first, and then cleans up as `raftctl cluster remove` does. Without NAME, the
     exit code is 6 if an earlier node has joined, and still lacks its vote.
 
-    It finds the nodes and the credentials as `raftctl cluster up` does, and ignores contexts and RAFTCTL_ENDPOINTS. For
-    a node on another machine, use `raftnode join` and `raftctl member add`, or `raftctl deploy`.
+    It finds the nodes and the credentials as `raftctl cluster up` does, and ignores contexts and RAFTCTL_ENDPOINTS.
 
     A saved context gets the members' addresses if it has the cluster's id, and lists only members and nodes of the
-    file. For the other contexts of the cluster, or if there is none, the command prints what to run.
+    file.
 
-    If it fails after a change, the exit code is 7. Without --timeout, it waits as long as the node advances.
+    If it fails after a change, the exit code is 7.
 
     In JSON, `steps` lists what was done, or would be: certificate, join, file, start and promote, and with --replace
     the steps of `cluster remove`. `contexts` lists the updated contexts, and `replaced` describes NODE, or is null.

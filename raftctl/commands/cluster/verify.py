@@ -37,7 +37,7 @@ def verify(ctx: CommandContext, path: Annotated[str | None, FILE_ARGUMENT] = Non
     --timeout applies to the wait for the same state, and then to each digest or page. Without it, the command waits
     while a digest advances. These exit codes have a special meaning:
 
-    - 3: Something differs. The output names the members, and the first log entry or key that differs.
+    - 3: Something differs.
     - 4: A member is behind, or could not be read completely. It counts as unchecked, never as equal.
 
     The JSON has these fields:
@@ -49,8 +49,7 @@ def verify(ctx: CommandContext, path: Annotated[str | None, FILE_ARGUMENT] = Non
     - keys: The SHA-256 of the keys if all are equal, and the index at which they were read. Both are null if writes
       prevented reading all members at the same index.
 
-    With FILE, it asks that file's nodes as `cluster plan` does, and fails if another cluster answers. Without FILE, it
-    reads no cluster file.
+    With FILE, it asks that file's nodes as `cluster plan` does, and fails if another cluster answers.
 
     Example: raftctl cluster verify --timeout 1m
     """

@@ -51,8 +51,7 @@ def export(
 
     To follow the keys from there, pass the last line's revision to `kv watch --after`.
 
-    --at and --revision report the chosen revision and its time on standard error, and warn if it lies inside a
-    deletion. See READ AN EARLIER STATE in raft-operations(7).
+    For --at and --revision, see READ AN EARLIER STATE in raft-operations(7).
 
     Example: raftctl kv export users/ >users.jsonl
     """

@@ -71,17 +71,16 @@ def restore(
 ) -> None:
     """Bring back the keys of the latest deletion under a prefix.
 
-    It shows who deleted how many keys and when, and needs confirmation. A deletion is one log entry of any client, or
-    all batches of one command for a prefix or a range. If a program restarts and repeats the command, that is another
-    deletion. If no key can be restored, the exit code is 3.
+    It needs confirmation. A deletion is one log entry of any client, or all batches of one command for a prefix or a
+    range. If a program restarts and repeats the command, that is another deletion. If no key can be restored, the exit
+    code is 3.
 
     Expired keys, revoked leases and released locks do not count as deletions. Only --deletion undoes the end of a
     keep(). It is also needed if a deleted key was written again, and that newer value has expired, or was revoked or
     released. A deletion that paused while the member took two snapshots may be found only in part. In that case, pass
     its first revision to --deletion.
 
-    raftctl reads the log backward until it finds the deletion, which needs the role admin, or backup and writer. If it
-    sees other deletions under the prefix, a warning has the commands that undo the largest and all of them. With
+    raftctl reads the log backward until it finds the deletion, which needs the role admin, or backup and writer. With
     --through, each key gets the value that it had when it was last deleted. The JSON has these fields:
 
     - searched: The first and the last revision in which raftctl looked for deletions.

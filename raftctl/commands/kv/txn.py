@@ -50,9 +50,9 @@ def txn(
 
     Each branch has at most 128 operations, writes a key at most once, and reads at most 64 KiB.
 
-    On standard input, write one condition or operation per line, with `if` or `and` before a condition. A line with a
-    second one gets a warning. A `delete` right after an unquoted value is refused, because it may be a part of that
-    value. Lines that begin with # are ignored.
+    On standard input, write one condition or operation per line, with `if` or `and` before a condition. A `delete`
+    right after an unquoted value is refused, because it may be a part of that value. Lines that begin with # are
+    ignored.
 
     Quotes work as in bash, including $'...', but they cannot span lines, and nothing is expanded. In a script, quote
     keys and values with printf %q. Put JSON in single quotes: a word that begins with an unquoted { or [ and has quotes

@@ -47,8 +47,7 @@ def put(
 
     If the condition is false, the exit code is 8.
 
-    VALUE is always stored as it is. If it is `-` with input in a pipe, or `@FILE` for an existing file, a warning has
-    the command with --file.
+    VALUE is always stored as it is, even - and @FILE.
 
     A key keeps its time to live (TTL), and each write restarts it. But a write detaches a key from its lease.
 

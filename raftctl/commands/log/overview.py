@@ -29,8 +29,7 @@ PAST_COLUMNS: Final = (Column("PAST", of="past_index"), Column("SINCE", is_time=
 def info(ctx: CommandContext, *, data_dir: Annotated[str | None, DATA_DIR] = None) -> None:
     """Show where each member's log begins and ends, and what its snapshot covers.
 
-    PAST and SINCE are the oldest revision that can be replayed from a member, and its time. The setting snapshot.retain
-    decides how far back that is.
+    PAST and SINCE are the oldest revision that can be replayed from a member, and its time.
 
     With --data-dir, it shows the log of that directory, and the last entry that is known to be committed. If the
     directory is damaged, the exit code is 3.

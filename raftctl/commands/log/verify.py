@@ -30,8 +30,8 @@ def verify(
 
     If there is damage, the exit code is 3. An incomplete last entry is not damage, because it was never acknowledged.
 
-    Do not restart a running node that has damage, but follow the advice. In JSON, `damage` is a list of file, offset,
-    index, reason and advice. `only_past` is true if the damage costs only the retained past: the node can then start.
+    Do not restart a running node that has damage. In JSON, `damage` is a list of file, offset, index, reason and
+    advice. `only_past` is true if the damage costs only the retained past: the node can then start.
 
     Example: raftctl log verify --data-dir demo/data/n1
     """

@@ -50,9 +50,6 @@ def add(
     If the cluster is still starting, the command waits for it until --timeout. Repeating the command continues where
     it stopped.
 
-    Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
-    progress. With --timeout, the limit is for the whole command.
-
     Example: raftctl member add n4 --address 10.0.0.4:7001
     """
     asked = asked_kind(learner=learner, observer=observer)

@@ -71,16 +71,12 @@ def replace(
     raftnode join, before or after this command. If the cluster is still starting, the command waits for it. After a
     timeout, repeat the command to continue. OLD may also be a joining node that has not had its vote yet.
 
-    If OLD is not a member, the exit code is 3, unless NEW has joined and a member's events record the removal of OLD.
-    The command also succeeds if NEW already votes, and the events cannot be read or do not reach back to its promotion.
-    In both cases it warns that it removes no member. An IP address as OLD never names NEW.
+    If OLD is not a member, the exit code is 3. But the command only warns if NEW has joined, and the events record the
+    removal of OLD. It also only warns if NEW already votes, and the events of its promotion are missing. An IP address
+    as OLD never names NEW.
 
-    A removed OLD also gives exit code 3 if the events show that another node has replaced it, or that it was an
-    observer, or a learner that left before NEW got its vote. After `member remove OLD`, the events name no successor,
-    so any NEW is accepted.
-
-    Without --timeout, the command waits as long as a new member advances: the default limit counts from its last
-    progress. With --timeout, the limit is for the whole command.
+    The exit code is still 3 if another node has replaced OLD, if OLD was an observer, or if it was a learner that left
+    before NEW got its vote. `member remove OLD` records no successor, so it rules out no NEW.
 
     In JSON, `done` says whether the swap was made; if it was not, `next` is the command that continues.
     `replaced` is the member that this command removed or would remove, or null.

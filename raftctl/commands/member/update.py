@@ -124,8 +124,8 @@ def update(
     """Change a member's address.
 
     See MOVE A NODE TO ANOTHER ADDRESS in raft-operations(7), which also explains --data-dir. If the node does not
-    answer at its new address, the command says what to do next; in JSON, `answers` is false, and `next` has that
-    advice. To correct a wrong address, repeat the command.
+    answer at its new address, `answers` is false in JSON, and `next` has advice. To correct a wrong address, repeat the
+    command.
 
     The command refuses the address of another member. It also refuses a change that would cost the quorum if the new
     address were wrong.

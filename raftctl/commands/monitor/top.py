@@ -33,8 +33,7 @@ def top(
     Press q to quit, p to pause, and s to sort by another column. The arrow keys select a member, Enter shows it as
     `raftctl status MEMBER` does, and Escape returns. No key changes the cluster.
 
-    The last events are below the table; only -o wide shows the routine ones. The headline shows how much of the quota
-    is used, and how many etcd gateways are up.
+    Only -o wide shows routine events.
 
     Besides the columns of `raftctl status`, the table has each member's commits and reads per second, its memory, and
     these:
@@ -46,8 +45,8 @@ def top(
     - CPU: How much of one processor the node uses.
     - AGE: How long ago the member reported these figures.
 
-    While no node answers, the last figures stay on the screen. In a pipe, it prints the JSON of `raftctl status` with
-    these figures and the time `ts`, after each interval. --timeout applies to each answer.
+    In a pipe, it prints the JSON of `raftctl status` with these figures and the time `ts`, after each interval.
+    --timeout applies to each answer.
 
     Example: raftctl top --every 1s
       raftctl top --count 1 -o json

@@ -99,10 +99,8 @@ def trigger(
     """Take a snapshot now, and return when it is durable. If the last one is up to date, it reports `changed: false`.
 
     As in `snapshot save`, the snapshot has every acknowledged write, or a warning says what may be missing. If the
-    leader cannot take one, the most up-to-date other member does. With --all or --node, an error names the members that
-    failed or stayed behind; the exit code is 7 if one of them may still take a snapshot.
-
-    Without --timeout, the command waits while the snapshot advances.
+    leader cannot take one, the most up-to-date other member does. With --all or --node, the exit code is 7 if a member
+    that failed may still take a snapshot.
 
     Example: raftctl snapshot trigger --node n2
     """

@@ -173,9 +173,8 @@ def rehearse(
     On this machine, it needs as much memory as a node, and as much space as SNAPSHOT in TMPDIR or /tmp. It cleans up
     even if it fails or is interrupted.
 
-    If a live cluster is named, the command says how many entries the backup is behind. It compares the keys that were
-    not written since the backup and do not expire during the rehearsal. --timeout applies to the new node's election,
-    and then to each page of keys.
+    If a live cluster is named, the command compares the keys that were not written since the backup and do not expire
+    during the rehearsal. --timeout applies to the new node's election, and then to each page of keys.
 
     If it fails, the exit code is:
 

@@ -52,18 +52,7 @@ def restore(
 
     Standard input or a pipe is first checked and copied to TMPDIR or /tmp, which needs as much space as SNAPSHOT.
 
-    If the new cluster's id ends with @ and a time, the new log begins at that time in microseconds since 1970, so no
-    revision, session or fencing token is used again. Take the time from a correct clock, after the old cluster has
-    stopped. This does not cover an earlier cluster that --skip-indexes or an id without a time has put ahead of the
-    clock.
-
-    With -short after the time, the log begins at 100,000 for each second since 2026, which has at most 14 digits. Use
-    that only if no earlier cluster had revisions of 16 digits. --skip-indexes can then only move the log further.
-
-    If the id has no time, the log continues the snapshot's, or begins 2^40 indexes later if the snapshot has feature
-    level 2 (locks, keys that expire, transactions). A second restore then repeats the numbers of the first, so the
-    command warns. A --skip-indexes above 0 replaces both rules. Give every node the same one, larger than the distance
-    from the snapshot to the last index of any earlier cluster.
+    The new cluster's id decides where its log begins: see THE NEW ID in raft-operations(7).
 
     Example: raftctl snapshot restore backup.snap -f new/cluster.toml --name n1
     """

@@ -117,16 +117,15 @@ def save(
     catch up, the exit code is 4. Without a leader, the backup has what one member has applied, and a warning says what
     may be missing. With --existing, the member with the newest snapshot serves it.
 
-    Without --timeout, the command waits while the snapshot advances. With it, each member has that long to take the
-    snapshot, and then to send each piece. Without --from, another member takes over if one fails or runs out of time.
-    The copy resumes after a broken connection, but a copy into a pipe cannot switch members.
+    With --timeout, each member has that long to take the snapshot, and then to send each piece. Without --from, another
+    member takes over if one fails or runs out of time. The copy resumes after a broken connection, but a copy into a
+    pipe cannot switch members.
 
     FILE appears only when it is on disk and verified. The report, with the index, term, size and SHA-256, goes to
     standard error if FILE is -. `entries_missing` counts the later entries, which may be uncommitted. It can be 0
     although writes are missing, so a script should also check `warnings`.
 
-    With - or /dev/stdout and >FILE, the shell sets the file's mode, so other users may be able to read the backup. Run
-    `umask 077` first, or name the file.
+    With - and >FILE, run `umask 077` first, so that other users cannot read the backup.
 
     --keep counts and removes only regular files named CLUSTER-TIME.snap (in UTC) with an intact snapshot of this
     cluster. It never removes the backup with the most entries, because a newer one from a lagging member may lack

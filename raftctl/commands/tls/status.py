@@ -51,8 +51,7 @@ def status(
     - LAST PLAIN: When a client last connected without TLS, and from where.
     - ACCESS: The beginning of the SHA-256 of the node's access.toml. It should match the CA's copy on all nodes.
 
-    Standard error says which certificates expire soon, and which nodes cannot use the files that were copied to them.
-    It also names each gateway whose access.toml differs, or could not be compared. JSON lists them all in `gateways`.
+    Warnings go to standard error. In JSON, `gateways` lists the gateways.
 
     Example: raftctl tls status
     """
