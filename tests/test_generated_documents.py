@@ -1,13 +1,16 @@
 """How docstrings become Markdown, and how Markdown becomes a manual page."""
 
+import collections.abc
+import inspect
 import re
+import typing
 from importlib import import_module
 from pathlib import Path
 
 import pytest
 
 from docs.tools import api, manual
-from docs.tools.api_contents import PACKAGES, Package
+from docs.tools.api_contents import GROUPS, PACKAGES, TWINS, UNLISTED_METHODS, Package
 from docs.tools.pages import DOCS, anchors, paragraph, parse
 from raftnode import RaftNode
 
@@ -72,6 +75,59 @@ def test_the_python_reference_describes_every_public_name_of_the_core() -> None:
     described = {*re.findall(r"^### `RaftNode\.(\w+)`", text, re.M), *re.findall(r"^- `(\w+).*`:\n  \S", text, re.M)}
     assert described == {name for name in dir(RaftNode) if not name.startswith("_")}
     assert "See `help()`" not in text
+
+
+def entries_of(package: Package) -> dict[str, str]:
+    """Return the text below each heading of a package's page."""
+    text = dict(api.pages())[DOCS / "reference" / package.file]
+    return dict(entry.split("\n", 1) for entry in text.split("\n## ")[1:])
+
+
+def public_members(kind: type) -> set[str]:
+    """Return the methods, properties and fields that `help()` shows for a class, also those of its bases."""
+    names = set()
+    for owner in kind.__mro__:
+        if owner.__module__.startswith("raftnode"):
+            names.update(vars(owner), inspect.get_annotations(owner))
+    return {name for name in names if not name.startswith("_")}
+
+
+@pytest.mark.parametrize("package", PACKAGES, ids=lambda package: package.module)
+def test_the_python_reference_describes_each_public_member_of_its_classes(package: Package) -> None:
+    """A member may be described at a base class, or at the blocking twin. GROUPS leaves out the daemon's methods."""
+    entries = entries_of(package)
+    homes = [package.module, *(home for home, _ in package.returned)]
+    homes += [home for home, names in package.submodules if names]
+    classes = {name: kind for home in homes for name in entries if (kind := getattr(import_module(home), name, None))}
+    missing = {}
+    for name, kind in classes.items():
+        if not inspect.isclass(kind) or name in GROUPS:
+            continue
+        related = [TWINS.get(name, name.removeprefix("Async")), *(base.__name__ for base in kind.__mro__)]
+        text = "".join(entries.get(other, "") for other in related)
+        described = re.findall(r"(?:^- `|^### `\w+\.|^Fields: `|`,\s`)(?:async |classmethod )?(\w+)", text, re.M)
+        missing[name] = public_members(kind) - {*described, *UNLISTED_METHODS}
+    assert missing
+    assert {name: members for name, members in missing.items() if members} == {}
+
+
+@pytest.mark.parametrize("package", PACKAGES, ids=lambda package: package.module)
+def test_the_python_reference_explains_each_class_that_a_method_returns(package: Package) -> None:
+    """It has an entry, or the page's introduction says where to look."""
+    text = dict(api.pages())[DOCS / "reference" / package.file]
+    returned = {name for result in re.findall(r"\) -> ([^`\n]+)", text) for name in re.findall(r"[A-Z]\w+", result)}
+    introduced = re.findall(r"`(\w+)`", text.partition("\n## ")[0])
+    entries = {name for other in PACKAGES for name in entries_of(other)}
+    aliases = {"Method", "NodeId", "PeerMessage", "Response"}
+    standard = {"None", *dir(typing), *dir(collections.abc)}
+    assert returned - {*entries, *introduced, *aliases, *standard} == set()
+
+
+def test_the_python_reference_has_the_results_of_inherited_members() -> None:
+    """Both were missing: a method of a private base class, and a property of a class that `keep()` returns."""
+    entries = entries_of(PACKAGES[0])
+    assert "- `snapshot() -> tuple[int, dict[bytes, bytes]]`:\n  Return a revision" in entries["Mirror"]
+    assert "- `failure: ClientError | None`:\n  Why" in entries["Kept"]
 
 
 def test_a_citation_in_a_docstring_becomes_a_link() -> None:

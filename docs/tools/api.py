@@ -19,7 +19,6 @@ from docs.tools.api_contents import (
     GROUP_NOTES,
     GROUPS,
     MAIN_METHODS,
-    NAMED,
     PACKAGES,
     SUMMARIZED,
     TWINS,
@@ -61,7 +60,7 @@ def pages() -> Iterator[tuple[Path, str]]:
     rows = [f"| [`{package.module}`]({package.file}) | {package.purpose} |" for package in PACKAGES]
     overview = [
         "# Python API",
-        "These pages show what programs usually call. `help()` also describes the other names and methods.",
+        "These pages show the public classes with their members. `help()` also has examples and internal methods.",
         "\n".join(["| Package | Purpose |", "| --- | --- |", *rows]),
     ]
     for file, blocks in (("python.md", overview), *((package.file, _package(package)) for package in PACKAGES)):
@@ -117,6 +116,9 @@ def _package(package: Package) -> Iterator[str]:
     for name in names:
         if getattr(module, name) not in errors:
             yield from _entry(package.module, name)
+    for home, returned in package.returned:
+        for name in returned.split():
+            yield from _entry(home, name)
     if errors:
         yield from ("## Errors", "A subclass is listed under its base class.", _errors(package.module, errors))
     for submodule, public in package.submodules:
@@ -215,7 +217,7 @@ def _entry(module: str, name: str) -> Iterator[str]:
     if twin != name:
         yield from _differences(found, _get(module, twin))
     elif isinstance(found.node, ast.ClassDef):
-        yield from (*_class(name, found), *_methods(name, found), *_named(name, found))
+        yield from (*_class(name, found), *_methods(name, found))
     else:
         code = _signature(name, found, SIGNATURE_WIDTH) if isinstance(found.node, Function) else ast.unparse(found.node)
         yield from (fenced("python", code), *markdown(_doc(name, found)))
@@ -253,12 +255,12 @@ def _class(name: str, found: Definition) -> Iterator[str]:
     texts |= re.findall(r"^    (\w+): (.*(?:\n     .*)*)", "".join(ATTRIBUTES.findall(doc)), re.MULTILINE)
     if plain := [f"`{_field(key, it)}`" for key, it in fields.items() if key not in texts]:
         yield paragraph(f"Fields: {', '.join(plain)}.")
-    if texts := {key: text for key, text in texts.items() if key not in NAMED.get(name, "").split()}:
+    if texts:
         yield "\n".join(paragraph(f"`{_field(key, fields.get(key))}`: {text}", "- ") for key, text in texts.items())
 
 
 def _methods(name: str, found: Definition) -> Iterator[str]:
-    methods = {key: it for key, it in _listed(found).items() if key not in NAMED.get(name, "").split()}
+    methods = _listed(found)
     main = MAIN_METHODS.get(name, "").split()
     for key in main:
         method = methods.pop(key)
@@ -271,16 +273,6 @@ def _methods(name: str, found: Definition) -> Iterator[str]:
             yield paragraph(GROUP_NOTES[title])
         for key in keys.split():
             yield _item(_signature(key, methods[key]), markdown(_doc(f"{name}.{key}", methods[key])))
-
-
-def _named(name: str, found: Definition) -> Iterator[str]:
-    """Yield the sentence with the members that get no description."""
-    if keys := NAMED.get(name, "").split():
-        members = _members(found)
-        unknown = [key for key in keys if key not in members and f"    {key}: " not in found.doc]
-        assert not unknown, f"{name} has no {unknown}"
-        calls = {key for key, it in _listed(found).items() if "@property" not in _decorators(it.as_function)}
-        yield paragraph(f"See `help()` for {_series(f'{key}()' if key in calls else key for key in keys)}.")
 
 
 def _listed(found: Definition) -> dict[str, Definition]:
@@ -299,9 +291,8 @@ def _differences(found: Definition, twin: Definition) -> Iterator[str]:
     yield from dict.fromkeys([summary, *_own_text(found, twin)])
     for key, method in _listed(found).items():
         original = originals.get(key)
-        if key not in NAMED.get(found.as_class.name, "").split() and (own := _own_text(method, original)):
+        if own := _own_text(method, original):
             yield _item(key if original else _signature(key, method), own)
-    yield from _named(found.as_class.name, found)
     yield f"The rest is as in [`{name}`](#{name.lower()})."
 
 

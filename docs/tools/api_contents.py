@@ -13,6 +13,7 @@ class Package(NamedTuple):
         internal: Exported names that users do not need. A subclass shows the members of such a class.
         aliases: Explains the internal names that signatures use.
         elsewhere: Names that get no entry. Each group follows the beginning of a sentence that says where to look.
+        returned: Classes that the methods return, and the package does not export. Each group follows its module.
         submodules: Public modules that the package does not import, with their public names.
     """
 
@@ -25,6 +26,7 @@ class Package(NamedTuple):
     internal: str = ""
     aliases: str = ""
     elsewhere: tuple[tuple[str, str], ...] = ()
+    returned: tuple[tuple[str, str], ...] = ()
     submodules: tuple[tuple[str, str], ...] = ()
 
 
@@ -34,18 +36,15 @@ PACKAGES: Final = (
         "python-client.md",
         "Keys, transactions, watches and locks",
         "python-client.md",
-        "Client AsyncClient KeyValue PutResult Watcher Change Gap Mirror Lock AsyncLock Lease "
-        "Value Absent Unchanged Put Delete Increment Get Transacted",
+        "Client AsyncClient KeyValue PutResult Listing Watcher Change Gap History Mirror Lock AsyncLock Lease Kept "
+        "Value Absent Unchanged Put Delete Increment Get Transacted DeleteResult IncrementResult GetResult",
         rules="client.md",
         internal="Condition Duration HeldLease HeldLock KeptKey Members Operation Reading Request Statuses Text "
         "Written",
         aliases="`Text` is `bytes` or `str`, and `Duration` is seconds or a `timedelta`. `HeldLock` is a `Lock` or an "
-        "`AsyncLock`, and `HeldLease` a `Lease` or an `AsyncLease`.",
-        elsewhere=(
-            ("[The protocol](protocol.md) describes", "ErrorCode MemberStatus NodeStatus"),
-            ("`help()` describes the results", "DeleteResult GetResult IncrementResult History Kept Listing"),
-            ("It also describes the asyncio classes", "AsyncListing AsyncWatcher AsyncMirror AsyncLease AsyncKept"),
-        ),
+        "`AsyncLock`, and `HeldLease` a `Lease` or an `AsyncLease`. `Members` is a list of `MemberStatus`, and "
+        "`Statuses` a list of `NodeStatus`.",
+        elsewhere=(("[The protocol](protocol.md) describes", "ErrorCode MemberStatus NodeStatus"),),
     ),
     Package(
         "raftnode.embedded",
@@ -54,6 +53,7 @@ PACKAGES: Final = (
         "embedded.md",
         "Node BlockingNode Machine command",
         rules="embedded.md",
+        aliases="[The protocol](protocol.md) describes `NodeStatus` and `SnapshotInfo`.",
         elsewhere=(
             ("[The client's reference](python-client.md#errors) describes", "NotDone OutcomeUnknown Refused"),
             ("[Embedded nodes](embedded.md#values) describes", "Json"),
@@ -65,19 +65,15 @@ PACKAGES: Final = (
         "The Raft core, without I/O",
         "core.md",
         "RaftNode RaftConfig Ready ConfChange Wal SnapshotStore LogStorage ConfigurationStorage",
-        internal="ChangeKind Message Outgoing Request Response",
+        internal="ChangeKind Message Request Response",
         elsewhere=(
             (
                 "[The protocol](protocol.md#between-nodes) describes",
                 "AppendEntriesRequest AppendEntriesResponse InstallSnapshotRequest InstallSnapshotResponse "
                 "PreVoteRequest PreVoteResponse RequestVoteRequest RequestVoteResponse TimeoutNowRequest Configuration",
             ),
-            (
-                "`help()` describes the records",
-                "LogEntry HardState SnapshotMeta StoredSnapshot RaftStatus PeerStatus PromotionOutcome TransferOutcome",
-            ),
-            ("It also describes", "EntryKind NodeRole MemStorage CommitStorage make_configuration"),
         ),
+        returned=(("raftnode.storage.snapshots", "SnapshotWriter SnapshotReceiver"),),
     ),
     Package(
         "raftnode.testing",
@@ -87,7 +83,7 @@ PACKAGES: Final = (
         "check_machine check_log_storage check_file_storage Stage",
         internal="Event Packet",
         elsewhere=(("`help()` has an example of a `Stage`, and describes", "Clock Disk Letter Network Process"),),
-        submodules=(("raftnode.testing.pytest", ""), ("raftnode.testing.cluster", "RaftCluster running_cluster")),
+        submodules=(("raftnode.testing.pytest", ""), ("raftnode.testing.cluster", "RaftCluster Fault running_cluster")),
     ),
 )
 
@@ -118,10 +114,8 @@ GROUPS: Final = {
         "Other methods": "propose_batch would_replace_committed on_storage_progress report_unreachable "
         "on_leader_unreachable report_delay can_wait next_send_deadline",
     },
-    "RaftConfig": {},
-    "Wal": {"": "open sync close"},
-    "SnapshotStore": {},
-    "Stage": {"": "elect propose run crash isolate"},
+    "Wal": {"": "open sync close check_snapshot expect_snapshot save_watermark"},
+    "SnapshotStore": {"": "latest list writer chunks read_raw receiver pin unpin"},
 }
 """Classes with many internal methods. They show only these, under these headings."""
 
@@ -132,38 +126,15 @@ GROUP_NOTES: Final = {
 }
 """The paragraph below a heading of GROUPS."""
 
-NAMED: Final = {
-    "Client": "counters members status call",
-    "AsyncClient": "close",
-    "Watcher": "failure close",
-    "AsyncLock": "acquire release",
-    "Mirror": "wait revision failure snapshot close",
-    "Lease": "grant revoke id check",
-    "BlockingNode": "machine refresh with_timeout wait_for_stop",
-    "Node": "leader failed change_count leader_change_count wait_for_leader_change status transfer_leadership snapshot",
-    "Machine": "upgrade migrate dump load frozen_copy",
-    "RaftConfig": "append_entries_max append_bytes_max inflight_messages_max inflight_bytes_max "
-    "observer_inflight_messages_max observer_inflight_bytes_max ready_bytes_max log_cache_bytes_max "
-    "log_cache_bytes_min commit_broadcast_delay read_hedge_delay spare_batch_delay catch_up_timeout "
-    "pre_vote check_quorum priority learners_grant_votes lease_reads clock_drift_max heals_log",
-    "Ready": "outgoing is_empty messages vote_requests pre_vote_requests timeout_now transfers promotions removed",
-    "ConfChange": "kind peer add_voter add_observer demote update",
-    "Wal": "recovery on_damaged check_snapshot expect_snapshot save_watermark",
-    "SnapshotStore": "keep latest list writer chunks read_raw receiver pin unpin",
-    "ConfigurationStorage": "compact snapshot_configuration",
-    "Stage": "clock network first options processes delivered nodes machines "
-    "leader until restart settle add heal make_process",
-    "RaftCluster": "names endpoints_string followers kill_leader",
-}
-"""Members that are only named, because few programs use them, or because their class or a guide explains them."""
-
-UNLISTED_METHODS: Final = ("encoded", "send", "throw", "asend", "athrow", "keys", "items", "values")
-"""Only the library calls them, or they belong to Python's generators and mappings."""
+UNLISTED_METHODS: Final = ("encoded", "send", "throw", "asend", "athrow")
+"""Only the library calls them, or they belong to Python's generators."""
 
 SUMMARIZED: Final = (
     "RaftNode RaftNode.propose_batch command Watcher Node.with_timeout ConnectionFailed ConnectionDenied "
     "NoLeader VersionMismatch WrongCluster GroupNotFound LogCompacted NotLeader Ready Wal.open RaftNode.wants_chunk "
-    "RaftNode.report_delay RaftNode.on_leader_unreachable RaftNode.can_wait Client.history Lock.token RaftCluster.kill"
+    "RaftNode.report_delay RaftNode.on_leader_unreachable RaftNode.can_wait Client.history Lock.token RaftCluster.kill "
+    "Listing HardState LogEntry PeerStatus PromotionOutcome RaftStatus StoredSnapshot TransferOutcome "
+    "SnapshotStore.pin SnapshotStore.read_raw SnapshotStore.writer Wal.check_snapshot Wal.expect_snapshot"
 )
 """Only the first paragraph of the docstring is shown, because the rest is internal or stands elsewhere."""
 
