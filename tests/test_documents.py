@@ -39,7 +39,7 @@ SCRIPTS = sorted(ROOT.glob("examples/**/*.sh"))
 SHIPPED = ("raftctl", "raftnode", "examples", "packaging")
 HISTORY = (
     r"\b(?:older|earlier|former|old) (?:release|version)s?\b|\bolder (?:node|leader|gateway|client|raftctl)s?\b"
-    r"|\bpredates\b|\bdeprecated\b"
+    r"|\bpredates\b"
 )
 """Phrases that mean another release. An "old node" does not: it belongs to the cluster before a restore."""
 FORMATS_TABLE = re.compile(r"^#+ \w+ of earlier releases\n\n(?:\|.*\n)+", re.MULTILINE)

@@ -87,8 +87,7 @@ def import_(
     An import creates no leases: a key that was exported with a lease gets that lease's TTL. The gateways' own keys are
     skipped.
 
-    Only keys with a TTL raise the cluster's feature level. Older versions refuse them: to move data to such a cluster,
-    pass --expiring skip, or --expiring permanent if none of these keys is a lock.
+    Only keys with a TTL raise the cluster's feature level.
 
     Example: raftctl kv import users.jsonl --from users/ --to old/users/
     """
