@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.releases import RELEASES
+from tests.compatibility.releases import COMMITS, LAST
 from tests.support.git import NoHistoryError, git_output
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module", params=[LAST])
 def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Install a release in a new environment; return the folder with its programs."""
     folder = tmp_path_factory.mktemp("release") / request.param
     try:
-        archive = git_output("archive", RELEASES[request.param]["commit"])
+        archive = git_output("archive", COMMITS[request.param])
     except NoHistoryError as error:
         pytest.skip(f"the source of {request.param} is missing: {error}")
     (folder / "source").mkdir(parents=True)

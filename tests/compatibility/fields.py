@@ -1,10 +1,10 @@
-"""The fields of the JSON that raftctl prints, and how they differ from those of a release."""
+"""The fields of the JSON that raftctl prints, and how they differ from those of the last release."""
 
 from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from tests.compatibility.releases import BREAKS, RELEASES
+from tests.compatibility.releases import BREAKS, INTERFACE, LAST
 
 KINDS = {
     type(None): "null",
@@ -75,10 +75,6 @@ def gone(old: Fields, seen: Seen) -> Iterator[str]:
 
 
 def unannounced(differences: Callable[[Fields, Seen], Iterator[str]], seen: Seen) -> list[str]:
-    """Return the differences from any release that breaks.toml does not have."""
-    return [
-        f"{difference} in {release}"
-        for release, recorded in RELEASES.items()
-        for difference in sorted(differences(recorded["json"], seen))
-        if difference not in BREAKS.get(f"{release} JSON", {})
-    ]
+    """Return the differences from the last release that breaks.toml does not have."""
+    found = sorted(differences(INTERFACE["json"], seen))
+    return [f"{difference} in {LAST}" for difference in found if difference not in BREAKS["JSON"]]

@@ -80,7 +80,8 @@ class MixedCluster(ProcessCluster):
             timeout=60,
         )
 
-    def must(self, release: Path | None, line: str) -> None:
-        """Run a command line that has to succeed."""
+    def must(self, release: Path | None, line: str) -> str:
+        """Run a command line that has to succeed, and return what it prints."""
         done = self.raftctl_of(release, line)
         assert done.returncode == 0, (release, line, done.stderr)
+        return done.stdout

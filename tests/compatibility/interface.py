@@ -1,7 +1,7 @@
 """What programs can use of a release, as JSON on standard output.
 
-It runs with whatever release is imported, so it knows the places that things had in earlier ones. Its arguments are
-further names to describe if they exist, such as raftnode.wire.tls.Credentials.
+It describes whichever release is imported. Its arguments are further names to describe if they exist, such as
+raftnode.wire.tls.Credentials.
 """
 
 import enum
@@ -15,16 +15,18 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+from raftctl.cli import registry
+from raftnode.cli_common import errors
+from raftnode.config.event_types import EVENT_LEVELS
+from raftnode.config.settings import SETTINGS
+from raftnode.metrics import describe as describe_metrics
+from tests.raftctl.diagnosis import cases
+
 DOCUMENTS = ("README.md", "CHANGELOG.md", "docs/how-to/*.md", "docs/reference/*.md", "man/*", "examples/**/*")
 """What users of the library read and copy from."""
 MODULE = re.compile(r"\braftnode(?:\.\w+)*|(?<=from )raftctl(?:\.\w+)*(?= import )|(?<=import )raftctl(?:\.\w+)+")
 """What may be the path of a module. Elsewhere than in an import, "raftctl.bundle" is the name of a JSON schema."""
 SIMPLE = (type(None), bool, int, float, str, bytes)
-
-
-def first_of(*names: str) -> Any:
-    """Return the first of these modules that the release has."""
-    return importlib.import_module(next(name for name in names if has(name)))
 
 
 def has(name: str) -> bool:
@@ -115,7 +117,6 @@ def names(further: Iterable[str]) -> dict[str, Any]:
 
 def commands() -> dict[str, Any]:
     """Return the arguments of each command in their order, and its options by each of their spellings."""
-    registry = first_of("raftctl.cli.registry", "raftctl.registry")
     found = {}
     for path in registry.COMMANDS:
         arguments, options = [], {}
@@ -134,30 +135,7 @@ def commands() -> dict[str, Any]:
 
 def settings() -> dict[str, str]:
     """Return the default of every key of node.toml, as it would stand there."""
-    table = first_of("raftnode.config.settings", "raftnode.server.settings")
-    return {setting.key: setting.show(setting.default) for setting in table.SETTINGS}
-
-
-def metrics() -> list[str]:
-    if not has("raftnode.metrics"):
-        return []
-    return sorted(name for name, _ in importlib.import_module("raftnode.metrics").describe())
-
-
-def events() -> list[str]:
-    """Return the type of each event that a node records. In 0.1.0 they are named in three modules only."""
-    if has("raftnode.config.event_types"):
-        return sorted(importlib.import_module("raftnode.config.event_types").EVENT_LEVELS)
-    modules = [importlib.import_module(f"raftnode.server.{name}") for name in ("members", "replica", "snapshot_work")]
-    return sorted(
-        {name for module in modules for name in re.findall(r'"([a-z]+\.[a-z_]+)"', inspect.getsource(module))}
-    )
-
-
-def findings() -> list[str]:
-    """Return the codes of the findings of `doctor`. Many are put together, so the source's strings do not show them."""
-    cases = "tests.raftctl.diagnosis.cases"
-    return importlib.import_module(cases).codes() if has(cases) else []
+    return {setting.key: setting.show(setting.default) for setting in SETTINGS}
 
 
 def texts(pattern: str) -> list[str]:
@@ -173,8 +151,7 @@ def sources() -> Iterator[str]:
 
 
 def exit_codes() -> dict[str, int]:
-    module = first_of("raftnode.cli_common.errors", "raftctl.errors")
-    return {name: value for name, value in vars(module).items() if name.startswith("EXIT_") and isinstance(value, int)}
+    return {name: value for name, value in vars(errors).items() if name.startswith("EXIT_") and isinstance(value, int)}
 
 
 def interface(further_names: Iterable[str]) -> dict[str, Any]:
@@ -183,9 +160,10 @@ def interface(further_names: Iterable[str]) -> dict[str, Any]:
         "names": names(further_names),
         "commands": commands(),
         "settings": settings(),
-        "metrics": metrics(),
-        "events": events(),
-        "findings": findings(),
+        "metrics": sorted(name for name, _ in describe_metrics()),
+        "events": sorted(EVENT_LEVELS),
+        # Many codes are put together, so the source's strings do not show them.
+        "findings": cases.codes(),
         "exit codes": exit_codes(),
         "error codes": texts(r"E_[A-Z_]+"),
         "environment": texts(r"RAFT(?:CTL|NODE)_[A-Z_]+"),

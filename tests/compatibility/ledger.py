@@ -1,18 +1,19 @@
 """A program with an embedded machine. It runs with 0.2.0 and with later versions, so it imports nothing from tests.
 
 ledger.py trace SEED                    print what seeded calls do to a machine below feature level 3
+ledger.py replay SEED                   the same, with the bytes of the calls in a trace on standard input
 ledger.py serve DIRECTORY DOOR CLASS    run a node that answers as tests.embedded.program does
 """
 
+import ast
 import asyncio
 import enum
-import importlib.util
 import json
 import logging
 import random
 import signal
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
@@ -114,32 +115,22 @@ def shown(machine: Ledger) -> dict[str, str]:
     return {name: repr(sorted(value) if type(value) is set else value) for name, value in fields.items()}
 
 
-async def traced(adapter: Adapter, method: Callable[..., Any], arguments: tuple[object, ...]) -> None:
-    """Make a call as a node does while a member has 0.2.0, and print all that it causes."""
-
-    async def write(call: bytes) -> bytes:
-        result = adapter.apply(1, call)
-        print("call", call, "\nresult", result)
-        return result
-
-    async def refresh() -> None:
-        """The only copy of the state is never behind."""
-
+def traced(
+    adapter: Adapter, method: Callable[..., Any], arguments: tuple[object, ...], stored: Iterator[bytes] | None
+) -> None:
+    """Make a call, and print all that it causes. If calls are `stored`, apply the next one in its place."""
+    call = adapter.encode(method, arguments, {}) if stored is None else next(stored)
+    result = adapter.apply(1, call)
+    print("call", call, "\nresult", result)
     try:
-        if importlib.util.find_spec("raftnode.embedded.transition"):
-            from raftnode.embedded.transition import call_in_transition
-
-            options = {"write": write, "refresh": refresh, "has_older_member": True}
-            value = await call_in_transition(adapter, method, arguments, {}, **options)
-        else:
-            value = adapter.decode(method, await write(adapter.encode(method, arguments, {})))
+        value = adapter.decode(method, result)
         print("returned", repr(sorted(value) if type(value) is set else value))
     except OverdraftError as error:
         print("raised", repr(error))
     print("state", shown(adapter.machine), "\nsnapshot", list(adapter.snapshot()))
 
 
-async def trace(seed: str) -> None:
+async def trace(seed: str, stored: Iterator[bytes] | None = None) -> None:
     """Run the old class, the new one before its upgrade, and the new one. Each begins with a snapshot."""
     rng = random.Random(seed)
     adapter = Adapter(Ledger())
@@ -147,9 +138,14 @@ async def trace(seed: str) -> None:
         chunks, adapter = adapter.snapshot(), Adapter(cls())
         load_all(adapter.loader(), chunks)
         for count in range(TRACED_CALLS):
-            await traced(adapter, *seeded_call(rng.getrandbits(32)))
+            traced(adapter, *seeded_call(rng.getrandbits(32)), stored)
             if upgrades and count == TRACED_CALLS // 2:
-                await traced(adapter, Machine.upgrade, ())
+                traced(adapter, Machine.upgrade, (), stored)
+
+
+async def replay(seed: str) -> None:
+    calls = [line.removeprefix("call ") for line in sys.stdin if line.startswith("call ")]
+    await trace(seed, map(ast.literal_eval, calls))
 
 
 async def answer(node: Node[Ledger], request: object) -> tuple[str, object]:
@@ -187,4 +183,4 @@ async def serve(directory: str, door: str, cls: str) -> None:
 
 
 if __name__ == "__main__":
-    asyncio.run({"trace": trace, "serve": serve}[sys.argv[1]](*sys.argv[2:]))
+    asyncio.run({"trace": trace, "replay": replay, "serve": serve}[sys.argv[1]](*sys.argv[2:]))

@@ -1,7 +1,7 @@
-"""A plugin of pytest that holds the JSON and tables that raftctl prints in the tests against those of each release.
+"""A plugin of pytest that compares the JSON and tables that raftctl prints in the tests with those of the last release.
 
 It looks at every test that runs commands through the fixture `cli`. Such a test fails if a field has another type than
-in a release, or is missing where it never was, or if a table's headings are not recorded. Whether a rare field or a
+in that release, or is missing where it never was, or if a table's headings are not recorded. Whether a rare field or a
 table is gone is known when all tests of raftctl have run. `tests/run --all` checks that with `--require-fields`.
 """
 

@@ -1,7 +1,7 @@
 """Record what programs can use of a release: python -m tests.compatibility.record VERSION [CHECKOUT]
 
 CHECKOUT is a clone with the release checked out, and installed in its .venv; without it, this one is recorded. The
-files are never changed again. Add a programs.py to them, which uses what is new in the release.
+former release keeps only its stored data. Its programs.py moves to the new folder: add what is new in the release.
 """
 
 import json
@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.compatibility import stored, tables
-from tests.compatibility.releases import FILE, HERE
+from tests.compatibility.releases import FILE, HERE, LAST
 
 TESTS = ("tests/raftctl", "tests/compatibility/test_rare_tables.py")
 
@@ -77,6 +77,9 @@ def main() -> None:
         file.write(lines(found))
     (folder / tables.FILE).write_text(lines(printed["tables"]), encoding="utf-8")
     (HERE / tables.UNRELEASED).write_text("{}\n", encoding="utf-8")
+    (HERE / LAST / "programs.py").rename(folder / "programs.py")
+    for name in (FILE, tables.FILE):
+        (HERE / LAST / name).unlink()
 
 
 if __name__ == "__main__":

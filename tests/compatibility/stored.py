@@ -9,9 +9,10 @@ import io
 import tarfile
 from pathlib import Path, PurePosixPath
 
-from tests.compatibility.releases import HERE, RELEASES
+from tests.compatibility.releases import HERE
 
 ARCHIVE = "stored.tar.gz"
+RELEASES = sorted(archive.parent.name for archive in HERE.glob(f"*/{ARCHIVE}"))
 
 
 def pack(folder: Path, archive: Path) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from raftctl.output.output import Output
-from tests.compatibility.releases import HERE
+from tests.compatibility.releases import HERE, LAST
 
 FILE = "tables.json"
 UNRELEASED = "unreleased_tables.json"
@@ -28,7 +28,7 @@ def as_record(tables: set[Table]) -> dict[str, list[list[str]]]:
 def read_recorded() -> set[Table]:
     """Return the released and the unreleased tables."""
     tables = set()
-    for file in [*HERE.glob(f"*/{FILE}"), HERE / UNRELEASED]:
+    for file in (HERE / LAST / FILE, HERE / UNRELEASED):
         for schema, variants in json.loads(file.read_text(encoding="utf-8")).items():
             tables.update((schema, tuple(headings)) for headings in variants)
     return tables

@@ -8,7 +8,7 @@ import pytest
 
 from tests.compatibility import plugin
 from tests.compatibility.fields import changed, fields, gone, summary
-from tests.compatibility.releases import RELEASES
+from tests.compatibility.releases import INTERFACE
 from tests.compatibility.tables import RECORDED
 
 
@@ -67,8 +67,7 @@ def test_a_run_fails_if_no_test_printed_a_field(monkeypatch) -> None:
     session = SimpleNamespace(exitstatus=0, config=SimpleNamespace(getoption=lambda name: name == "--require-fields"))
     printed = [
         (schema, path, kind)
-        for recorded in RELEASES.values()
-        for schema, paths in recorded["json"].items()
+        for schema, paths in INTERFACE["json"].items()
         for path, kinds in paths.items()
         for kind in kinds
     ]

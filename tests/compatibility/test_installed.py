@@ -1,10 +1,10 @@
-"""Each release, installed from the history of this repository, works together with this version.
+"""The last release, installed from the history of this repository, works together with this version.
 
-The other tests of this folder compare with what was recorded of a release. These run its programs.
+The other tests of this folder compare with what was recorded of it. These run its programs.
 """
 
+import itertools
 import json
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,7 +15,7 @@ from raftnode.testing.cluster import running_node
 from tests.compatibility.fields import fields
 from tests.compatibility.gateway import call, contents, running_gateway
 from tests.compatibility.installed import MixedCluster, environment, program
-from tests.compatibility.releases import BREAKS, HERE, RELEASES
+from tests.compatibility.releases import BREAKS, HERE
 from tests.support.load import load
 from tests.support.processes import free_ports
 from tests.support.scale import DEEP
@@ -153,14 +153,8 @@ def test_nodes_change_their_version_one_by_one(release: Path, cluster: MixedClus
 LOCK = "lock job --wait 0 -o json -- true"
 
 
-def has_locks(release: Path) -> bool:
-    return "lock" in RELEASES[release.parent.name]["commands"]
-
-
 def test_locks_work_whichever_version_leads(release: Path, cluster: MixedCluster) -> None:
     """With both versions of raftctl, and a node can still return to the release afterwards."""
-    if not has_locks(release):
-        pytest.skip("this release has no locks")
     for name in cluster.names:
         cluster.run(name, None if name == "n1" else release)
     for leader in ("n1", "n2"):
@@ -174,9 +168,6 @@ def test_locks_work_whichever_version_leads(release: Path, cluster: MixedCluster
 
 
 def test_the_release_reads_a_snapshot_with_a_held_lock(release: Path, cluster: MixedCluster) -> None:
-    """This version adds the origins of the keys to it."""
-    if not has_locks(release):
-        pytest.skip("this release has no locks")
     cluster.start()
     cluster.lead("n1")
     cluster.must(release, "lock job --slots 2 --hold 9m -- true")
@@ -187,71 +178,45 @@ def test_the_release_reads_a_snapshot_with_a_held_lock(release: Path, cluster: M
     cluster.must(None, "cluster verify")
 
 
-def refusal_of_a_lock(cluster: MixedCluster) -> str:
-    done = cluster.raftctl_of(None, LOCK)
-    assert done.returncode == 125, done.stderr
-    return done.stderr
-
-
-def test_locks_need_every_member_upgraded_and_then_there_is_no_way_back(release: Path, cluster: MixedCluster) -> None:
-    """A refused first use changes nothing: even the leader that refused it returns to the release."""
-    if has_locks(release):
-        pytest.skip("this release has locks")
+def test_the_members_change_whichever_version_leads(release: Path, cluster: MixedCluster) -> None:
+    """The release follows a change, reads it again at a start, takes a snapshot of it, and leads after it."""
     for name in cluster.names:
         cluster.run(name, None if name == "n1" else release)
+    cluster.lead("n1")
+    cluster.must(release, "member demote n3 --yes")
+    cluster.must(None, "member promote n3")
+    cluster.replace("n2", release)
+    cluster.must(None, "snapshot trigger --node n2")
     cluster.lead("n2")
-    assert "n2 runs an older version without locks" in refusal_of_a_lock(cluster)
-    cluster.lead("n1")
-    assert "n2 runs an older version without locks" in refusal_of_a_lock(cluster)
-    cluster.must(None, "snapshot trigger --node n1")
-    cluster.replace("n1", release)
+    cluster.must(None, "member demote n3 --yes")
     cluster.must(None, "cluster verify")
-
-    for name in ("n1", "n2"):
-        cluster.replace(name, None)
-    assert cluster.stop("n3") == 0
-    shutil.copytree(cluster.data_dir("n3"), before := cluster.path / "before")
-    cluster.run("n3", None)
-    cluster.lead("n1")
-    cluster.must(None, LOCK)
-    cluster.wait_caught_up()
     for version in (None, release):
-        cluster.must(version, "cluster verify")
-        cluster.must(version, "log tail -n 10")
-
-    assert cluster.stop("n3") == 0
-    cluster.run("n3", release)
-    assert cluster.wait_exit("n3") != 0
-    assert "run the version of raftnode that wrote it, or a newer one" in cluster.log_text("n3")
-    # The release starts on a directory from before the first use, but the others refuse it.
-    shutil.rmtree(cluster.data_dir("n3"))
-    before.rename(cluster.data_dir("n3"))
-    cluster.run("n3", release)
-    cluster.wait_for("n3 is told to upgrade", lambda _: "upgrade it" in cluster.log_text("n3"))
-    cluster.must(None, LOCK)
+        shown = cluster.must(version, "log tail --from 1 --node n1")
+        assert shown.count('"configuration"') == 3
 
 
-def test_a_new_gateway_takes_the_leases_over_and_fences_the_old_one(release: Path, cluster: MixedCluster) -> None:
-    if release.parent.name != "0.3.0":
-        pytest.skip("only 0.3.0 kept leases as keys")
+def test_gateways_of_both_versions_keep_their_leases_while_the_nodes_change(
+    release: Path, cluster: MixedCluster
+) -> None:
     for name in cluster.names:
         cluster.run(name, release)
     cluster.lead("n1")
     old, new = (f"127.0.0.1:{port}" for port in free_ports(2))
-    with running_gateway(cluster.endpoints[0], old, program(release, "raftnode"), env=environment(release)):
-        call(old, "lease/grant", ID=7, TTL=600)
-        call(old, "kv/put", key=b"a", lease=7)
-        for name in cluster.names:
-            cluster.replace(name, None)
-        before = contents(old)
-        with running_gateway(cluster.endpoints[1], new):
-            for path in ("lease/timetolive", "lease/revoke", "kv/range", "kv/put"):
-                with pytest.raises(ConnectionError, match="no leader"):
-                    call(old, path, ID=7, key=b"a")
-            assert contents(new) == before
-            assert "too old for feature level 4" in cluster.raftctl_of(None, "doctor").stdout
+    with (
+        running_gateway(cluster.endpoints[0], old, program(release, "raftnode"), env=environment(release)),
+        running_gateway(cluster.endpoints[1], new),
+    ):
+        leases = itertools.count(1)
+        for version in (None, release):
+            for name in cluster.names:
+                cluster.replace(name, version)
+                for gateway in (old, new):
+                    call(gateway, "lease/grant", ID=(lease := next(leases)), TTL=600)
+                    call(gateway, "kv/put", key=str(lease).encode(), lease=lease)
+        found = contents(old)
+        assert contents(new) == found
+    assert len(found["kvs"]) == len(found["leases"]) == 12
     cluster.must(None, "cluster verify")
-    cluster.must(release, "cluster verify")
 
 
 def test_scripts_get_what_they_got(release: Path, cluster: MixedCluster) -> None:
@@ -272,7 +237,7 @@ def test_scripts_get_what_they_got(release: Path, cluster: MixedCluster) -> None
             found.append(f"{line} ended with {old.returncode}")
         else:
             found += [f"{line} printed {field}" for field in printed(old) - printed(new)]
-    assert sorted(found) == sorted(BREAKS.get(f"{release.parent.name} commands", {}))
+    assert sorted(found) == sorted(BREAKS["commands"])
 
 
 def printed(done: subprocess.CompletedProcess[str]) -> set[str]:

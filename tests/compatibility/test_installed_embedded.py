@@ -1,6 +1,6 @@
-"""The embedded nodes of 0.2.0, installed from the history of this repository, work together with this version's.
+"""Embedded nodes go from the last release to this version and back, and this version replays what 0.2.0 has stored.
 
-These are the promises of UPGRADING FROM 0.2.0 in raftnode-embedded(7).
+Only 0.2.0 wrote calls below feature level 3, in which a value could differ from the caller's.
 """
 
 import contextlib
@@ -24,11 +24,8 @@ from tests.embedded.programs import Programs
 from tests.support.processes import READY_SECONDS
 from tests.support.scale import DEEP
 
-pytestmark = [
-    pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages"),
-    # Earlier releases have no raftnode.embedded, and later ones have feature level 3.
-    pytest.mark.parametrize("release", ["0.2.0"], indirect=True),
-]
+pytestmark = pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages")
+below_level_3 = pytest.mark.parametrize("release", ["0.2.0"], indirect=True)
 
 SETTINGS = {"raft": {"election_timeout_min": "1s", "election_timeout_max": "2s"}}
 IN_UTC = "datetime.datetime(2026, 12, 31, 23, 30, tzinfo=datetime.timezone.utc)"
@@ -116,17 +113,31 @@ def calls_from_every_node(cluster: Ledgers) -> Iterator[None]:
         assert set() < acknowledged <= booked
 
 
-def test_calls_do_the_same_in_both_versions_below_level_3(release: Path) -> None:
-    """That is the bytes of each call, result and snapshot, what the caller gets, and the state."""
-    old, new = (
-        subprocess.check_output(ledger(version, "trace", "1"), env=environment(version), text=True).splitlines()
-        for version in (release, None)
-    )
-    assert {line.split()[0] for line in old} == {"call", "result", "returned", "raised", "state", "snapshot"}
-    for number, (wanted, found) in enumerate(zip(old, new, strict=True)):
+def test_embedded_nodes_change_their_version_one_by_one(release: Path, cluster: Ledgers) -> None:
+    """To this version and back, under calls. Each node leads with either version."""
+    with calls_from_every_node(cluster):
+        for version in (None, release):
+            for name in cluster.names:
+                cluster.replace(name, version)
+                cluster.lead(name)
+                assert cluster.stamps() == {repr(NEW_YEAR)}
+                cluster.must(version, f"snapshot trigger --node {name}")
+    assert cluster.states() == 3 * [cluster.call("n1", "read")]
+    cluster.must(None, "cluster verify")
+
+
+@below_level_3
+def test_stored_calls_do_what_they_did_in_their_release(release: Path) -> None:
+    """That is the bytes of each result and snapshot, what the caller gets, and the state."""
+    old = subprocess.check_output(ledger(release, "trace", "1"), env=environment(release), text=True)
+    new = subprocess.check_output(ledger(None, "replay", "1"), env=environment(None), input=old, text=True)
+    kinds = {line.split()[0] for line in old.splitlines()}
+    assert kinds == {"call", "result", "returned", "raised", "state", "snapshot"}
+    for number, (wanted, found) in enumerate(zip(old.splitlines(), new.splitlines(), strict=True)):
         assert found == wanted, f"line {number}"
 
 
+@below_level_3
 def test_directories_open_to_the_states_that_the_release_shows(release: Path, cluster: Ledgers) -> None:
     """They have a version upgrade in the log, or in a snapshot."""
     cluster.machine = "LedgerWithCount"
@@ -138,31 +149,19 @@ def test_directories_open_to_the_states_that_the_release_shows(release: Path, cl
     cluster.restart(release)
     wanted = cluster.states()
     assert wanted[0] != wanted[2]
-    for version in (None, release):
-        cluster.restart(version)
-        assert cluster.states() == wanted
+    cluster.restart(None)
+    assert cluster.states() == wanted
 
 
-@pytest.mark.parametrize("last_leader", ["n1", "n3"])
-def test_a_cluster_is_upgraded_under_calls_and_then_there_is_no_way_back(
-    release: Path, cluster: Ledgers, last_leader: str
-) -> None:
-    """n3 is upgraded last. Before that, it leads or it follows."""
-    steps = [("n1", None, "n2"), ("n2", None, "n1"), ("n1", release, "n2"), ("n1", None, last_leader)]
-    with calls_from_every_node(cluster):
-        for name, version, leader in steps:
-            cluster.replace(name, version)
-            cluster.lead(leader)
-            assert cluster.stamps() == {IN_UTC}
-            if name == "n2":
-                cluster.must(None, "snapshot trigger --node n1")
-            # The raftctl of 0.2.0 has a false alarm for nodes that start from different snapshots.
-            cluster.must(None, "cluster verify")
-        assert cluster.levels() == {1}
-        assert len({state["local_times"].count("Berlin") for state in cluster.states()}) > 1
-        cluster.replace("n3", None)
-        cluster.work(1)
-        assert cluster.stamps() == {repr(NEW_YEAR)}
+@below_level_3
+def test_the_first_call_raises_the_level_and_makes_the_states_equal(release: Path, cluster: Ledgers) -> None:
+    """A snapshot of 0.2.0 changes some values, so nodes that start from different snapshots differ until then."""
+    assert cluster.stamps() == {IN_UTC}
+    cluster.restart(None)
+    assert cluster.levels() == {1}
+    assert len({state["local_times"].count("Berlin") for state in cluster.states()}) > 1
+    cluster.work(1)
+    assert cluster.stamps() == {repr(NEW_YEAR)}
 
     wanted = cluster.call("n1", "read")
     assert wanted["local_times"].count(repr(NEW_YEAR)) == 3
@@ -172,24 +171,3 @@ def test_a_cluster_is_upgraded_under_calls_and_then_there_is_no_way_back(
     cluster.restart(None)
     assert cluster.states() == 3 * [wanted]
     cluster.must(None, "cluster verify")
-
-    cluster.kill()
-    for name in ("n2", "n3"):
-        cluster.run(name, release)
-        assert cluster.wait_exit(name) != 0
-        assert "run the version of raftnode that wrote it, or a newer one" in cluster.log_text(name)
-
-
-def test_the_release_refuses_a_backup_of_level_3_and_says_why(release: Path, cluster: Ledgers) -> None:
-    """An operator must not take a good backup for a damaged one."""
-    cluster.restart(None)
-    cluster.must(None, "wait --health healthy --timeout 30s")
-    cluster.work(1)
-    assert cluster.stamps() == {repr(NEW_YEAR)}
-    cluster.must(None, "snapshot save backup.snap")
-    cluster.cluster_file.write_text(cluster.cluster_file.read_text().replace("[cluster]", '[cluster]\nid = "new"'))
-    for line in ("restore -f cluster.toml --name n1 --data-dir restored", "verify", "inspect"):
-        done = cluster.raftctl_of(release, f"snapshot {line} backup.snap")
-        assert done.returncode != 0, line
-        assert re.search("version|newer", done.stderr), done.stderr
-    assert not (cluster.path / "restored").exists()

@@ -1,4 +1,4 @@
-"""What programs could use of earlier releases is still there."""
+"""What programs could use of the last release is still there."""
 
 import sys
 from collections.abc import Iterator
@@ -9,40 +9,32 @@ import pytest
 
 from tests.compatibility.interface import documented, names
 from tests.compatibility.record import interface_of
-from tests.compatibility.releases import BREAKS, HERE, RELEASES
+from tests.compatibility.releases import BREAKS, HERE, INTERFACE, LAST
 from tests.support.documents import CHANGELOG
 
 Parameters = list[list[str | None]]
 
 
-@pytest.fixture(scope="module")
-def now() -> dict[str, Any]:
-    """The interface of this version. A name of a release counts even if no document has it any more."""
-    known = {name for recorded in RELEASES.values() for name in recorded["names"]}
-    return interface_of(Path(sys.executable), HERE.parents[1], known)
-
-
 @pytest.mark.long
-@pytest.mark.parametrize("release", RELEASES)
-def test_programs_for_an_earlier_release_find_what_they_use(release: str, now: dict[str, Any]) -> None:
-    """Each difference is in breaks.toml, and nothing else is."""
-    assert sorted(differences(RELEASES[release], now)) == sorted(BREAKS.get(release, {}))
+def test_programs_for_the_last_release_find_what_they_use() -> None:
+    """Each difference is in breaks.toml, and nothing else is. A recorded name counts even if no document has it now."""
+    now = interface_of(Path(sys.executable), HERE.parents[1], INTERFACE["names"])
+    assert sorted(differences(INTERFACE, now)) == sorted(BREAKS["interface"])
 
 
 @pytest.mark.parametrize("table", BREAKS)
-def test_the_changelog_explains_each_difference(table: str) -> None:
-    """Word for word. From 0.2.0 on, only a corrected result may differ."""
-    sections = [each for each in CHANGELOG.split("\n### ") if table.startswith("0.1.0") or each.startswith("Corrected")]
-    text = " ".join(" ".join(sections).split())
+def test_the_changelog_has_an_upgrade_step_for_each_difference(table: str) -> None:
+    """Word for word."""
+    unreleased = CHANGELOG.partition(f"\n## {LAST} ")[0]
+    steps = unreleased.partition("\n### Before you upgrade\n")[2].partition("\n### ")[0]
+    text = " ".join(steps.split())
     assert [words for words in BREAKS[table].values() if words not in text] == []
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_the_changelog_gives_the_commit_of_each_release(release: str) -> None:
+def test_the_changelog_gives_the_commit_of_the_last_release() -> None:
     """Releases have no tags, so a user needs the commit to get a checkout."""
-    version = release.partition("-")[0]
-    [section] = [each for each in CHANGELOG.split("\n## ") if each.startswith(f"{version} ")]
-    assert f"`{RELEASES[release]['commit'][:8]}`" in section
+    [section] = [each for each in CHANGELOG.split("\n## ") if each.startswith(f"{LAST} ")]
+    assert f"`{INTERFACE['commit'][:8]}`" in section
 
 
 def test_the_names_to_record_are_taken_from_documents() -> None:
@@ -67,8 +59,7 @@ def differences(old: dict[str, Any], new: dict[str, Any]) -> Iterator[str]:
     """Give what worked with `old` and does not with `new`."""
     for kind in ("metrics", "events", "error codes", "environment"):
         yield from (f"{name} is gone" for name in old[kind] if name not in new[kind])
-    # They are recorded from 0.9.0 on.
-    yield from (f"the finding {code} is gone" for code in old.get("findings", ()) if code not in new["findings"])
+    yield from (f"the finding {code} is gone" for code in old["findings"] if code not in new["findings"])
     for kind in ("exit codes", "settings"):
         for name, value in old[kind].items():
             if new[kind].get(name) != value:

@@ -1,18 +1,16 @@
-"""Programs for earlier releases run unchanged."""
+"""Programs for the last release run unchanged."""
 
 import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from raftnode.testing.cluster import running_node
-from tests.compatibility.releases import HERE
+from tests.compatibility.releases import HERE, LAST
 
 
-@pytest.mark.parametrize("program", sorted(HERE.glob("*/programs.py")), ids=lambda path: path.parent.name)
-def test_a_program_for_an_earlier_release_runs(program: Path, tmp_path: Path) -> None:
-    """It gets a node's address, and ends with an error if anything is not as it was."""
+def test_the_programs_for_the_last_release_run(tmp_path: Path) -> None:
+    """They get a node's address, and end with an error if anything is not as it was."""
     with running_node(tmp_path) as address:
-        done = subprocess.run([sys.executable, program, address], stderr=subprocess.PIPE, text=True)
+        command = [sys.executable, HERE / LAST / "programs.py", address]
+        done = subprocess.run(command, stderr=subprocess.PIPE, text=True)
     assert done.returncode == 0, done.stderr

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.releases import HERE, RELEASES
-from tests.compatibility.stored import ARCHIVE, find, pack, unpack
+from tests.compatibility.releases import HERE
+from tests.compatibility.stored import ARCHIVE, RELEASES, find, pack, unpack
 
 
 @pytest.mark.long

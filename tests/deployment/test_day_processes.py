@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.releases import RELEASES
+from tests.compatibility.releases import COMMITS
 from tests.deployment.machines import Machine, host, make_image, network
 from tests.support.documents import OPERATIONS, blocks
 from tests.support.paths import ROOT
@@ -287,7 +287,7 @@ def test_a_cluster_of_deploy_sh_is_upgraded_restored_and_recovered(boot: Boot, o
     """Version 0.3.0 deploys it. The data directory of n1 is a mount point."""
     nodes = {f"n{number}": boot(10 + number) for number in (1, 2, 3)}
     nodes["n1"].type("sudo mkdir /srv/disk /var/lib/raftnode; sudo mount --bind /srv/disk /var/lib/raftnode")
-    host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", RELEASES["0.3.0"]["commit"])
+    host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", COMMITS["0.3.0"])
     ops.unpack(tmp_path / "old.tar", "old")
     ops.type(f"cd old; sudo apt install $(packaging/build.sh); {SCRIPT} --gateway; raftctl kv put greeting hello")
     install(ops)
@@ -348,7 +348,7 @@ def recover(boot: Boot, ops: Machine, nodes: dict[str, Machine]) -> None:
 def test_a_cluster_under_opt_raft_is_upgraded_under_writes(boot: Boot, ops: Machine, tmp_path: Path) -> None:
     """It is installed as the README of 0.2.0 says. No write fails, and none is lost or applied twice."""
     nodes = {f"n{number}": boot(10 + number) for number in (1, 2, 3)}
-    host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", RELEASES["0.2.0"]["commit"])
+    host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", COMMITS["0.2.0"])
     for machine in (ops, *nodes.values()):
         machine.unpack(tmp_path / "old.tar", "old")
         machine.give_pypi()

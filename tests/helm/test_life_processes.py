@@ -11,8 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.wire.versions import version_key
-from tests.compatibility.releases import RELEASES
+from tests.compatibility.releases import COMMITS, LAST
 from tests.deployment.machines import host
 from tests.helm.guide import NODES, RAFTCTL, Operator, documented
 from tests.helm.kubernetes import build_image, obstacle, running_node
@@ -222,8 +221,7 @@ class Life(Operator):
     def install_the_last_release(self) -> None:
         source = self.directory / "release"
         source.mkdir()
-        last = max(RELEASES, key=version_key)
-        host("git", "-C", ROOT, "archive", "--output", source / "all.tar", RELEASES[last]["commit"])
+        host("git", "-C", ROOT, "archive", "--output", source / "all.tar", COMMITS[LAST])
         host("tar", "--extract", "--file", source / "all.tar", "--directory", source)
         build_image("raft:old", source)
         self.install(source, "old")

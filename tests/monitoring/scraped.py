@@ -1,11 +1,9 @@
 """A simulated cluster whose /metrics are recorded over time, as Prometheus would store them."""
 
-import json
 import re
 from collections import defaultdict
-from collections.abc import Container, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
-from functools import cache
 from pathlib import Path
 
 from raftctl.cluster.health import build_view
@@ -16,18 +14,12 @@ from raftnode.testing import Clock
 from raftnode.wire import client as wire
 from raftnode.wire.details import NodeDetails
 from tests.monitoring.promtool import PANEL_QUERIES, RULES, Check, Series, expect, labels, replay
-from tests.support.paths import ROOT
 from tests.support.replicas import SETTINGS, Cluster, address_of, put
 
 SCRAPE_S = 15
 """Longer than the shipped interval, because scrapes take much of the tests' time."""
 
 QUERIED = {"up", *re.findall(r"raftnode_\w+", " ".join(PANEL_QUERIES + [rule["expr"] for rule in RULES]))}
-
-
-@cache
-def metrics_of(release: str) -> set[str]:
-    return {"up", *json.loads((ROOT / f"tests/compatibility/{release}/interface.json").read_text())["metrics"]}
 
 
 class ScrapedCluster(Cluster):
@@ -85,14 +77,13 @@ class ScrapedCluster(Cluster):
                 name, value = line.rsplit(" ", 1)
                 self._samples[node, name][self._scrapes] = value
 
-    def series(self, old: Container[int] = (), release: str = "0.9.0") -> list[Series]:
-        """Return the recording. The nodes in `old` have only the metrics of `release`."""
+    def series(self) -> list[Series]:
+        """Return the recording."""
         found = []
         for (node, name), samples in self._samples.items():
-            if node not in old or name.partition("{")[0] in metrics_of(release):
-                values = [samples.get(n, "stale" if n - 1 in samples else "_") for n in range(self._scrapes + 1)]
-                target = f'{{job="raft",instance="{address_of(node)}",'
-                found.append({"series": name.replace("{", target), "values": " ".join(values)})
+            values = [samples.get(n, "stale" if n - 1 in samples else "_") for n in range(self._scrapes + 1)]
+            target = f'{{job="raft",instance="{address_of(node)}",'
+            found.append({"series": name.replace("{", target), "values": " ".join(values)})
         return found
 
     def view(self) -> View:

@@ -3,7 +3,7 @@
 import pytest
 
 from raftnode.wire import client as wire
-from tests.monitoring.promtool import in_namespace, needs_promtool
+from tests.monitoring.promtool import needs_promtool
 from tests.monitoring.scraped import SCRAPE_S, ScrapedCluster, check, fired
 from tests.raftctl.scenarios import stop_in_order
 from tests.support.full_disk import fill
@@ -12,14 +12,6 @@ pytestmark = [needs_promtool, pytest.mark.long]
 
 N3_FLAPS = "RaftMemberFlaps n3"
 LEADER_FLAPS = "RaftLeadershipFlaps"
-
-
-def both_releases(cluster):
-    return cluster.series() + in_namespace("old", cluster.series(cluster.nodes, "0.10.0"))
-
-
-def fired_in_both(cluster, alerts, ended=()):
-    return fired(cluster, alerts, "", ended) + fired(cluster, alerts, "old", ended)
 
 
 def crash(cluster, node, seconds):
@@ -49,9 +41,9 @@ def test_a_loop_alerts_until_it_has_stopped_for_15_minutes(tmp_path, fault, seco
         cluster.record(30)
         checks += fired(cluster, [N3_FLAPS] if count >= (4 if fault is crash else 5) else [])
     cluster.record(810)
-    checks += fired_in_both(cluster, [N3_FLAPS])
+    checks += fired(cluster, [N3_FLAPS])
     cluster.record(90)
-    check(tmp_path, both_releases(cluster), checks + fired_in_both(cluster, [], [N3_FLAPS]))
+    check(tmp_path, cluster.series(), checks + fired(cluster, [], ended=[N3_FLAPS]))
 
 
 def test_a_slow_loop_counts_only_the_crashes(tmp_path):
@@ -72,7 +64,7 @@ def test_an_upgrade_its_rollback_and_a_second_upgrade_fire_nothing(tmp_path, vot
         restart(cluster, node, down_s)
         cluster.record(SCRAPE_S)
     assert cluster.replica(1).node.current_term > 5
-    check(tmp_path, both_releases(cluster), fired_in_both(cluster, []))
+    check(tmp_path, cluster.series(), fired(cluster, []))
 
 
 def test_planned_handovers_neither_count_as_elections_nor_hide_any(tmp_path):
@@ -83,10 +75,10 @@ def test_planned_handovers_neither_count_as_elections_nor_hide_any(tmp_path):
             cluster.operator.ask(leader, wire.TransferLeadership(cluster.operator.next_id(), target=leader % 3 + 1))
             cluster.record(30)
             assert cluster.leader() != leader
-        checks += fired_in_both(cluster, [])
+        checks += fired(cluster, [])
         freeze(cluster, cluster.leader(), SCRAPE_S)
         cluster.record(30)
-    check(tmp_path, both_releases(cluster), checks + fired_in_both(cluster, [LEADER_FLAPS]))
+    check(tmp_path, cluster.series(), checks + fired(cluster, [LEADER_FLAPS]))
 
 
 def test_handovers_of_leaders_that_cannot_be_dialed_count(tmp_path):

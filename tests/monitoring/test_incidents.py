@@ -34,9 +34,8 @@ def shown(cluster: ScrapedCluster, leader: str, up: int, of: int, namespace: str
     return checks
 
 
-def check_both_versions(folder: Path, cluster: ScrapedCluster, alerts: list[str]) -> None:
-    inputs = cluster.series() + in_namespace("old", cluster.series(old=cluster.nodes))
-    check(folder, inputs, fired(cluster, alerts) + fired(cluster, alerts, "old"))
+def check_alerts(folder: Path, cluster: ScrapedCluster, alerts: list[str]) -> None:
+    check(folder, cluster.series(), fired(cluster, alerts))
 
 
 @cache
@@ -77,22 +76,17 @@ class Incident(NamedTuple):
     state: str
     """The state of n3 in `raftctl status`."""
     alerts: tuple[str, ...] = (N3_DOWN,)
-    shows_in_0_9_0: bool = True
 
 
 INCIDENTS = {
     "cut off": Incident(cut_off, "isolated"),
     "no packets from the leader": Incident(lambda c: c.network.cut_one_way(1, 3), "isolated"),
-    "no packets to the leader": Incident(lambda c: c.network.cut_one_way(3, 1), "isolated", shows_in_0_9_0=False),
+    "no packets to the leader": Incident(lambda c: c.network.cut_one_way(3, 1), "isolated"),
     "no connection from the leader": Incident(lambda c: c.refuse_connections(3, 1), "isolated"),
-    "no connection to the leader": Incident(
-        lambda c: c.refuse_connections(1, 3), "healthy", ("RaftLinkDown n1",), shows_in_0_9_0=False
-    ),
-    "no connection to a follower": Incident(
-        lambda c: c.refuse_connections(2, 3), "healthy", ("RaftLinkDown n2",), shows_in_0_9_0=False
-    ),
-    "lost log": Incident(lose_log, "lost-log", shows_in_0_9_0=False),
-    "stuck": Incident(withhold_entries, "stuck", shows_in_0_9_0=False),
+    "no connection to the leader": Incident(lambda c: c.refuse_connections(1, 3), "healthy", ("RaftLinkDown n1",)),
+    "no connection to a follower": Incident(lambda c: c.refuse_connections(2, 3), "healthy", ("RaftLinkDown n2",)),
+    "lost log": Incident(lose_log, "lost-log"),
+    "stuck": Incident(withhold_entries, "stuck"),
     "refused": Incident(wipe, "rejected"),
     "full disk": Incident(lambda c: fill(c, 3, room=0), "full", (N3_DOWN, "RaftDiskFull")),
     "dead": Incident(lambda c: c.kill(3), "down", (N3_DOWN, "RaftNodeDown")),
@@ -117,12 +111,8 @@ def test_an_incident_shows_beside_a_healthy_namesake(
 
     inputs = in_namespace("staging", healthy(voters, is_busy))
     checks = fired(cluster, [], "staging") + shown(cluster, "n1", voters, voters, "staging")
-    old_nodes = {"prod": ()}
-    if incident.shows_in_0_9_0:
-        old_nodes["old"] = cluster.nodes
-    for namespace, old in old_nodes.items():
-        inputs += in_namespace(namespace, cluster.series(old))
-        checks += fired(cluster, alerts, namespace) + shown(cluster, "n1", view.voters_up, voters, namespace)
+    inputs += in_namespace("prod", cluster.series())
+    checks += fired(cluster, alerts, "prod") + shown(cluster, "n1", view.voters_up, voters, "prod")
     check(tmp_path, inputs, checks)
 
 
@@ -163,20 +153,12 @@ def test_a_dead_voter_and_a_cut_off_voter_of_five_leave_none_to_spare(tmp_path: 
     cut_off(cluster)
     cluster.kill(4)
     cluster.record(INCIDENT_S)
-    check_both_versions(tmp_path, cluster, [N3_DOWN, "RaftMemberDown n4", "RaftNodeDown", NO_SPARE])
+    check_alerts(tmp_path, cluster, [N3_DOWN, "RaftMemberDown n4", "RaftNodeDown", NO_SPARE])
 
 
-@pytest.mark.parametrize(
-    ("name", "old"),
-    [
-        *(("cut off", old) for old in [(), (1,), (2, 3), (1, 2, 3)]),
-        ("stuck", (3,)),
-        ("no connection to a follower", ()),
-    ],
-    ids=str,
-)
-def test_an_election_does_not_delay_an_alert(tmp_path: Path, name: str, old: tuple[int, ...]) -> None:
-    """One scrape finds no leader. The leader before or after it may be of 0.9.0."""
+@pytest.mark.parametrize("name", ["cut off", "stuck", "no connection to a follower"])
+def test_an_election_does_not_delay_an_alert(tmp_path: Path, name: str) -> None:
+    """One scrape finds no leader."""
     cluster, incident = ScrapedCluster(3), INCIDENTS[name]
     incident.stage(cluster)
     cluster.record(150)
@@ -194,7 +176,7 @@ def test_an_election_does_not_delay_an_alert(tmp_path: Path, name: str, old: tup
     checks += fired(cluster, alerts)
     cluster.heal()
     cluster.record(SCRAPE_S)
-    check(tmp_path, cluster.series(old), checks + fired(cluster, [], ended=alerts) + shown(cluster, "n2", 3, 3))
+    check(tmp_path, cluster.series(), checks + fired(cluster, [], ended=alerts) + shown(cluster, "n2", 3, 3))
 
 
 def test_of_two_leaders_in_one_scrape_the_dashboard_shows_the_newer(tmp_path: Path) -> None:
@@ -230,7 +212,7 @@ def test_a_long_rolling_restart_fires_nothing(tmp_path: Path, voters: int, down_
     for node in reversed(cluster.nodes):
         restart_slowly(cluster, node, down_s, behind_s=120 - down_s)
     cluster.record(90)
-    check_both_versions(tmp_path, cluster, [])
+    check_alerts(tmp_path, cluster, [])
 
 
 @pytest.mark.parametrize(("behind_s", "alerts"), [(285, []), (INCIDENT_S, [N3_DOWN, NO_SPARE])])
@@ -248,7 +230,7 @@ def test_further_restarts_do_not_delay_the_alerts(tmp_path: Path) -> None:
         cluster.kill(3)
         cluster.restart(3)
         cluster.record(60)
-    check_both_versions(tmp_path, cluster, [N3_DOWN, NO_SPARE, "RaftMemberFlaps n3"])
+    check_alerts(tmp_path, cluster, [N3_DOWN, NO_SPARE, "RaftMemberFlaps n3"])
 
 
 @pytest.mark.parametrize("kind", ["learner", "observer"])
@@ -262,10 +244,7 @@ def test_a_member_without_a_vote_alerts_but_is_not_counted(
     cluster.settle()
     cut_off(cluster, node)
     cluster.record(INCIDENT_S)
-    checks = []
-    for namespace in "", "old":
-        checks += fired(cluster, alerts, namespace) + shown(cluster, "n1", up, 3, namespace)
-    check(tmp_path, cluster.series() + in_namespace("old", cluster.series(old=cluster.nodes)), checks)
+    check(tmp_path, cluster.series(), fired(cluster, alerts) + shown(cluster, "n1", up, 3))
 
 
 def test_a_removed_node_that_still_runs_fires_nothing(tmp_path: Path) -> None:
@@ -274,7 +253,7 @@ def test_a_removed_node_that_still_runs_fires_nothing(tmp_path: Path) -> None:
     cluster.record(285)
     assert isinstance(cluster.operator.ask(1, change(cluster.operator, remove(3))), wire.MembersChanged)
     cluster.record(INCIDENT_S)
-    check_both_versions(tmp_path, cluster, [])
+    check_alerts(tmp_path, cluster, [])
 
 
 @pytest.mark.parametrize(("voters", "alerts"), [(3, [NO_SPARE]), (5, [NO_SPARE, "RaftMemberDown n4"])])
@@ -287,4 +266,4 @@ def test_a_node_that_missed_its_removal_is_not_counted_as_a_spare(
     if voters == 5:
         cut_off(cluster, 4)
     cluster.record(INCIDENT_S)
-    check_both_versions(tmp_path, cluster, alerts)
+    check_alerts(tmp_path, cluster, alerts)

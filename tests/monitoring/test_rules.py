@@ -85,16 +85,13 @@ def gateway_series(name: str, values: str, label: str = "") -> Series:
     return {"series": f'{name}{{job="raft-gateway",{label}}}', "values": values}
 
 
-def copies_of_access(node: str, gateway: str, label: str) -> list[Series]:
+def copies_of_access(node: str, gateway: str) -> list[Series]:
     """Return the series of a node and a gateway with these digests of access.toml."""
     return [
         series("raftnode_tls_info", "1x1700", f'access="{node}"'),
-        gateway_series("raftnode_gateway_tls_info", "1x1700", f'access="{gateway}",{label}'),
+        gateway_series("raftnode_gateway_tls_info", "1x1700", f'access="{gateway}",cluster="c"'),
     ]
 
-
-GATEWAY_LABELS = ('cluster="c"', "")
-"""A gateway before 0.9.0 does not name its cluster."""
 
 HEALTHY = [
     *(series(name, "1x1700") for name in ("up", "raftnode_has_leader", "raftnode_gateways", "raftnode_data_bytes")),
@@ -107,7 +104,7 @@ HEALTHY = [
     series("raftnode_elections_won_total", "0 1x1700"),
     series("raftnode_certificate_end_time_seconds", f"{365 * 86400}x1700"),
     gateway_series("raftnode_gateway_client_end_time_seconds", f"{20 * 86400}x1700"),
-    *copies_of_access("old", "old", 'cluster="c"'),
+    *copies_of_access("old", "old"),
 ]
 """A cluster for which no alert fires."""
 
@@ -134,7 +131,14 @@ TIMINGS = [
     ("RaftMemberLags", 300, [series("raftnode_member_lag_entries", "10001x9")]),
     ("RaftDiskNearlyFull", 300, [series("raftnode_disk_free_bytes", "9x9"), series("raftnode_disk_bytes", "100x9")]),
     ("RaftClockDiffers", 300, [series("raftnode_clock_seconds", "6+60x9")]),
-    ("RaftLeadershipFlaps", 720, [series("raftnode_elections_won_total", "0 0 0 1 1 1 2 2 2 3 3 3 4 4")]),
+    (
+        "RaftLeadershipFlaps",
+        720,
+        [
+            series("raftnode_elections_won_total", "0 0 0 1 1 1 2 2 2 3 3 3 4 4"),
+            series("raftnode_elections_transfer_total", "0x13"),
+        ],
+    ),
     ("RaftCertificateEnds", 65, [series("raftnode_certificate_end_time_seconds", f"{14 * 86400 + 60}x9")]),
     (
         "RaftAccessDiffers",
@@ -142,14 +146,14 @@ TIMINGS = [
         [series("raftnode_tls_info", "1x9", f'node="{node}",access="new"') for node in ("n1", "n2")]
         + [series("raftnode_tls_info", "_ 1x9", 'node="n3",access="none"')],
     ),
-    *(("RaftAccessDiffers", 300, copies_of_access("new", "old", label)) for label in GATEWAY_LABELS),
-    *(("RaftAccessDiffers", 300, copies_of_access("new", "", label)) for label in GATEWAY_LABELS),
+    ("RaftAccessDiffers", 300, copies_of_access("new", "old")),
+    ("RaftAccessDiffers", 300, copies_of_access("new", "")),
     # The gateway has missed the first revocation, and another cluster has had none.
     (
         "RaftAccessDiffers",
         300,
         [
-            *copies_of_access("new", "", 'cluster="c"'),
+            *copies_of_access("new", ""),
             {"series": 'raftnode_tls_info{cluster="other",access="none"}', "values": "1x9"},
         ],
     ),
@@ -207,13 +211,12 @@ def test_an_alert_fires_on_time(tmp_path: Path, alert: str, second: int, inputs:
 
 
 @needs_promtool
-@pytest.mark.parametrize("label", GATEWAY_LABELS)
-def test_copies_of_access_are_compared_only_within_a_cluster(tmp_path: Path, label: str) -> None:
+def test_copies_of_access_are_compared_only_within_a_cluster(tmp_path: Path) -> None:
     inputs = [
-        *copies_of_access("a", "a", label),
+        *copies_of_access("a", "a"),
         {"series": 'raftnode_tls_info{cluster="other",access="b"}', "values": "1x9"},
-        *in_namespace("without-the-file", copies_of_access("none", "", label)),
-        *in_namespace("nodes-down", [gateway_series("raftnode_gateway_tls_info", "1x9", label)]),
+        *in_namespace("without-the-file", copies_of_access("none", "")),
+        *in_namespace("nodes-down", [gateway_series("raftnode_gateway_tls_info", "1x9", 'cluster="c"')]),
     ]
     check_alert(tmp_path, "RaftAccessDiffers", inputs, {480: []})
 

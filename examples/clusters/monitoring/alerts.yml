@@ -6,16 +6,8 @@ groups:
     interval: 5s
     rules:
       # The leader's verdict on each member, without the leader's labels, so that an election does not restart a `for`.
-      # A leader of 0.9.0 gives no verdict. Its members are up if they report a leader and room on their disks, and its
-      # voters are down if they report nothing.
       - record: raft:member_up
-        expr: >
-          min by (namespace, cluster, member, kind) (raftnode_member_up)
-          or group by (namespace, cluster, member, kind) (raftnode_member_lag_entries)
-            * on (namespace, cluster, member) group_left () min by (namespace, cluster, member) (
-              label_replace(raftnode_has_leader * (1 - raftnode_storage_full), "member", "$1", "node", "(.*)")
-            )
-          or 0 * group by (namespace, cluster, member, kind) (raftnode_member_lag_entries{kind="voter"})
+        expr: min by (namespace, cluster, member, kind) (raftnode_member_up)
       # Without the label instance, because a pod may restart at another address.
       - record: raft:member_start_time_seconds
         expr: max by (namespace, cluster, member) (label_replace(raftnode_start_time_seconds, "member", "$1", "node", "(.*)"))
@@ -122,12 +114,11 @@ groups:
         annotations:
           summary: "If one more voter of {{ $labels.cluster }} fails, it takes no writes: run raftctl doctor."
       - alert: RaftLeadershipFlaps
-        # The elections that no handover explains, plus the unplanned handovers, which nodes of 0.10.0 do not count.
+        # The elections that no handover explains, plus the unplanned handovers.
         # The label `part` keeps `or` from dropping those. increase() extrapolates, so three count as slightly more than 3.
         expr: >
           round(sum by (namespace, cluster) (
             clamp_min(increase(raftnode_elections_won_total[15m]) - increase(raftnode_elections_transfer_total[15m]), 0)
-            or increase(raftnode_elections_won_total[15m])
             or label_replace(increase(raftnode_transfers_unplanned_total[15m]), "part", "handovers", "", "")
           )) > 3
         labels: {severity: warning}
@@ -219,20 +210,15 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} works, but its setup is unsafe ({{ $labels.code }}): run raftctl doctor."
       - alert: RaftAccessDiffers
-        # A gateway without the file has an empty label. The second half is for older gateways, which name no cluster.
+        # A gateway without the file has an empty label.
         expr: >
           count by (namespace, cluster) (count by (namespace, cluster, access) (
-            raftnode_tls_info or label_replace(raftnode_gateway_tls_info{cluster!=""}, "access", "none", "access", "")
+            raftnode_tls_info or label_replace(raftnode_gateway_tls_info, "access", "none", "access", "")
           )) > 1
-          or count by (namespace) (
-            label_replace(raftnode_gateway_tls_info{cluster=""}, "access", "none", "access", "")
-            and on (namespace) raftnode_tls_info
-            unless on (namespace, access) raftnode_tls_info
-          )
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The copies of access.toml in {{ or $labels.cluster `a cluster` }} differ, so a node or gateway may admit revoked clients: run raftctl doctor."
+          summary: "The copies of access.toml in {{ $labels.cluster }} differ, so a node or gateway may admit revoked clients: run raftctl doctor."
       - alert: RaftGatewayDown
         expr: up{job="raft-gateway"} == 0 or raftnode_gateway_healthy == 0
         for: 1m
