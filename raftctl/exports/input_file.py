@@ -7,7 +7,7 @@ import io
 import os
 import sys
 import tempfile
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from codecs import BOM_UTF8
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING, Final
@@ -18,6 +18,7 @@ from raftnode.cli_common.errors import ConditionFalse, UsageError
 from raftnode.cli_common.interrupts import interruptible
 from raftnode.cli_common.streams import write_all
 from raftnode.cli_common.text import quote_path
+from raftnode.wire.files import is_utf16
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
@@ -119,6 +120,7 @@ class InputFile:
         self.name = "standard input" if file == "-" else file
         begin = self.read_part()
         _check_encoding(begin, "" if file == "-" else file)
+        # The readers take bytes, because they seek, and compute checksums.
         self._start = len(BOM_UTF8) if begin.startswith(BOM_UTF8) else 0
         self.rewind()
 
@@ -144,7 +146,7 @@ class InputFile:
 def _check_encoding(begin: bytes, path: str) -> None:
     if error := other_format(path, begin):
         raise error
-    if begin.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+    if is_utf16(begin):
         files = f" {quote_path(path)} >{quote_path(unused(path))}" if path else ""
         raise ConditionFalse(
             f"{path or 'standard input'} is in UTF-16",

@@ -1,7 +1,6 @@
 """The file of `raftctl kv watch --state`: up to which revision all changes were handled."""
 
 import os
-from codecs import BOM_UTF8
 from typing import Annotated, Final
 
 import msgspec
@@ -16,6 +15,7 @@ from raftnode.cli_common.errors import ConflictError, UsageError
 from raftnode.cli_common.interrupts import uninterrupted
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
+from raftnode.wire.files import decode_text
 
 SCHEMA: Final = "raftctl.kv.watch.state/1"
 BYTES_MAX: Final = 7 * kv.KEY_BYTES_MAX
@@ -49,8 +49,12 @@ class StateFile:
         if not os.path.exists(self._path):
             return None
         try:
-            saved = msgspec.json.decode(read_file(self._path, BYTES_MAX).removeprefix(BOM_UTF8), type=_Saved)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            text = decode_text(read_file(self._path, BYTES_MAX))
+        except ValueError as error:
+            raise UsageError(f"{self._path} is not a watch state file", f"it {error}", START_ANEW) from error
+        try:
+            saved = msgspec.json.decode(text, type=_Saved)
+        except (msgspec.DecodeError, RecursionError) as error:
             raise UsageError(f"{self._path} is not a watch state file", str(error), START_ANEW) from error
         if saved.schema != SCHEMA:
             why = f"it has the schema {saved.schema[:40]}, but this version reads {SCHEMA}"

@@ -120,12 +120,19 @@ def decode_text(data: bytes) -> str:
 
     Raises ValueError, which says what is wrong with the file.
     """
-    if data.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+    if is_utf16(data):
         raise ValueError("is UTF-16 text: save it as UTF-8")
     try:
-        return data.decode().removeprefix("\ufeff")
+        return data.decode("utf-8-sig")
     except UnicodeDecodeError as error:
-        raise ValueError(f"is not UTF-8 text at byte {error.start}") from None
+        # The codec counts from after the mark.
+        offset = len(data) - len(error.object) + error.start
+        raise ValueError(f"is not UTF-8 text at byte {offset}") from None
+
+
+def is_utf16(begin: bytes) -> bool:
+    """Return whether a file that begins with these bytes is in UTF-16, as PowerShell and some editors write it."""
+    return begin.startswith((BOM_UTF16_LE, BOM_UTF16_BE))
 
 
 SHARED_MEMORY: Final = "/dev/shm"

@@ -5,13 +5,14 @@ used, because it lacks $'...' and takes minutes for a value of some MiB.
 """
 
 import re
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from codecs import BOM_UTF8
 from collections.abc import Iterator
 from functools import lru_cache
 from typing import IO, Final, NamedTuple
 
 from raftnode.cli_common.errors import UsageError
 from raftnode.wire import kv
+from raftnode.wire.files import is_utf16
 
 INPUT_BYTES_MAX: Final = 3 * kv.TRANSACT_BYTES_MAX
 """The largest transaction fits, also in hexadecimal."""
@@ -71,9 +72,10 @@ def _lines(stream: IO[bytes]) -> Iterator[tuple[int, bytes]]:
         if (room := room - len(line)) < 0:
             raise _too_large(f"{INPUT_BYTES_MAX} bytes", f"a transaction has at most {kv.TRANSACT_BYTES_MAX} bytes")
         if number == 1:
-            if line.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
+            if is_utf16(line):
                 why = "an editor or PowerShell probably wrote it in that encoding"
                 raise InputError("standard input is in UTF-16", why, "convert it: iconv -f UTF-16 -t UTF-8")
+            # A line is not decoded, because a value may hold any bytes.
             line = line.removeprefix(BOM_UTF8)
         yield number, line.removesuffix(b"\n").removesuffix(b"\r")
     raise _too_large(f"{LINES_MAX} lines", f"each side of a transaction has at most {kv.OPERATIONS_MAX} operations")

@@ -88,6 +88,13 @@ def test_a_huge_file_is_refused_before_it_fills_the_memory(cli: Cli, tmp_path: P
         assert (got.code, "at most 16 MiB are read" in got.err) == (2, True), (line, got.err)
 
 
+@pytest.mark.parametrize(("mark", "offset"), [(b"", 8), (b"\xef\xbb\xbf", 11)])
+def test_the_offset_of_a_wrong_byte_counts_the_byte_order_mark(tmp_path: Path, mark: bytes, offset: int) -> None:
+    (tmp_path / "node.toml").write_bytes(mark + b"[log]\r\n#\xe9")
+    with pytest.raises(SettingsError, match=f"is not UTF-8 text at byte {offset}\\b"):
+        NodeSettings.load(tmp_path / "node.toml")
+
+
 def test_utf_16_is_refused_by_name(tmp_path: Path) -> None:
     """PowerShell writes it, and TOML is always UTF-8."""
     with pytest.raises(SettingsError, match="is UTF-16 text: save it as UTF-8"):

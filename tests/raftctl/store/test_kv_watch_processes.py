@@ -106,6 +106,13 @@ def test_the_state_may_have_a_byte_order_mark(cluster: FakeCluster) -> None:
     assert run(SHOW) == (0, ["2 put a/2"], 2)
 
 
+def test_a_state_in_utf_16_is_refused_by_name(cluster: FakeCluster, cli: Cli) -> None:
+    run("true")
+    Path("state").write_text(Path("state").read_text(), encoding="utf-16")
+    done = cli("kv watch a/ --once --state state")
+    assert (done.code, "is UTF-16 text: save it as UTF-8" in done.err) == (2, True), done.err
+
+
 def test_the_command_keeps_the_cluster_if_another_context_becomes_current(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
