@@ -1,4 +1,4 @@
-"""examples/clusters/three-node/bootstrap.sh prepares machines whose nodes form a cluster."""
+"""examples/clusters/scripted-bootstrap.sh --no-start prepares machines whose nodes form a cluster."""
 
 import os
 import re
@@ -13,17 +13,18 @@ import pytest
 import tomli_w
 
 from raftctl import main as raftctl_main
+from raftnode.wire.versions import OLDEST_VERSION
 from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, free_ports, python_module
 
 THREE_NODE = ROOT / "examples" / "clusters" / "three-node"
-BOOTSTRAP = THREE_NODE / "bootstrap.sh"
+BOOTSTRAP = THREE_NODE.parent / "scripted-bootstrap.sh"
 
 
 def bootstrap(*arguments: str) -> subprocess.CompletedProcess[str]:
-    """Run bootstrap.sh without its installation."""
+    """Run the script without its installation."""
     return subprocess.run(
-        [str(BOOTSTRAP), *arguments, "--python", sys.executable],
+        [str(BOOTSTRAP), "--no-start", *arguments, "--python", sys.executable],
         capture_output=True,
         text=True,
         timeout=60,
@@ -170,7 +171,7 @@ def test_bootstrap_says_what_to_do_about_a_directory_that_it_cannot_write(
     cluster_file.write_text(cluster_file.read_text().replace("data/n1", data_dir.format(tmp_path)))
     (tmp_path / closed).mkdir(0o500, parents=True)
     prefix = tmp_path / "prefix"
-    done = without_root("three-node/bootstrap.sh", "n1", "--prefix", prefix, "--cluster-file", cluster_file)
+    done = without_root("scripted-bootstrap.sh", "n1", "--no-start", "--prefix", prefix, "--cluster-file", cluster_file)
     assert (done.returncode, advice in done.stderr) == (2, True), done.stderr
     assert not (prefix / "cluster.toml").exists()
 
@@ -203,6 +204,36 @@ def test_restore_moves_nothing_if_it_cannot_create_the_new_directory(tmp_path: P
     assert (prefix / "cluster.toml").read_text() == cluster_file.read_text()
 
 
+def old_programs(folder: Path, form: str) -> list[str]:
+    """Return the options for programs of 0.9.0, which comes after 0.13.0 as text."""
+    folder.mkdir()
+    if form == "wheels":
+        (folder / "raftctl-0.9.0-py3-none-any.whl").touch()
+        return ["--package", str(folder)]
+    (folder / "raftnode.py").write_text('__version__ = "0.9.0"')
+    python = folder / "python"
+    python.write_text(f'#!/bin/sh\nPYTHONPATH={shlex.quote(str(folder))} exec {shlex.quote(sys.executable)} "$@"\n')
+    python.chmod(0o755)
+    return ["--python", str(python)]
+
+
+@pytest.mark.parametrize("form", ["wheels", "installed"])
+@pytest.mark.parametrize("words", ["scripted-bootstrap.sh n1", "restore.sh cluster.toml n1"])
+def test_programs_that_are_too_old_are_refused_before_any_change(
+    tmp_path: Path, cluster_file: Path, words: str, form: str
+) -> None:
+    options = ["--prefix", str(tmp_path / "prefix"), "--cluster-file", str(cluster_file)]
+    assert bootstrap("n1", *options).returncode == 0
+    options += old_programs(tmp_path / "old", form)
+    before = sorted((tmp_path / "prefix").rglob("*"))
+    script, *arguments = words.split()
+    command = [BOOTSTRAP.with_name(script), *arguments, *options, "--no-start"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=60)
+    assert (done.returncode, "raftctl 0.9.0, which is too old" in done.stderr) == (2, True), done.stderr
+    assert f"with {OLDEST_VERSION} or newer" in done.stderr
+    assert sorted((tmp_path / "prefix").rglob("*")) == before
+
+
 def test_bootstrap_prints_a_unit_and_does_nothing_else(tmp_path: Path, cluster_file: Path) -> None:
     """--print-unit is a systemd unit on standard output; the prefix is not even made."""
     prefix = tmp_path / "pre fix"
@@ -218,6 +249,8 @@ def test_bootstrap_prints_a_unit_and_does_nothing_else(tmp_path: Path, cluster_f
 @pytest.mark.parametrize("arguments", ["", "n1 n2", "--prefix", "n1 --frob", "n1 --cluster-file /no", "n1 --prefix %h"])
 def test_bootstrap_refuses_what_makes_no_sense(arguments: str) -> None:
     """A wrong command line is exit code 2, with what to do, before anything is made."""
-    done = subprocess.run([str(BOOTSTRAP), *arguments.split()], capture_output=True, text=True, timeout=60)
+    done = subprocess.run(
+        [str(BOOTSTRAP), "--no-start", *arguments.split()], capture_output=True, text=True, timeout=60
+    )
     assert done.returncode == 2
-    assert done.stderr.startswith("bootstrap.sh: ")
+    assert done.stderr.startswith("scripted-bootstrap.sh: ")

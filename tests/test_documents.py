@@ -276,9 +276,8 @@ def test_no_example_shares_the_user_of_the_node() -> None:
 
 
 def test_the_page_for_operators_lists_every_script() -> None:
-    """Those beside it, and bootstrap.sh, which they use."""
     folder = ROOT / "examples" / "clusters"
-    scripts = [script.relative_to(folder) for script in (*folder.glob("*.sh"), *folder.glob("three-node/*.sh"))]
+    scripts = [script.relative_to(folder) for script in folder.glob("*.sh")]
     text = (folder / "README.md").read_text()
     assert [script for script in scripts if f"]({script})" not in text] == []
 

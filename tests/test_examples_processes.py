@@ -370,7 +370,7 @@ def test_the_scripts_keep_the_data_where_the_cluster_file_says(machines: Machine
     assert "changed: true  started: n1" in machines.start("scripted-bootstrap.sh", "n1").finish()
     assert (data / "identity.json").exists()
     unit = machines.path / "unit"
-    Running(unit, "three-node/bootstrap.sh", "n1", "--prefix", str(machines.prefix("n1")), "--print-unit").finish()
+    Running(unit, "scripted-bootstrap.sh", "n1", "--prefix", str(machines.prefix("n1")), "--print-unit").finish()
     assert f'run --data-dir "{data}"\n' in unit.read_text()
 
     backup = str(machines.path / "one.snap")

@@ -77,7 +77,10 @@ if [ ! -e "$old/identity.json" ]; then
   if [ -e "$earlier/identity.json" ] && [[ $data != "$earlier"/* ]] && ! mountpoint --quiet "$earlier"; then old=$earlier; fi
 fi
 # Use the installed programs, so that nothing needs PyPI. If they are not under the prefix, raftctl is on the PATH.
-if [ -n "$python" ] && [ -z "$package" ]; then options+=(--python "$python"); fi
+if [ -n "$python" ] && [ -z "$package" ]; then
+  check_programs "$python"
+  options+=(--python "$python")
+fi
 if [ -d "$old" ] && ! { [ -r "$old" ] && [ -w "$(dirname "$old")" ]; }; then
   fail "$(id -un) cannot move $old aside" "run this with sudo"
 fi

@@ -90,6 +90,13 @@ done
 [ -n "$name" ] || fail "which node is this machine?" "give its name in the cluster file, such as: $script n1"
 [[ $timeout =~ ^[1-9][0-9]*$ ]] || fail "--timeout cannot be '$timeout'" "give a number of seconds"
 [ -z "$package" ] || [ -e "$package" ] || fail "there is no package $package" "build one: packaging/build.sh"
+if [ -d "$package" ]; then
+  for wheel in "$package"/raftctl-[0-9]*.whl; do
+    if [ -f "$wheel" ]; then check_version "${wheel##*/raftctl-}" "$package"; fi
+  done
+elif [ -n "$package" ] && version=$(dpkg-deb --field "$package" Version 2>/dev/null); then
+  check_version "$version" "$package"
+fi
 [ -z "$backup" ] || [ -f "$backup" ] || fail "there is no backup $backup" "check the path"
 if [ -z "$prefix" ] && [ $background = yes ]; then prefix=${RAFT_PREFIX:-/opt/raft}; fi
 prefix=${prefix:-$(find_prefix)}
@@ -181,17 +188,17 @@ flock --timeout "$timeout" 9 || fail "another $script is at work in $prefix" "wa
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 install_programs
+check_programs "$python"
 if [ "$goal" = install-only ]; then exit 0; fi
 cat "$cluster_file" >"$work/cluster.toml"
 if [ $background = yes ]; then
   # `raftctl cluster up` and `down` need a data_dir for each node, so the machine's copy states this script's default.
   "$python" -P -c '
-import pathlib, sys, tomllib
+import pathlib, sys, tomlkit, tomllib
 path = pathlib.Path(sys.argv[1])
 text = path.read_text(encoding="utf-8-sig")
 if not all("data_dir" in node for node in tomllib.loads(text)["node"]):
-    import tomlkit  # It keeps the comments. The programs of 0.1.0 lack it.
-    document = tomlkit.parse(text)
+    document = tomlkit.parse(text)  # It keeps the comments.
     for node in document["node"]:
         node.setdefault("data_dir", "data/" + node["name"])
     path.write_text(tomlkit.dumps(document), encoding="utf-8")
@@ -250,9 +257,6 @@ import json, sys
 from raftnode.storage import data_dir
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.snapshot_file import read_head
-if not hasattr(data_dir, "origin_of"):
-    print("warning: the programs of 0.1.0 do not record which backup the data began from", file=sys.stderr)
-    sys.exit()
 backup = read_head(sys.argv[2], RealFilesystem())
 with open(sys.argv[1], "rb") as identity:
     origin = data_dir.origin_of(json.load(identity)["content"]["instance_id"])
@@ -303,9 +307,9 @@ fi
 # 6. The membership. A node's certificate lets it ask the others, and add itself.
 export RAFTCTL_ENDPOINTS=$endpoints RAFTCTL_CREDENTIALS=$data/tls
 unset RAFTCTL_CONTEXT RAFTCTL_TOKEN_FILE
-# Without --timeout, the limit counts from the node's last progress. A package before 0.9.0 has only a fixed limit.
+# Without --timeout, the limit counts from the node's last progress.
 patiently() { # the whole command
-  if [ $is_fixed = no ] && "$python" -P -c 'from raftctl.main import patiently' 2>/dev/null; then
+  if [ $is_fixed = no ]; then
     "$python" -P -c 'from raftctl.main import patiently; patiently()' "$timeout" "${@:2}"
   else
     "$@" --timeout "${timeout}s"
@@ -327,7 +331,7 @@ say "waiting for the cluster"
 raftctl wait --up "$name" --timeout "${timeout}s" >/dev/null
 if [ -n "$replaced" ]; then
   # `wait` might take an IP address for the new node, so ask which member would go. If that fails, the replacement
-  # itself says why. A package before 0.12.0 does not report the member, and takes no IP address.
+  # itself says why.
   leaver=$(raftctl member replace "$replaced" "$name" --address "$address" --dry-run -o json 2>/dev/null | "$python" -P -c '
 import json, sys
 member = json.load(sys.stdin)["replaced"]

@@ -55,8 +55,8 @@ def test_deploy_changes_nothing_if_a_check_fails(tmp_path: Path, text: str, answ
     """In particular, it makes no second CA for a cluster that exists."""
     (tmp_path / "cluster.toml").write_text(text, encoding="utf-8-sig", newline="\r\n")
     install_program(tmp_path, "ssh", f'echo "$*" | tail -n 2 >>"$0.log"; {answer}')
-    done = run(tmp_path, CLUSTERS / "deploy.sh", "cluster.toml")
-    assert (done.returncode, reason in done.stderr) == (2, True), done.stderr
+    done = run(tmp_path, "raftctl", "deploy", "cluster.toml", "--package", ROOT)
+    assert (done.returncode != 0, reason in done.stderr) == (True, True), done.stderr
     assert sorted(path.name for path in tmp_path.iterdir()) == ["bin", "cluster.toml"]
     calls = "".join(log.read_text() for log in tmp_path.glob("bin/*.log"))
     assert calls.count("steps.sh") == calls.count(" report ")

@@ -149,12 +149,6 @@ def scaling_group(machine: Machine, state: str) -> Run:
 
 
 @case()
-def deploy(machine: Machine) -> Run:
-    machine.stand_in("raftctl", f"""{RECORD}; echo '{{"nodes": [{{"address": "127.0.0.1:1"}}]}}'""")
-    return Run([CLUSTERS / "deploy.sh", "prod/cluster.toml"], lambda _: machine.effects[:1])
-
-
-@case()
 def virtual_address(machine: Machine) -> Run:
     """The script is stopped while it sleeps. It must not claim an address that it could not set."""
     machine.stand_in("sleep", "kill $PPID")

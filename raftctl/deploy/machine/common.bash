@@ -4,7 +4,7 @@
 # called in one of these places or in any $(...). So give a step its own line, and put output into a variable before its
 # use. In a function that prints a result, end each step that can fail with `|| return`.
 
-script=${RAFT_SCRIPT:-${0##*/}}
+script=${0##*/}
 
 usage() { awk 'NR > 1 { if (!/^#/) exit; sub(/^# ?/, ""); print }' "$0"; } # the first lines of the script
 say() { printf '%s: %s\n' "$script" "$1" >&2; }
@@ -94,6 +94,23 @@ find_python() { # the prefix
     venv=$sysroot/opt/raft/venv
   fi
   [ -x "$venv/bin/raftnode" ] && printf '%s\n' "$venv/bin/python"
+}
+
+# The other nodes would refuse an older node. This repeats OLDEST_VERSION of raftnode/wire/versions.py, which such
+# programs lack.
+oldest_version=0.13.0
+check_version() { # a version, what has it
+  local numbers='^([0-9]+)\.([0-9]+)' oldest
+  [[ $oldest_version =~ $numbers ]] && oldest=$((BASH_REMATCH[1] * 1000 + BASH_REMATCH[2]))
+  [[ $1 =~ $numbers ]] || fail "$2 has no version of raftctl" "build a package: packaging/build.sh"
+  [ $((BASH_REMATCH[1] * 1000 + BASH_REMATCH[2])) -ge "$oldest" ] ||
+    fail "$2 has raftctl ${1%%[+-]*}, which is too old for this script; nothing was changed" \
+      "give --package with $oldest_version or newer; if nodes run the old version, see UPGRADE FROM AN OLDER RELEASE in raft-operations(7)"
+}
+check_programs() { # the Python that has them
+  local version
+  version=$("$1" -P -c 'import raftnode; print(raftnode.__version__)') || fail "$1 does not have the programs" "give --package"
+  check_version "$version" "$1"
 }
 
 # Prints what a cluster file says of a node: what its data directory belongs to, its kind and address, the addresses of
