@@ -276,10 +276,10 @@ class _Typed(NamedTuple):
     command: Command | None = None
 
 
-def offer(program: str, words: Sequence[str], *, ask: bool = True) -> Offer:
+def offer(program: str, words: Sequence[str]) -> Offer:
     """Return the possible completions of the last of the `words` after a program's name.
 
-    With `ask`, files and the cluster are read. Words that cannot be printed are left out.
+    This may read files and ask the cluster. Words that cannot be printed are left out.
     """
     *before, last = words or [""]
     if program == "raftnode":
@@ -295,7 +295,7 @@ def offer(program: str, words: Sequence[str], *, ask: bool = True) -> Offer:
             typed = _Typed(last, command.params, fill_bare(command, [*leading, *found[1]]), command)
         else:
             before, typed = rest, _Typed(last, COMMON_PARAMS, leading)
-    made = _complete(typed, CANDIDATES if ask else {}, None if found else lambda: _next_words(paths, before))
+    made = _complete(typed, None if found else lambda: _next_words(paths, before))
     return Offer(sorted({w for w in made.words if w.startswith(last) and w.isprintable()}), made.files)
 
 
@@ -305,11 +305,7 @@ def _next_words(paths: Iterable[str], before: Sequence[str]) -> list[str]:
     return [words[depth] for words in (p.split() for p in paths) if len(words) > depth and words[:depth] == before]
 
 
-def _complete(
-    typed: _Typed,
-    candidates: Mapping[str, Callable[[Line, str], Iterable[str]]],
-    next_words: Callable[[], list[str]] | None,
-) -> Offer:
+def _complete(typed: _Typed, next_words: Callable[[], list[str]] | None) -> Offer:
     """Return the candidates for the last word. The caller removes those that do not begin like it."""
     words = sort_words(typed.params, typed.before)
     line = Line(typed.command, words.raw, words.positional)
@@ -321,7 +317,7 @@ def _complete(
         found: list[str] = []
         # Do not print errors while the user is typing.
         with suppress(CommandError, OSError, ValueError):
-            if find := candidates.get(declaration.metavar):
+            if find := CANDIDATES.get(declaration.metavar):
                 found = [word for word in find(line, begun) if word.startswith(begun)]
         return Offer(found, files=not found and declaration.metavar in FILES)
 

@@ -82,7 +82,7 @@ def become_leader(state: RaftState) -> None:
     transfer.note_successor(state)
     state.term_start_index = state.log.last_index + 1
     state.progress = {}
-    # Do not reset `round`: earlier releases repeat the round even of a late request from an earlier term.
+    # `round` is not reset, so the round of a request from an earlier term can never confirm a new read.
     state.round_wanted = True
     state.round_times.clear()
     state.lease_blocked = False

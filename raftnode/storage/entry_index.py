@@ -6,7 +6,6 @@ shortens its row: the batch's later entries stay in the file and are never read 
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
 from typing import NamedTuple
 
 
@@ -72,10 +71,6 @@ class EntryIndex:
         """Return the lowest index that a later segment holds; None if no later segment holds an entry."""
         row = bisect_right(self._segments, segment)
         return self._firsts[row] if row < len(self._firsts) else None
-
-    def sizes(self, first: int, last: int) -> Sequence[int]:
-        """Return the size of each batch that begins with one of these entries."""
-        return self._sizes[bisect_left(self._firsts, first) : bisect_right(self._firsts, last)]
 
     def _delete(self, begin: int, end: int) -> None:
         for column in (self._firsts, self._segments, self._offsets, self._sizes):

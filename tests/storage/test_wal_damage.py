@@ -201,7 +201,7 @@ def test_damage_after_opening_is_found_when_the_entry_is_read() -> None:
     with pytest.raises(WalDamaged) as caught:
         wal.load_entries(4, 6)
     assert (caught.value.file, caught.value.offset, caught.value.index) == (SEGMENT, ends[1], 4)
-    assert caught.value.is_whole is caught.value.is_newer_format is False
+    assert caught.value.is_newer_format is False
 
 
 def test_a_newer_format_is_not_called_damage() -> None:

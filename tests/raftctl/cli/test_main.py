@@ -151,7 +151,7 @@ def test_a_refused_connection_names_the_reason(cli: Cli) -> None:
 
 def test_a_closed_pipe_ends_quietly() -> None:
     """`raftctl ... | head -1` leaves no message."""
-    script = f"{shlex.quote(sys.executable)} -c 'from raftctl.main import main; main()' completion words '' | true"
+    script = f"{shlex.quote(sys.executable)} -c 'from raftctl.main import main; main()' completion bash | true"
     done = subprocess.run(["sh", "-c", script], capture_output=True, text=True, check=True)
     assert (done.stdout, done.stderr) == ("", "")
 

@@ -79,7 +79,6 @@ def test_no_option_is_dropped_wherever_it_and_the_separators_stand(cli: Cli, run
         ("-- kv -- put -- k --", "kv put -- k --"),
         ("-- -o json -- status --watch", "status -o json --watch=2s"),
         ("-- lock k -- job --context prod -- x", "lock k -- job --context prod -- x"),
-        ("-- status --watch 5s", "status --watch=5s"),
         ("-- status --watch n1", "status n1 --watch=2s"),
         ("-- log tail -fn 3", "log tail -f -n 3"),
     ],

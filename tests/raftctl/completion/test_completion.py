@@ -148,13 +148,6 @@ def test_a_line_is_split_as_it_was_quoted(words: list[str]) -> None:
     assert read_line(f"{shlex.join(words)} ", "=:@").words == [*words, ""]
 
 
-def test_a_script_of_0_1_0_is_not_told_what_others_wrote(store: FakeCluster, cli: Cli) -> None:
-    """It has bash expand each word."""
-    assert cli("completion words -- status --output = j").out.split() == ["json", "jsonl"]
-    assert cli("completion words -- kv get", "").out == ""
-    assert not any(node.requests for node in store.nodes.values())
-
-
 def test_what_is_known_of_raftnode_is_what_it_has() -> None:
     """Its own parser takes long to load."""
     own: dict[str, set[str]] = {}

@@ -1,4 +1,4 @@
-"""Programs written for release 0.1.0 keep working, or fail with the step to take."""
+"""What callers of the core may do beyond the tutorial, and the refusals that tell them what to change."""
 
 import dataclasses
 import enum
@@ -30,7 +30,7 @@ class Durable(MemStorage):
     """A storage that overrides `compact()` as `LogStorage` has it, to write it to a disk as well."""
 
     def compact(self, index: int, term: int) -> None:
-        """Without the members, which 0.1.0 did not pass."""
+        """It does not keep the members."""
         super().compact(index, term)
 
 
@@ -45,7 +45,6 @@ def compacted() -> Durable:
 
 
 def test_a_storage_may_override_compact_without_the_members() -> None:
-    """The node stopped at its first compaction."""
     storage = compacted()
     assert storage.snapshot_metadata() == (3, 1)
 
@@ -60,50 +59,16 @@ def test_members_that_no_storage_kept_are_not_guessed() -> None:
     assert node.configuration == FOUR
 
 
-@pytest.mark.parametrize(
-    ("arguments", "names", "applied"),
-    [
-        ((3, FOUR), {}, 3),
-        ((4, FOUR), {}, 4),
-        ((4, FOUR, 1), {}, 4),
-        ((None, FOUR), {}, 3),
-        ((), {"applied_index": 4, "configuration": FOUR}, 4),
-        ((), {"applied_index": 4, "applied_term": 1, "configuration": FOUR}, 4),
-        ((), {"configuration": FOUR}, 3),
-        ((9, FOUR, 2), {}, 9),
-    ],
-)
-def test_restore_takes_an_applied_index(arguments: Any, names: Any, applied: int) -> None:
-    """By position and by name. With a term, the log may end before the snapshot."""
-    node = RaftNode(RaftConfig(1, peers=(2, 3)), compacted())
-    with pytest.warns(DeprecationWarning, match=r"pass SnapshotMeta\(index, term, configuration\)") as caught:
-        node.restore(*arguments, **names)
-    assert caught[0].filename == __file__
-    assert (node.last_applied, node.configuration) == (applied, FOUR)
-
-
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")
-@pytest.mark.parametrize(
-    ("arguments", "names"),
-    [
-        ((9, FOUR), {}),
-        ((4,), {}),
-        (("4", FOUR), {}),
-        ((True, FOUR), {}),
-        ((4, "members"), {}),
-        ((4, FOUR, "1"), {}),
-        ((SnapshotMeta(4, 1, FOUR), FOUR), {}),
-        ((4, FOUR), {"applied_index": 4}),
-    ],
-)
-def test_a_wrong_applied_index_can_be_corrected(arguments: Any, names: Any) -> None:
-    """Beyond the log, without members, of a wrong type, or given twice: nothing has changed."""
+@pytest.mark.parametrize("snapshot", [4, SnapshotMeta(4, 1), SnapshotMeta(9, 2), SnapshotMeta(4, 1, "members")])
+def test_a_wrong_snapshot_can_be_corrected(snapshot: Any) -> None:
+    """A bare index, no members, or members of a wrong type: nothing has changed."""
     node = RaftNode(RaftConfig(1, peers=(2, 3)), compacted())
     with pytest.raises((TypeError, ValueError)):
-        node.restore(*arguments, **names)
+        node.restore(snapshot)
     with pytest.raises(InvalidState):
         node.tick()
     node.restore(SnapshotMeta(4, 1, FOUR))
+    assert (node.last_applied, node.configuration) == (4, FOUR)
 
 
 def test_status_before_restore_says_so() -> None:
@@ -161,13 +126,8 @@ def test_node_ids_may_come_from_an_enumeration() -> None:
     assert bench.storage.load_entries(index, index)[0].data == make_configuration([1, 2, 3], [4]).encode()
 
 
-def test_a_drift_in_the_place_of_lease_reads_is_the_drift() -> None:
-    """0.1.0 had `clock_drift_max` there. Taken for a yes, it allowed leases with a drift that was never given."""
-    names = [field.name for field in dataclasses.fields(RaftConfig)]
-    make: Any = RaftConfig
-    values = [getattr(RaftConfig(1), name) for name in names[: names.index("learners_grant_votes")]]
-    for lease_reads in (True, False):
-        with pytest.deprecated_call():
-            assert make(*values, lease_reads, 0.3) == RaftConfig(1, lease_reads=lease_reads, clock_drift_max=0.3)
+@pytest.mark.parametrize("drift", [0.0, 0.3])
+def test_a_drift_in_the_place_of_lease_reads_is_refused(drift: Any) -> None:
+    """If it counted as True, it would allow leases that the caller never asked for."""
     with pytest.raises(TypeError, match="by name"):
-        make(1, lease_reads=0.0)
+        RaftConfig(1, lease_reads=drift)
