@@ -9,7 +9,7 @@ from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.wire.versions import COMMON_LEVEL, OLDEST_VERSION, is_too_old
 
 WHY_TOO_OLD: Final = (
-    f"this raftctl needs nodes of {OLDEST_VERSION} or later: see UPGRADE FROM AN OLDER RELEASE in raft-operations(7)"
+    f"this version needs nodes of {OLDEST_VERSION} or later: see UPGRADE FROM AN OLDER RELEASE in raft-operations(7)"
 )
 
 
