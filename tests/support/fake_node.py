@@ -20,7 +20,7 @@ from msgspec.structs import astuple
 
 from raftnode import __version__
 from raftnode.client.deadline import Deadline
-from raftnode.core.types import EntryKind, LogEntry
+from raftnode.core.types import FEATURE_LEVEL, EntryKind, LogEntry
 from raftnode.daemon.traffic_table import TrafficTable
 from raftnode.machine.kv.slots import Slots
 from raftnode.machine.kv.usage import describe_leases
@@ -96,7 +96,7 @@ class FakeNode:
         """How many came with TLS where none is spoken, or the other way round."""
         self._credentials = Credentials(credentials) if isinstance(credentials, Path) else credentials
         self._welcome: Welcome | Rejected = Welcome(
-            PROTOCOL_VERSION, cluster_id, node_id, "instance", f"n{node_id}", version
+            PROTOCOL_VERSION, cluster_id, node_id, "instance", f"n{node_id}", version, FEATURE_LEVEL
         )
         if rejects:
             self._welcome = Rejected("cluster", rejects) if isinstance(rejects, str) else rejects
@@ -235,7 +235,7 @@ def make_status(node_id: int, members: list[wire.MemberStatus], **fields: Any) -
         node_name=f"n{node_id}",
         address=own.address if own else "",
         instance_id=f"instance-{node_id}",
-        version="0.1.0",
+        version=__version__,
         role="follower",
         term=1,
         leader_id=None,
@@ -252,6 +252,7 @@ def make_status(node_id: int, members: list[wire.MemberStatus], **fields: Any) -
         started_at="2026-11-23T03:10:12.677Z",
         uptime_ms=60_000,
         storage_state="ok",
+        tls=wire.TlsStatus("off"),
     )
     return msgspec.structs.replace(status, **fields)
 
@@ -261,8 +262,8 @@ class FakeCluster:
 
     The leader decides about members and transfers by raftnode's own code: see `tests.support.leader`.
 
-    With `credentials`, those of each node or their directory, they speak TLS. `version` is the one that their Welcome
-    names; nodes of 0.1.0 name none. `level` is the feature level: locks need 2.
+    With `credentials`, those of each node or their directory, they speak TLS. `version` is the one that they name.
+    `level` is the feature level: locks need 2.
 
     `interfere` may be set to a function (node id, request) that gives a reply instead of the usual one, or None.
     """
@@ -281,6 +282,7 @@ class FakeCluster:
 
         self._leader = Leader
         self.cluster_id = cluster_id
+        self.version = version
         self.name = "demo" if cluster_id == CLUSTER_ID else cluster_id
         self.machine = SharedMachine()
         self.machine.raise_level(level)
@@ -379,6 +381,7 @@ class FakeCluster:
                     next_index=len(self.log) + 1,
                     progress="replicate",
                     last_contact_ms=120,
+                    silent_ms=120,
                     promotable=m.kind == "learner",
                 )
                 for m in members
@@ -392,6 +395,7 @@ class FakeCluster:
             term=self.term,
             cluster_id=self.cluster_id,
             cluster_name=self.name,
+            version=self.version,
             leader_id=self.leader or None,
             leader_address=leader,
             commit_index=len(self.log),
@@ -562,7 +566,7 @@ class FakeCluster:
         found = self._handler(node_id)(wire.GetLog(0, request.first, request.last, entries_max=len(self.log)))
         if not isinstance(found, wire.LogResult):
             return found
-        return wire.LogDigest(0, sha256(log_digest_input(v.entry for v in found.entries)).digest())
+        return wire.LogDigest(0, sha256(log_digest_input(v.entry for v in found.entries)).digest(), can_continue=True)
 
     def _digest_keys(self, node_id: int, index: int) -> Reply:
         """Return the digest of the keys that this node shows, with what a test has changed in them."""
