@@ -136,7 +136,6 @@ def _note_zone(option: str, text: str, parsed: datetime | float) -> None:
     local = datetime.fromtimestamp(parsed.timestamp())
     offset = local.astimezone().isoformat().removeprefix(local.isoformat())
     if offset != "+00:00":
-        # Programs get this note too, because 0.1.0 took such a time as UTC.
         note(f"{option} {text} is local time (UTC{offset}); for UTC, write {local.isoformat()}Z")
 
 

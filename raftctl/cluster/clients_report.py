@@ -10,17 +10,14 @@ from raftctl.cluster.traffic import Listing
 from raftctl.output.report import Column, Json, Report, table_rows
 from raftctl.output.table import cell_width, column_widths, fold
 from raftctl.output.text import escape_text, format_bytes, shown_time
-from raftnode.cli_common.text import name_list
 from raftnode.config.values import rfc3339
 from raftnode.wire.counted import counted
 
 
 def gaps(before: Sequence[Listing], now: Sequence[Listing]) -> Iterator[str]:
-    """Yield a warning for each listing that is missing, lacks rates or work, or has dropped rows."""
+    """Yield a warning for each listing that is missing, lacks rates, or has dropped rows."""
     for each in without_rates(before, now) if before else ():
         yield f"warning: the rates at {each.via} are unknown, so its clients seem idle: it gave only one sample"
-    if older := [each.via for each in now if not each.missing and not each.head.has_work]:
-        yield f"warning: watches and work are unknown at {name_list(older)} until an upgrade, so a scan seems light"
     for each in now:
         if each.missing:
             place = f"{each.via} at {each.url}" if each.url else each.via
@@ -135,7 +132,7 @@ def clients_report(before: Sequence[Listing], now: Sequence[Listing], *, keeps_c
 
 
 def _record(client: ClientRow) -> dict[str, Any]:
-    row, rates, has_work = client.traffic, client.rates, client.listing.head.has_work
+    row, rates = client.traffic, client.rates
     return {
         "client": row.client or None,
         "program": row.program or None,
@@ -151,8 +148,8 @@ def _record(client: ClientRow) -> dict[str, Any]:
         "requests": row.requests,
         "bytes_in": row.bytes_in,
         "bytes_out": row.bytes_out,
-        "watches": row.watches if has_work else None,
-        "work_ms_per_second": round(rates.work_s * 1000, 3) if rates and has_work else None,
+        "watches": row.watches,
+        "work_ms_per_second": round(rates.work_s * 1000, 3) if rates else None,
     }
 
 

@@ -198,7 +198,7 @@ def known_directories(described: Mapping[int, NodeDetails]) -> dict[int, str]:
 
 
 def known_tls_directories(described: Mapping[int, NodeDetails]) -> dict[int, str]:
-    """Return the same for the directories of the members' TLS files. A node of 0.2.0 does not report its own."""
+    """Return the same for the directories of the members' TLS files."""
     found = _most_common(details.peer_tls_dirs for details in described.values())
     found |= {member: details.tls_dir for member, details in described.items()}
     return {member: path for member, path in found.items() if path}

@@ -32,7 +32,7 @@ from raftctl.cluster.view import (
     may_work_unseen,
 )
 from raftctl.cluster.waiting import forming_problems, joining_problems, waiting_member_problem
-from raftctl.output.text import human_duration
+from raftctl.output.text import escape_text, human_duration
 from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise
 from raftnode.client.connections.member_address import forwarding_advice
 from raftnode.client.dispatch.discovery import address_of_member
@@ -171,6 +171,7 @@ def view_of(
         unreached=answers.unreached,
         denied=answers.denied,
         displaced=answers.displaced,
+        too_old=answers.too_old,
         foreign_ids=answers.foreign_ids,
         waiting=answers.waiting,
         heard=answers.heard,
@@ -293,6 +294,8 @@ def _member_problem(member: Member, attempts: Attempts, found: Sequence[Problem]
         explained = f"the leader heard from it {human_duration(member.seen_ms / 1000)} ago"
     if member.state == FOREIGN:
         text = f"{member.name} is not at {member.address}: {attempts.foreign[member.address]}"
+    elif member.status is None and member.address in attempts.too_old:
+        text = escape_text(attempts.failures[member.address])
     elif member.status is None and member.address in attempts.denied:
         text = f"{member.name} rejects this client: {attempts.failures[member.address]}"
     elif member.reason and not explained and member.state != DOWN:

@@ -12,7 +12,7 @@ The first row that applies decides. A member is up if it can acknowledge an entr
     no           another cluster answers at its address                     foreign                    no
     no           the leader hears it                                        unreachable                yes
     no           the leader reports a fault                                 that                       no
-    no           it refuses this client                                     unreachable                no
+    no           it refuses this client, or is too old for it               unreachable                no
     no           our attempt proves nothing, and no peer reports a failure  unreachable                no
     no                                                                      down                       no
 """
@@ -58,6 +58,8 @@ class Attempts(NamedTuple):
     """The ids of the silent members that were found stopped on this machine. Only `doctor` looks for them."""
     displaced: Collection[str] = ()
     """The addresses of `denied` that have the certificate of another node."""
+    too_old: Collection[str] = ()
+    """The addresses whose node runs, but is too old for this client."""
 
 
 class Evidence(NamedTuple):
@@ -130,7 +132,7 @@ class Survey:
             is_refused=address in attempts.refused and listed.id not in attempts.heard,
             is_unreached=address in attempts.unreached,
             is_foreign=address in attempts.foreign,
-            is_denied=address in attempts.denied,
+            is_denied=address in attempts.denied or address in attempts.too_old,
             waiting=attempts.waiting.get(address) if own is None else None,
         )
 

@@ -14,7 +14,7 @@ from raftnode.wire.address import cannot_connect
 from raftnode.wire.client import MemberStatus, NodeStatus
 from raftnode.wire.codes import dial_refusal
 from raftnode.wire.counted import counted
-from raftnode.wire.hello import DISTRUST, REJECT_CLUSTER, REJECT_NODE
+from raftnode.wire.hello import DISTRUST, REJECT_CLUSTER, REJECT_NODE, REJECT_VERSION
 from raftnode.wire.tolerance import MemberState
 
 
@@ -156,7 +156,7 @@ def connection_problems(
     for member in members:
         contact = member.last_contact_ms
         heard = contact is not None and 0 <= contact <= HEARD_MS
-        heard = heard or any(dial_refusal(status, member.id) in DISTRUST for status in statuses)
+        heard = heard or any(dial_refusal(status, member.id) in (*DISTRUST, REJECT_VERSION) for status in statuses)
         if not heard and member.id != leader and member.id not in answered:
             continue
         name = member.name or str(member.id)

@@ -11,7 +11,7 @@ from raftctl.cluster.gateway_probe import ONLY_LOCAL, serves_only_its_machine
 from raftctl.cluster.view import Member, View
 from raftnode import __version__
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import CommandError, Unreachable, UsageError
+from raftnode.cli_common.errors import CommandError, Unreachable
 from raftnode.client.connections.sockets import os_reason
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import failed_error
@@ -21,11 +21,6 @@ from raftnode.wire.traffic import CLIENTS_PATH, Traffic, TrafficPage, decode_pag
 
 OWN_PROGRAM: Final = "raftctl clients"
 """A server leaves out the asker's row. Under this name, other runs of raftctl on the same host do not share it."""
-
-_REFUSALS: Final[dict[int, str]] = {
-    HTTPStatus.NOT_FOUND: "its version is too old",
-    HTTPStatus.FORBIDDEN: "it shows them only over TLS, to a caller with the right status",
-}
 
 
 class Listing:
@@ -59,15 +54,11 @@ class Listing:
 
 def none_read(listings: Sequence[Listing]) -> CommandError:
     """Return the error if all listings are missing."""
-    refusals = [each.failed for each in listings if each.failed is not None]
-    for failed in refusals:
-        if failed.code is ErrorCode.DENIED:
-            return command_error(failed_error(failed))
-    what, why = "cannot list the clients", "; ".join(f"{each.via}: {each.missing}" for each in listings)
-    if any(failed.version for failed in refusals):
-        advice = advise("upgrade the nodes; until then, see the total load", "top")
-        return UsageError(what, why, advice, code="E_VERSION")
-    return Unreachable(what, why, advise("check which nodes are up", "status"))
+    for each in listings:
+        if each.failed is not None and each.failed.code is ErrorCode.DENIED:
+            return command_error(failed_error(each.failed))
+    why = "; ".join(f"{each.via}: {each.missing}" for each in listings)
+    return Unreachable("cannot list the clients", why, advise("check which nodes are up", "status"))
 
 
 def read_nodes(cluster: Cluster, members: Sequence[Member], timeout: float) -> list[Listing]:
@@ -91,7 +82,7 @@ def _read_pages(cluster: Cluster, listings: dict[str, Listing], deadline: Deadli
         listings[address].missing = reason
     for address, failed in asked.failed.items():
         listings[address].failed = failed
-        listings[address].missing = f"its version, {failed.version}, is too old" if failed.version else failed.message
+        listings[address].missing = failed.message
     unfinished = {}
     for address, answer in asked.answers.items():
         try:
@@ -137,8 +128,10 @@ def _read_gateway(cluster: Cluster, view: View, listing: Listing, deadline: Dead
     while has_more:
         path = f"{CLIENTS_PATH}?after={listing.head.following}"
         status, body = get(listing.url, path, agent, identity, cluster.trust, deadline)
+        if status == HTTPStatus.FORBIDDEN:
+            raise ValueError("it shows them only over TLS, to a caller with the right status")
         if status != HTTPStatus.OK:
-            raise ValueError(_REFUSALS.get(status, f"it answers with HTTP status {status}"))
+            raise ValueError(f"it answers with HTTP status {status}")
         has_more = listing.add(body, view.cluster_id)
     if listing.url.startswith("http://"):
         # Without TLS, no client has a name. Any program may answer here, and must not blame one.

@@ -173,8 +173,8 @@ def change_when_caught_up(
     The member may have a new id by then, because the boot line can replace a learner that has never had data.
 
     The leader itself waits, for SLICE_S at a time. In between, this checks the member's progress, and that it is still
-    a member. A node of 0.1.0 refuses at once, so this polls it. `added`: this command made it a member, so raftnode
-    join has not run yet. `again` is the command to continue, for errors and interruptions. `data_dir` is the member's.
+    a member. `added`: this command made it a member, so raftnode join has not run yet. `again` is the command to
+    continue, for errors and interruptions. `data_dir` is the member's.
 
     Without --timeout, the wait lasts while the learner advances, and the caller's next steps get the whole limit again.
     """

@@ -35,12 +35,6 @@ def refusal_unless_dead(view: View, member: Member, step: Step, dead_after: floa
     if state not in (DOWN, REJECTED):
         why = f"{member.name} is {state}"
         next_step = f"correct the cluster file if it is out of date; {by_hand}"
-    elif silent_s is None:
-        why = (
-            f"{member.name} is {state}, but the leader {leader.node_name} runs {leader.version}, which does not "
-            "report for how long"
-        )
-        next_step = f"upgrade the leader; or, {by_hand}"
     elif silent_s < dead_after:
         why = (
             f"{member.name} is {state}, but the leader {leader.node_name} has missed it for only "
@@ -53,15 +47,10 @@ def refusal_unless_dead(view: View, member: Member, step: Step, dead_after: floa
     return RefusedError(what, why, next_step, code="E_NOT_DEAD")
 
 
-def _silent_seconds(leader: NodeStatus, member: Member) -> float | None:
-    """Return how long the leader has led without hearing from a member; None if it does not say.
+def _silent_seconds(leader: NodeStatus, member: Member) -> float:
+    """Return how long the leader has led without hearing from a member.
 
-    `seen_ms` alone is wrong, because followers do not talk to each other: for a new leader, it may be hours.
+    `seen_ms` is wrong for that, because followers do not talk to each other: for a new leader, it may be hours.
     """
     listed = next(each for each in leader.members if each.id == member.id)
-    if listed.silent_ms is not None:
-        return listed.silent_ms / 1000
-    # A leader before 0.13.0 has a match index only if the member has answered in this term.
-    if listed.match_index and listed.last_contact_ms is not None and listed.last_contact_ms >= 0:
-        return listed.last_contact_ms / 1000
-    return None
+    return (listed.silent_ms or 0) / 1000

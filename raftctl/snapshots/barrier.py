@@ -4,8 +4,7 @@ The barrier is that of a linearizable read (thesis 6.4), but it comes from the m
 backup and operator may not read keys. If a majority of the voters is still in the leader's term after the command
 began, no later leader has acknowledged anything before that.
 
-A node's snapshot can be older than the barrier: a follower may lag, and a node of 0.2.0 answers with the snapshot that
-it was already taking. Then the node is asked again.
+A node's snapshot can be older than the barrier, because a follower may lag. Then the node is asked again.
 """
 
 from typing import Final, NamedTuple

@@ -125,7 +125,7 @@ class AsyncClient(Operations):
         """Return a lease for an `async with` block or `grant()`. One renewal keeps all keys that are put with it.
 
         The end of the block deletes these keys. If this process dies, they expire after `ttl` seconds, at most 600. The
-        first lease raises the cluster's feature level; it raises Refused if a member is too old for that.
+        first lease raises the cluster's feature level.
 
         `on_lost` is called once with a LeaseLost if the lease is lost or the client is closed. By default, a warning is
         logged.

@@ -157,7 +157,7 @@ class Client:
         """Return the seconds until a key expires; math.inf if it has no TTL, None if it does not exist.
 
         The key may live longer: a write or a renewal restarts its TTL, and a new leader may extend it.
-        0 means that it is about to expire. Raises VersionMismatch if the leader is too old.
+        0 means that it is about to expire.
         """
         return run(self._operations.ttl(key, timeout=timeout))
 
@@ -345,7 +345,7 @@ class Client:
         """Return a lease for a `with` block or `grant()`. One renewal keeps all keys that are put with it.
 
         The end of the block deletes these keys. If this process dies, they expire after `ttl` seconds, at most 600. The
-        first lease raises the cluster's feature level; it raises Refused if a member is too old for that.
+        first lease raises the cluster's feature level.
 
         `on_lost` is called once with a LeaseLost if the lease is lost or the client is closed. By default, a warning is
         logged.

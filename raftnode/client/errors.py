@@ -28,10 +28,10 @@ from typing import Any, Final, Self, TypeVar
 
 from raftnode.wire import legacy
 from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, MemberStatus, NodeStatus
-from raftnode.wire.codes import refusal_of
 from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, REJECT_TLS_REQUIRED, Waiting
 from raftnode.wire.kv import KeyValue
 from raftnode.wire.txn import Cause
+from raftnode.wire.versions import FIRST_VERSION, too_old_reason
 
 E = TypeVar("E", bound="ClientError")
 
@@ -106,6 +106,15 @@ class UnknownProtocol(ConnectionFailed):
         return True
 
 
+class NodeTooOld(UnknownProtocol):
+    """The node with the name `node` runs `version`, which is too old for this client."""
+
+    def __init__(self, address: str, node: str, version: str) -> None:
+        self.node = node
+        self.version = version or FIRST_VERSION
+        super().__init__(address, too_old_reason(node, version))
+
+
 class HttpEndpoint(ConnectionFailed):
     """An HTTP server answers at the address, such as a gateway, or a node's endpoint for metrics."""
 
@@ -118,7 +127,7 @@ class ConnectionDenied(ConnectionFailed):
 
     `code` is one of the REJECT_TLS constants, or REJECT_DENIED. `by_node`: the node refuses this client, not the
     reverse. `owner` is the name in the refused certificate ("": unknown). `cause` is the reason for a REJECT_DENIED:
-    one of the DENIED constants, or "" if the node runs an earlier version.
+    one of the DENIED constants.
     """
 
     def __init__(
@@ -186,9 +195,10 @@ class NoLeader(NotDone):
         self.said = said
         self.statuses = list(statuses)
         self.failures = dict(failures)
-        super().__init__(
-            f"no leader accepted the request within {round(seconds, 3):g} s" + (f": {said}" if said else "")
-        )
+        reason = f"no leader accepted the request within {round(seconds, 3):g} s" + (f": {said}" if said else "")
+        if old := next((failure for failure in failures.values() if isinstance(failure, NodeTooOld)), None):
+            reason += f"; {old.reason}"
+        super().__init__(reason)
 
 
 class Compacted(NotDone):
@@ -365,4 +375,4 @@ def failed_error(failed: Failed) -> ClientError:
         return VersionMismatch(failed.message, failed.version, failed.reason_code)
     if code is ErrorCode.DENIED:
         return NotAllowed(failed.message, advice=failed.advice)
-    return Refused(failed.message, code, failed.detail, refusal_of(failed))
+    return Refused(failed.message, code, failed.detail, failed.reason_code)

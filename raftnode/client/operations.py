@@ -142,7 +142,7 @@ class Operations:
         """Return the seconds until a key expires; math.inf if it has no TTL, None if it does not exist.
 
         The key may live longer: a write or a renewal restarts its TTL, and a new leader may extend it.
-        0 means that it is about to expire. Raises VersionMismatch if the leader is too old.
+        0 means that it is about to expire.
         """
         found = await self._store.call(GetTtl(0, as_bytes("key", key)), timeout)
         if found.item is None:

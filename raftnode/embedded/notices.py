@@ -5,10 +5,7 @@ from typing import Final
 
 from raftnode.embedded.errors import LOGGER
 
-BELOW_LEVEL: Final = (
-    "the cluster keeps values as version 0.2.0 does, until the first call after all members have started with a later "
-    "version"
-)
+BELOW_LEVEL: Final = "the cluster keeps values as version 0.2.0 does, until its next call"
 
 
 def warn(text: str) -> None:

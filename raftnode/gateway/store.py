@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Final, Self, TypeVar
 
-from raftnode.client import AsyncClient, ClientError, NodeStatus, NotDone, OutcomeUnknown, Refused, Request
+from raftnode.client import AsyncClient, ClientError, NodeStatus, NotDone, OutcomeUnknown, Request
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import CommandAborted
 from raftnode.client.keys.reading import expect
@@ -29,7 +29,6 @@ from raftnode.gateway.responses import ResponseTooLarge
 from raftnode.gateway.watches import Watches
 from raftnode.wire import kv
 from raftnode.wire.client import CLIENT_LENGTH_MAX, EvaluateWrite, Read, Watch
-from raftnode.wire.codes import Refusal
 from raftnode.wire.gateway import GATEWAYS_MAX, MEMBER, is_inherited, member_key
 from raftnode.wire.leases import LEASE_LEVEL
 from raftnode.wire.replay import Replay, Replayed
@@ -102,12 +101,7 @@ class Store:
         store = cls(client, status, member, url, options)
         if status.restored_index and status.level < LEASE_LEVEL:
             await store._delete_inherited_urls()
-        try:
-            done = await store.write(Txn([], [Assign(member_key(member), url.encode())]), Decided, ANONYMOUS)
-        except Refused as error:
-            if error.reason_code == Refusal.OLD_MEMBER:
-                raise NotDone(f"waiting for an old member: {error.reason}") from error
-            raise
+        done = await store.write(Txn([], [Assign(member_key(member), url.encode())]), Decided, ANONYMOUS)
         store._registered = store.watches.reported = done.revision
         store._confirmed_at = time.monotonic()
         return store

@@ -264,7 +264,7 @@ class List(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=2):
     """Read the keys that begin with `prefix`, in byte order, from `start` on (empty: from the first).
 
     With a `revision` that the history still has, the result shows the keys as they were then, and otherwise as they are
-    now. Its revision says which. For the first page of a long list, give 0: a node before 0.4.0 then keeps that state.
+    now. Its revision says which.
     """
 
     prefix: bytes
@@ -288,7 +288,7 @@ class Changes(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=3):
 class WithTtls(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=4):
     """Answer a List or a Changes, and add the time to live of each key in the result.
 
-    With `keys`, a List may leave out all other keys. A node before 0.5.0 does not.
+    With `keys`, a List may leave out all other keys.
     """
 
     query: List | Changes
@@ -401,17 +401,16 @@ class Transacted(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=10)
 class TtlsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=11):
     """A result, and the time to live and the lease of each item or change. `revision` is the machine's latest.
 
-    A time is in milliseconds; 0: the key had none, or did not exist. A leased key has that of its lease. A node before
-    0.4.0 sends no `leases`, and its times are those at `revision`, also for a change or an item of a past revision.
+    A time is in milliseconds; 0: the key had none, or did not exist. A leased key has that of its lease.
 
-    From 0.5.0 on, `origins` has each `raftnode.wire.slots.Origin`. It is UNKNOWN for a value that was replaced.
+    `origins` has each `raftnode.wire.slots.Origin`. It is UNKNOWN for a value that was replaced.
     """
 
     result: ListResult | ChangesResult
     ttls_ms: list[int]
     revision: int
-    leases: list[int] | None = None
-    origins: list[int] | None = None
+    leases: list[int]
+    origins: list[int]
 
 
 KvResult = (

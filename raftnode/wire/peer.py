@@ -46,7 +46,7 @@ PeerMessage: TypeAlias = messages.Message
 
 
 class ReadIndexRequest(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=7):
-    """A member asks its leader for the commit index, if the leader's Welcome has `answers_read_index`."""
+    """A member asks its leader for the commit index."""
 
     nonce: Number
 
@@ -138,7 +138,7 @@ class MemberContext(msgspec.Struct, frozen=True, array_like=True, gc=False):
     address: str
     """Where the others connect to it."""
     drained: bool = False
-    """It is about to be stopped: it leads only if no other voter can. A node of 0.1.0 ignores this."""
+    """It is about to be stopped: it leads only if no other voter can."""
     demoted: bool = False
     """An operator has once taken its vote away, so it asks for none, even if it has missed that entry."""
     awaited_voters: tuple[str, ...] = ()

@@ -75,7 +75,7 @@ class TrafficPage(msgspec.Struct):
     following: Number = 0
     """The `after` for the next page; 0: this is the last one."""
     has_work: bool = False
-    """Whether the rows have `watches` and `work_s`. Those of 0.12.0 do not."""
+    """Always true. raftctl 0.13.0 shows `watches` and `work_s` only then."""
 
 
 def encode_page(page: TrafficPage) -> bytes:

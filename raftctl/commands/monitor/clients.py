@@ -56,7 +56,7 @@ def clients(
 
     Each server keeps 1,000 rows of clients that have made a request and left, drops the oldest of them, and forgets all
     when it restarts. In JSON, each of `servers` has `complete_since`: a client that left before that time may be
-    missing. If a server is silent or too old, the command warns, shows the others, and gives the reason in `missing`.
+    missing. If a server is silent, the command warns, shows the others, and gives the reason in `missing`.
     It fails only if no server lists its clients. --timeout applies to each answer.
 
     It needs the right `status`, as the events do. With TLS, the gateways' rows also need a certificate. A gateway gets

@@ -76,7 +76,7 @@ class Join:
 
         A learner in the leader's members may have been promoted and demoted since it last heard from the leader. It
         knows that only after it has applied the leader's last change. The condition in the request covers a demotion
-        while the request is under way, but a leader before 0.7.0 ignores it.
+        while the request is under way.
         """
         is_current = leader.role == "leader" and self._replica.node.last_applied >= leader.configuration_index
         if not is_current or not self.may_ask:

@@ -64,7 +64,7 @@ class FramedConnection(asyncio.Protocol):
         self.handler = handler
         self.remote = "?"
         self.version = ""
-        """The other side's version; empty: not known yet, or 0.1.0."""
+        """The other side's version; empty: not known."""
         self.is_open = False
         self.tls: TlsStream | None = None
         """None: the connection has no TLS, or none yet."""

@@ -12,7 +12,7 @@ from raftnode.replica.process import Process
 
 
 class MemberQuotas(Component):
-    """The quotas in bytes. A member of an older version has the quota 0, which means none."""
+    """The quotas in bytes. The quota 0 means none."""
 
     def __init__(self, context: ReplicaContext, *, process: Process, own_bytes: int) -> None:
         super().__init__(context)
