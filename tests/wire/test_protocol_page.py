@@ -16,6 +16,7 @@ from raftnode.replica.leadership import leadership_transfer
 from raftnode.replica.requests import expiry, lock_queues, polls, searches
 from raftnode.wire import client, codes, frame, hello, kv, progress, tls, txn
 from raftnode.wire.identity import ROLES
+from raftnode.wire.versions import is_too_old
 from tests.support.reference import reference, rows, structs
 from tests.wire.strategies import wire_structs
 
@@ -161,6 +162,8 @@ def test_the_example_is_what_the_code_sends() -> None:
         assert type(message).__name__ == name
         assert frame.encode_frame(message)[4:] == body
         match message:
+            case hello.Welcome(version=version):
+                assert not is_too_old(version)
             case client.Write(command=command):
                 assert kv.decode_command(command) == kv.Put(b"k", b"v")
             case client.Read(query=query):
