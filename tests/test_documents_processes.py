@@ -97,7 +97,7 @@ def readme_session() -> str:
     _tour_and_tests, start = blocks(README, "sh")
     assert start.startswith(INSTALL)
     certificates, _start, check, _id = snippets_of("Use cloud-init or Ansible")
-    copy, bootstrap, _without_root = snippets_of("Use the bootstrap script")
+    copy, bootstrap = snippets_of("Use the bootstrap script")
     bootstrap = bootstrap.replace("/usr/share/doc/raftctl/", "")
     context, wait = check.splitlines()
 
