@@ -183,3 +183,9 @@ def busy_threads() -> Iterator[None]:
     sys.setswitchinterval(1e-6)
     yield
     sys.setswitchinterval(interval)
+
+
+@pytest.fixture
+def future_levels(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let the feature levels from 2 on stand for those of future releases, which a member may lack."""
+    monkeypatch.setattr("raftnode.replica.levels.COMMON_LEVEL", 1)

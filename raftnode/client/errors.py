@@ -26,7 +26,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Self, TypeVar
 
-from raftnode.wire import legacy
 from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, MemberStatus, NodeStatus
 from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, REJECT_TLS_REQUIRED, Waiting
 from raftnode.wire.kv import KeyValue
@@ -356,7 +355,7 @@ _ADVICE: Final = {
 
 def denied_error(denial: ConnectionDenied) -> NotAllowed:
     """Return the error for a request whose connection was refused."""
-    text = legacy.without_raftctl_option(str(denial))
+    text = str(denial)
     if advice := _ADVICE.get(denial.code):
         text += f"; {advice}"
     return (NotAllowed if denial.code == REJECT_DENIED else NotTrusted)(text, denial)

@@ -206,8 +206,7 @@ def test_the_log_tells_of_connections_leaders_and_retries(caplog: pytest.LogCapt
 
 
 def test_an_error_over_tls_advises_what_a_program_can_do() -> None:
-    """Also if a node of an earlier version names an option of raftctl."""
-    reason = "this node speaks TLS only: connect with credentials of its cluster (raftctl --credentials DIR)"
+    reason = "this node speaks TLS only: connect with credentials of its cluster"
     error = denied_error(ConnectionDenied("n1:7001", reason, REJECT_TLS_REQUIRED, by_node=True))
     assert isinstance(error, NotTrusted)
     assert str(error) == (

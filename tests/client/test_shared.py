@@ -336,18 +336,13 @@ def test_a_refusal_after_a_lost_answer_leaves_the_outcome_unknown(nodes: FakeClu
         client.put("k", "v")
 
 
-@pytest.mark.parametrize(
-    "full",
-    [wire.session_full(0, FULL), wire.Failed(0, wire.ErrorCode.BAD_REQUEST, FULL)],
-    ids=["this version", "0.1.0"],
-)
-def test_a_write_that_does_not_fit_into_a_shared_session_gets_its_own(nodes: FakeCluster, full: wire.Failed) -> None:
+def test_a_write_that_does_not_fit_into_a_shared_session_gets_its_own(nodes: FakeCluster) -> None:
     """The large results of others fill the session until they are acknowledged: nothing is wrong with this write."""
     with Client(nodes.endpoints) as client:
 
         def interfere(_node: int, request: Any) -> Reply | None:
             if isinstance(request, wire.Write) and request.sequence - request.acknowledged > 1:
-                return full
+                return wire.session_full(0, FULL)
             return None
 
         client.put("first", "1")

@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from raftnode import __version__
-from raftnode.client import AsyncClient, Client, NoNodeAnswers, OutcomeUnknown, Refused, VersionMismatch
+from raftnode.client import AsyncClient, Client, NoLeader, NoNodeAnswers, OutcomeUnknown, Refused, VersionMismatch
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.protocol import ClientProtocol
 from raftnode.client.deadline import Deadline
@@ -19,8 +19,9 @@ from raftnode.core.types import EntryKind
 from raftnode.wire import client as wire
 from raftnode.wire.frame import HEADER_BYTES, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, REJECT_VERSION, Rejected, Welcome
+from raftnode.wire.versions import OLDEST_VERSION
 from tests.support.fake_node import FakeCluster, FakeNode
-from tests.support.versions import REQUESTS, cluster_before_0_2_0, cluster_of_0_1_0, is_known_to_0_1_0, name_of
+from tests.support.versions import REQUESTS, name_of
 
 Call = Callable[[str, wire.Request[Any]], Any]
 
@@ -59,37 +60,48 @@ def test_a_node_that_does_not_know_a_request_refuses_it_with_both_versions(put: 
     with FakeCluster(1) as cluster:
 
         def interfere(_: int, asked: Any) -> wire.Failed | None:
-            return wire.unknown_request(0, "n1", "0.1.9") if type(asked) is type(request_) else None
+            return wire.unknown_request(0, "n1", "0.13.9") if type(asked) is type(request_) else None
 
         cluster.interfere = interfere
-        with pytest.raises(VersionMismatch, match=r"^n1 .* 0\.1\.9") as raised:
+        with pytest.raises(VersionMismatch, match=r"^n1 .* 0\.13\.9") as raised:
             put(cluster.endpoints, request_)
         assert str(raised.value).endswith(__version__)
-        assert raised.value.version == "0.1.9"
+        assert raised.value.version == "0.13.9"
         assert cluster.count(type(request_)) == 1
 
 
-@CALLS
-@pytest.mark.parametrize("request_", [r for r in REQUESTS if not is_known_to_0_1_0(r)], ids=name_of)
-def test_a_node_of_0_1_0_never_gets_a_request_that_it_would_hang_up_on(put: Call, request_: Any) -> None:
-    """A change that it does not know would else count as perhaps made, and a question would be asked until the end."""
-    with cluster_of_0_1_0() as cluster:
-        with pytest.raises(VersionMismatch) as raised:
-            put(cluster.endpoints, request_)
-        assert raised.value.version == "0.1.0"
-        assert cluster.count(type(request_)) == 0
+@pytest.mark.parametrize("put", [call, call_async], ids=lambda put: put.__name__)
+@pytest.mark.parametrize(("version", "named"), [("", "0.1.0"), ("0.9.0", "0.9.0"), ("0.12.0", "0.12.0")])
+def test_a_node_that_is_too_old_gets_no_request(put: Call, version: str, named: str) -> None:
+    """Time does not change its version, so the call ends long before its timeout."""
+    with FakeCluster(1, version=version) as cluster:
+        deadline = Deadline(10)
+        with pytest.raises(NoNodeAnswers, match=f"n1 runs raftnode {named}, which is too old") as raised:
+            put(cluster.endpoints, wire.Read(0, b""))
+        assert not deadline.passed
+        assert all(way in str(raised.value) for way in ("to 0.13.0 first", "stop all nodes"))
+        assert cluster.nodes[1].requests == []
 
 
-@CALLS
-def test_a_node_that_names_no_version_is_asked_whether_it_is_of_0_1_0(put: Call) -> None:
-    """Others know all requests of this version."""
-    with cluster_before_0_2_0() as cluster:
-        assert isinstance(put(cluster.endpoints, wire.GetDetails(0)), wire.DetailsResult)
+@pytest.mark.parametrize("version", [OLDEST_VERSION, "0.13.1rc1", "0.100.0", "1.0.0"])
+def test_the_oldest_version_and_later_ones_are_admitted(version: str) -> None:
+    with FakeCluster(1, version=version) as cluster, Client(cluster.endpoints) as client:
+        assert [status.version for status in client.status()] == [version]
+
+
+def test_a_leader_that_is_too_old_is_named_although_a_follower_answers() -> None:
+    """A follower of the oldest version still follows it."""
+    with FakeCluster(3) as cluster, Client(cluster.nodes[2].address, timeout=1) as client:
+        cluster.nodes[1].run_version("0.12.0")
+        with pytest.raises(NoLeader, match=r"n1 runs raftnode 0\.12\.0, which is too old"):
+            client.put("k", "v")
 
 
 def test_a_client_goes_on_after_a_refusal_between_versions() -> None:
     """The connection stays open, for requests that the node knows and for those that it does not."""
-    with cluster_of_0_1_0() as cluster, Client(cluster.endpoints) as client:
+    unknown = wire.unknown_request(0, "n1", OLDEST_VERSION)
+    with FakeCluster(1) as cluster, Client(cluster.endpoints) as client:
+        cluster.interfere = lambda _, request: unknown if type(request) is wire.GetDetails else None
         for _ in range(2):
             with pytest.raises(VersionMismatch):
                 client.call(wire.GetDetails(0))
@@ -106,18 +118,6 @@ def test_a_node_of_another_protocol_is_not_asked_again(put: Call) -> None:
         with pytest.raises(NoNodeAnswers, match=f"n1 .* 9.0.0.* {__version__}"):
             put(node.address, wire.Read(0, b""))
         assert time.monotonic() - began < 10, "half the time that the call has"
-
-
-def test_a_call_that_was_given_up_before_the_version_was_known_leaves_nothing_behind() -> None:
-    """Its request is not sent, and the id is free again."""
-    protocol = welcomed("")
-    number = protocol.send(wire.GetDetails(0))
-    protocol.forget(number)
-    with cluster_of_0_1_0() as cluster:
-        status = cluster.status(1)
-    assert protocol.receive_data(encode_frame(wire.StatusResult(number + 1, status))) == []
-    assert protocol.in_flight == 0
-    assert protocol.send(wire.GetStatus(number)) == number
 
 
 def welcomed(version: str) -> ClientProtocol:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 
+from raftnode import __version__
 from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import InvariantError, StorageError
 from raftnode.core.messages import (
@@ -57,12 +58,14 @@ from raftnode.wire.progress import Progress
 from tests.daemon.loop_helpers import Run, client, echo
 from tests.replica.fakes import CLIENT_HELLO, CLUSTER, Node, Wire, running, until
 
-STRANGER = Hello(PROTOCOL_VERSION, "another cluster", 7, "i7", 1)
+STRANGER = Hello(PROTOCOL_VERSION, "another cluster", 7, "i7", 1, version=__version__)
 
 
 async def peer(node: Node, node_id: int, cluster: str = CLUSTER) -> tuple[Wire, Welcome | Rejected]:
     """Return a peer's connection and what it was told."""
-    wire = await Wire.open(node.address, Hello(PROTOCOL_VERSION, cluster, node_id, f"i{node_id}", 1))
+    wire = await Wire.open(
+        node.address, Hello(PROTOCOL_VERSION, cluster, node_id, f"i{node_id}", 1, version=__version__)
+    )
     body = await wire.body()
     assert body is not None
     return wire, decode_hello_answer(body)
@@ -569,7 +572,7 @@ def test_a_request_leaves_before_the_turn_that_made_it_ends(run: Run) -> None:
             listener.close()
             wire = held[0]
             assert decode_hello(await wire.body() or b"").target_id == 2
-            wire.writer.write(encode_frame(Welcome(PROTOCOL_VERSION, CLUSTER, 2, "i2")))
+            wire.writer.write(encode_frame(Welcome(PROTOCOL_VERSION, CLUSTER, 2, "i2", version=__version__)))
             await until(lambda: one.replica.connected)
             raw = wire.writer.get_extra_info("socket")
 
@@ -624,7 +627,7 @@ def test_a_peer_that_was_dialed_sends_responses_only(run: Run) -> None:
             listener.close()  # The node dials again at once, and nobody would close that connection.
             wire = held[0]
             assert await wire.body()
-            wire.writer.write(encode_frame(Welcome(PROTOCOL_VERSION, CLUSTER, 2, "i2")))
+            wire.writer.write(encode_frame(Welcome(PROTOCOL_VERSION, CLUSTER, 2, "i2", version=__version__)))
             await until(lambda: one.replica.connected)
             wire.writer.write(encode_frame(AppendEntriesResponse(1, True, 0)))
             wire.writer.write(encode_frame(RequestVoteRequest(1, 2, 0, 0)))
@@ -739,7 +742,11 @@ def test_a_copy_of_a_member_that_ends_is_forgotten_at_once(run: Run, monkeypatch
             one.runtime.set_members({2: two.address})
             wires = []
             for process in ("own", "copy", "own", "copy"):
-                wires.append(await Wire.open(one.address, Hello(PROTOCOL_VERSION, CLUSTER, 2, "i2", 1, run=process)))
+                wires.append(
+                    await Wire.open(
+                        one.address, Hello(PROTOCOL_VERSION, CLUSTER, 2, "i2", 1, run=process, version=__version__)
+                    )
+                )
                 assert await wires[-1].body() is not None
             *replaced, latest = wires
             for wire in replaced:
@@ -891,7 +898,7 @@ def test_random_bytes_close_connections_and_nothing_else(run: Run) -> None:
                 if turn % 3 == 1:
                     wire.writer.write(encode_frame(CLIENT_HELLO))
                 elif turn % 3 == 2:
-                    wire.writer.write(encode_frame(Hello(PROTOCOL_VERSION, CLUSTER, 2, "i2", 1)))
+                    wire.writer.write(encode_frame(Hello(PROTOCOL_VERSION, CLUSTER, 2, "i2", 1, version=__version__)))
                 body = bytearray(encode_frame(GetStatus(turn)))
                 body[4:] = rng.randbytes(rng.randrange(1, 200))
                 body[:4] = (len(body) - 4).to_bytes(4, "big")
@@ -1059,7 +1066,7 @@ def test_a_peer_that_cannot_read_what_it_is_sent_is_redialed_less_and_less_often
 
         async def welcome_and_close(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             accepted_at.append(time.monotonic())
-            writer.write(encode_frame(Welcome(PROTOCOL_VERSION, CLUSTER, 2, "i2")))
+            writer.write(encode_frame(Welcome(PROTOCOL_VERSION, CLUSTER, 2, "i2", version=__version__)))
             await writer.drain()
             writer.close()
 
@@ -1136,7 +1143,9 @@ def test_a_peer_is_told_that_its_frame_arrives_slowly_if_it_asks_for_that(run: R
 
     async def main() -> None:
         async with running(settings=NodeSettings(heartbeat_interval=0.001)) as node:
-            wire = await Wire.open(node.address, Hello(PROTOCOL_VERSION, CLUSTER, 2, "i2", 1, wants_receiving=asks))
+            wire = await Wire.open(
+                node.address, Hello(PROTOCOL_VERSION, CLUSTER, 2, "i2", 1, wants_receiving=asks, version=__version__)
+            )
             await wire.body()
             for byte in encode_frame(AppendEntriesRequest(1, 2, 0, 0, [], 0)):
                 wire.writer.write(bytes([byte]))

@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from raftnode import __version__
 from raftnode.cli_common.errors import (
     EXIT_FALSE,
     EXIT_INTERNAL,
@@ -482,7 +483,9 @@ class FakeCluster:
             for body in decoder.feed(data):
                 if not welcomed:
                     welcomed = True
-                    connection.sendall(encode_frame(Welcome(PROTOCOL_VERSION, self.cluster_id, 1, "i1", "n1")))
+                    connection.sendall(
+                        encode_frame(Welcome(PROTOCOL_VERSION, self.cluster_id, 1, "i1", "n1", version=__version__))
+                    )
                     continue
                 answer = self._answer(decode_request(body))
                 if answer is None:

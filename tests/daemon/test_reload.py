@@ -62,8 +62,7 @@ def test_a_node_runs_on_if_the_address_is_taken(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", ["daemon", "embedded", "unknown"])
-def test_a_signal_is_advised_only_for_a_daemon(tmp_path: Path, kind: str) -> None:
-    """SIGHUP would end a program that embeds a node."""
+def test_only_an_embedded_node_is_told_to_restart_its_program(tmp_path: Path, kind: str) -> None:
     path = make_data_dir(tmp_path / "n1")
     if kind == "embedded":
         with closing(DataDir.open(path)) as opened:
@@ -72,5 +71,4 @@ def test_a_signal_is_advised_only_for_a_daemon(tmp_path: Path, kind: str) -> Non
         (path / "identity.json").write_text("{")
     with pytest.raises(Unreachable) as caught:
         request_reload(path, 30)
-    advice = caught.value.next_step
-    assert ("kill" in advice, "restart the program" in advice) == (kind == "daemon", kind == "embedded")
+    assert ("restart the program" in caught.value.next_step) == (kind == "embedded")

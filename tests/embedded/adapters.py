@@ -1,6 +1,7 @@
 """Runs a machine behind its adapter, as a leader would, but without a node."""
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -12,19 +13,16 @@ from raftnode.wire.calls import EXACT_LEVEL
 
 
 def exact(cls: type[Machine]) -> Adapter:
-    """Return the adapter of a cluster in which no member has version 0.2.0."""
+    """Return the adapter of a cluster whose first call has raised its level."""
     adapter = Adapter(cls())
     adapter.raise_level(EXACT_LEVEL)
     return adapter
 
 
 def check(adapter: Adapter, data: bytes) -> None:
-    """Raise what a leader refuses. It cannot raise the feature level."""
-    try:
+    """Raise what a leader refuses, but leave the feature level as it is, as in the log of version 0.2.0."""
+    with suppress(LevelNeeded):
         adapter.check(data)
-    except LevelNeeded as needed:
-        if not needed.is_optional:
-            raise
 
 
 def call(adapter: Adapter, method: Callable[..., Any], *args: object, **kwargs: object) -> Any:

@@ -2,11 +2,10 @@
 
 import asyncio
 import enum
-from datetime import UTC, datetime
+from datetime import datetime
 from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from raftnode.client import Refused
 from raftnode.embedded import Machine, NodeFailed, command
@@ -60,39 +59,33 @@ def test_a_new_cluster_keeps_zones_before_its_last_member_is_up(tmp_path: Path) 
     asyncio.run(main())
 
 
-@pytest.mark.parametrize("has_snapshot", [False, True])
-def test_values_are_exact_from_the_first_call_after_the_last_member_is_upgraded(
-    has_snapshot: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize(
+    ("has_snapshot", "started", "reloads"), [(False, "abc", False), (True, "abc", True), (True, "ab", True)]
+)
+def test_values_are_exact_from_the_first_call_after_an_upgrade(
+    has_snapshot: bool, started: str, reloads: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Node c first claims the level of 0.2.0. If it has lost a zone in a snapshot, all nodes drop that zone."""
-    welcomed, older = Levels.welcomed, {3}
-
-    def as_older(self: Levels, peer: int, welcome) -> None:
-        welcomed(self, peer, replace(welcome, level=2) if peer in older else welcome)
-
-    monkeypatch.setattr(Levels, "welcomed", as_older)
+    """If node c may have lost a zone in a snapshot of 0.2.0, all nodes drop that zone."""
 
     async def main() -> None:
         async with cluster(tmp_path, "") as nodes:
-            await start(nodes, "abc")
-            await nodes["a"].transfer_leadership("a")
-            await until(lambda: nodes["a"]._lifecycle.started().has_older_member)
-            # Node c does not know of an older member, so the leader refuses its first try.
-            for name in "ac":
-                assert (await nodes[name].apply(Calendar.add, REPEATED)).tzinfo is UTC
-            assert "the argument at of add is not kept exactly" in caplog.text
-            await nodes["a"].apply(Calendar.add_local, NEW_YEAR)
-            assert len(await states(nodes)) == 1
-            if has_snapshot:
-                await nodes["c"].snapshot()
+            with monkeypatch.context() as as_0_2_0:
+                as_0_2_0.setattr(Levels, "raise_to", lambda *_: None)
+                await start(nodes, "abc")
+                await nodes["a"].apply(Calendar.add_local, NEW_YEAR)
+                assert await states(nodes) == {repr([NEW_YEAR.astimezone(BERLIN)])}
+                if has_snapshot:
+                    await nodes["c"].snapshot()
+                for name in "abc":
+                    await nodes.stop(name)
             assert {read_identity(tmp_path / name).level for name in "abc"} == {1}
-            older.clear()
-            await restart(nodes, "c")
-            await until(lambda: not nodes["a"]._lifecycle.started().has_older_member)
-            assert len(await states(nodes)) == 1 + has_snapshot
+
+            await start(nodes, started)
+            # Each node is current, so the leader has met it.
+            await states(nodes)
             await nodes["a"].apply(Calendar.add, REPEATED)
-            local = NEW_YEAR if has_snapshot else NEW_YEAR.astimezone(BERLIN)
-            wanted = {repr([*2 * [REPEATED.astimezone(UTC)], local, REPEATED])}
+            await start(nodes, "abc".removeprefix(started))
+            wanted = {repr([NEW_YEAR if reloads else NEW_YEAR.astimezone(BERLIN), REPEATED])}
             assert await states(nodes) == wanted
             await restart(nodes, "b")
             assert await states(nodes) == wanted

@@ -359,13 +359,12 @@ def test_a_time_keeps_its_moment_and_its_offset_if_the_rules_of_its_zone_have_ch
 # Below the feature level.
 
 
-def test_a_zone_needs_the_feature_level_and_other_calls_only_ask_for_it() -> None:
-    cls = box(datetime)
+def test_any_call_needs_the_feature_level() -> None:
+    cls = box(int)
     adapter = Adapter(cls())
-    for value, is_optional in ((REPEATED, False), (REPEATED.astimezone(UTC), True)):
-        with pytest.raises(LevelNeeded) as needed:
-            adapter.check(adapter.encode(cls.put, (value,), {}))
-        assert needed.value.is_optional is is_optional
+    with pytest.raises(LevelNeeded) as needed:
+        adapter.check(adapter.encode(cls.put, (1,), {}))
+    assert (needed.value.level, needed.value.is_first) == (3, True)
 
 
 class Billing(Machine):

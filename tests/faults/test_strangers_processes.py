@@ -18,6 +18,7 @@ import msgspec
 import pytest
 import tomli_w
 
+from raftnode import __version__
 from raftnode.client.deadline import Deadline
 from raftnode.core.messages import (
     AppendEntriesRequest,
@@ -180,7 +181,7 @@ def test_a_stranger_is_refused_whatever_it_says(target: Target, unhurt: None) ->
         for number, name in enumerate(cluster.names, 1):
             said: list[list[Any]] = [[CLIENT, *requests], [Hello(PROTOCOL_VERSION, token="guessed"), *requests]]
             for member in (number % 3 + 1, 99):
-                hello = Hello(PROTOCOL_VERSION, status.cluster_id, member, "", number)
+                hello = Hello(PROTOCOL_VERSION, status.cluster_id, member, "", number, version=__version__)
                 said.append([hello, *peer_requests(member, status.term + 1)])
             for messages in said:
                 script = Script(cluster.addresses[name], credentials, is_plain=what == "no TLS").say(*messages)
@@ -229,7 +230,10 @@ def test_a_client_gets_nothing_outside_of_its_role_and_is_no_node(target: Target
         assert SECRET not in script.heard
         for member in (number % 3 + 1, 99):
             script = Script(address, credentials)
-            assert script.refusal(Hello(PROTOCOL_VERSION, cluster_id, member, "", number)) == "tls_name"
+            assert (
+                script.refusal(Hello(PROTOCOL_VERSION, cluster_id, member, "", number, version=__version__))
+                == "tls_name"
+            )
             for message in peer_requests(member, term + 1):
                 script = Script(address, credentials).say(CLIENT, message)
                 assert isinstance(decode_hello_answer(script.next() or b""), Welcome)
@@ -309,7 +313,10 @@ def test_a_stolen_node_speaks_for_no_other_and_for_nobody_once_it_is_revoked(tar
     cluster, stolen = target.cluster, target.cluster.data_dir("n2") / "tls"
     address, cluster_id = cluster.addresses["n1"], cluster.statuses()["n1"].cluster_id
     for node, code in ((3, "tls_name"), (99, "tls_name"), (2, "instance")):
-        assert Script(address, stolen).refusal(Hello(PROTOCOL_VERSION, cluster_id, node, "", 1)) == code
+        assert (
+            Script(address, stolen).refusal(Hello(PROTOCOL_VERSION, cluster_id, node, "", 1, version=__version__))
+            == code
+        )
     writer = target.certificate("raft://test/client/mallory?role=writer")
     anonymous = target.certificate("raft://test/client/nobody")
     for file in anonymous.glob("client.*"):

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 import msgspec
 
+from raftnode import __version__
 from raftnode.config.settings import template
 from raftnode.core.types import LogEntry
 from raftnode.wire import kv
@@ -95,9 +96,9 @@ def corpus() -> Corpus:
     made.peers += [body_of(any_message(rng)) for _ in range(EACH_MAX)]
     made.answers = rng.sample(made.answers, min(EACH_MAX, len(made.answers)))
     made.hellos = [
-        body_of(Hello(PROTOCOL_VERSION, CLUSTER_ID, 2, "ab" * 16, 1)),
+        body_of(Hello(PROTOCOL_VERSION, CLUSTER_ID, 2, "ab" * 16, 1, version=__version__)),
         body_of(Hello(PROTOCOL_VERSION, "")),
-        body_of(Welcome(PROTOCOL_VERSION, CLUSTER_ID, 2, "ab" * 16, "n2")),
+        body_of(Welcome(PROTOCOL_VERSION, CLUSTER_ID, 2, "ab" * 16, "n2", version=__version__)),
         body_of(Rejected("cluster", "another")),
     ]
     fs = cluster.nodes[leader].fs

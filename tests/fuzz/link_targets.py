@@ -8,6 +8,7 @@ from types import TracebackType
 import msgspec
 
 from raftctl.store.bench_load import Load, Nodes, run_load
+from raftnode import __version__
 from raftnode.cli_common.errors import CommandError
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
@@ -58,7 +59,7 @@ class SayingNode:
 
 def link_targets(node: SayingNode) -> list[Target]:
     """Return every target of this room: each reads what `node` says."""
-    welcome = encode_frame(Welcome(PROTOCOL_VERSION, "c", 1, "ab" * 16, "n1"))
+    welcome = encode_frame(Welcome(PROTOCOL_VERSION, "c", 1, "ab" * 16, "n1", version=__version__))
     answers = [msgspec.structs.replace(decode_answer(body), id=1) for body in corpus().answers]
     spoken = [welcome + encode_frame(answer) for answer in answers]
     spoken.append(encode_frame(Rejected("cluster", "this is another cluster")))

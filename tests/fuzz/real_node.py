@@ -21,6 +21,7 @@ from itertools import pairwise
 from pathlib import Path
 from types import TracebackType
 
+from raftnode import __version__
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.core.messages import (
@@ -145,7 +146,7 @@ class RealNode:
 
     def _peer(self) -> int:
         """Say Hello as n3, then send mutated messages."""
-        hello = Hello(PROTOCOL_VERSION, self._cluster_id, 3, INSTANCE, 1)
+        hello = Hello(PROTOCOL_VERSION, self._cluster_id, 3, INSTANCE, 1, version=__version__)
         bodies = [body for body in self._bodies(corpus().peers) if is_harmless_message(body)]
         return self._converse(hello, bodies, refuses_message)
 
@@ -237,7 +238,7 @@ class Responder:
         self._rng = rng
         host, _, port = address.rpartition(":")
         self._listener = socket.create_server((host, int(port)), reuse_port=False)
-        self._welcome = body_of(Welcome(PROTOCOL_VERSION, cluster_id, 3, INSTANCE, "n3"))
+        self._welcome = body_of(Welcome(PROTOCOL_VERSION, cluster_id, 3, INSTANCE, "n3", version=__version__))
         self._thread = threading.Thread(target=self._serve, daemon=True)
         self._stopped = False
 

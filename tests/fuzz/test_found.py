@@ -7,6 +7,7 @@ import pytest
 
 from raftctl.local.contexts import split_address
 from raftctl.offline.data_dir import members_record
+from raftnode import __version__
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.guard import ClusterGuard
@@ -127,7 +128,7 @@ def test_a_stored_configuration_that_makes_no_sense_stops_the_node_as_a_bad_disk
 def test_a_client_that_meets_another_protocol_says_so(said: bytes) -> None:
     """Whatever listens there: the conversation fails with a reason, before the Welcome as after it."""
     with SayingNode() as node:
-        for before in (b"", encode_frame(Welcome(PROTOCOL_VERSION, "c", 1, "i"))):
+        for before in (b"", encode_frame(Welcome(PROTOCOL_VERSION, "c", 1, "i", version=__version__))):
             node.says = before + said
             with pytest.raises(ConnectionFailed, match="does not speak this protocol"):
                 Connection(node.address, ClusterGuard()).call(GetStatus(0), Deadline(PATIENCE_S))
@@ -136,7 +137,9 @@ def test_a_client_that_meets_another_protocol_says_so(said: bytes) -> None:
 def test_an_answer_to_another_request_is_refused() -> None:
     """A node that answers GetStatus with SessionOpened does not follow the protocol."""
     with SayingNode() as node:
-        node.says = encode_frame(Welcome(PROTOCOL_VERSION, "c", 1, "i")) + encode_frame(SessionOpened(1, 7))
+        node.says = encode_frame(Welcome(PROTOCOL_VERSION, "c", 1, "i", version=__version__)) + encode_frame(
+            SessionOpened(1, 7)
+        )
         with pytest.raises(ConnectionFailed, match="answers a GetStatus with a SessionOpened"):
             Connection(node.address, ClusterGuard()).call(GetStatus(0), Deadline(PATIENCE_S))
     with FakeNode(lambda _: SessionOpened(0, 7)) as node:

@@ -5,7 +5,6 @@ from typing import Any
 
 import pytest
 
-from raftnode.client import NotDone
 from raftnode.gateway import checks, responses
 from raftnode.gateway.caller import ANONYMOUS
 from raftnode.gateway.messages import (
@@ -25,7 +24,6 @@ from raftnode.gateway.messages import (
 from raftnode.machine.kv import txn as store_txn
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from raftnode.wire.codes import Refusal
 from raftnode.wire.gateway import COMPACTED, GATEWAY, member_key
 from tests.gateway.services import EVERYTHING, Gateways, error_of, keys, put, read, txn, under, with_gateways
 
@@ -212,20 +210,6 @@ async def test_a_response_that_is_too_large_becomes_a_shorter_page_if_it_has_a_l
     assert "response is too large" in await error_of(read(service))
     request = txn([], [PutRequest(b"d"), RangeRequest(**EVERYTHING)])
     assert "the writes were applied" in await error_of(service.txn(ANONYMOUS, request))
-
-
-@pytest.mark.parametrize(
-    "refusal",
-    [
-        wire.Failed(0, wire.ErrorCode.REFUSED, "n1 is older", reason_code=Refusal.OLD_MEMBER),
-        wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "not a key-value command: Invalid value 11 - at `$[0]`"),
-    ],
-)
-@with_gateways
-async def test_a_gateway_says_that_it_waits_for_an_old_member(gateways: Gateways, refusal: wire.Failed) -> None:
-    gateways.cluster.interfere = lambda _, request: refusal if isinstance(request, wire.Write) else None
-    with pytest.raises(NotDone, match="old member: n"):
-        await gateways.start()
 
 
 @with_gateways

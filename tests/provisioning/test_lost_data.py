@@ -52,7 +52,7 @@ def lost_among(members: dict[int, str], *answering: int) -> LostData:
     """Return the loss of n3 in a cluster whose members are no longer those of its file."""
     file = lost(is_on_one_machine=False)
     listed = [MemberStatus(i, name, f"h{name[1]}:{name[1]}", "voter", instance_id="x") for i, name in members.items()]
-    statuses = [make_status(i, listed, cluster_id="id", last_log_index=9) for i in answering]
+    statuses = [make_status(i, listed, cluster_id="id", instance_id="x", last_log_index=9) for i in answering]
     return lost_data(file.cluster, file.node, file.path, {}, [StatusResult(0, status) for status in statuses])
 
 

@@ -13,6 +13,7 @@ from raftctl.cluster.fetch import NodeReport
 from raftctl.cluster.health import build_view
 from raftctl.diagnosis.findings import Facts, Finding
 from raftctl.events.fields import seconds_of
+from raftnode import __version__
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.values import rfc3339
 from raftnode.wire import client as wire
@@ -160,8 +161,8 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
     "disk.slow": (lambda: with_n2(sync=slow()), "half of its fsyncs take more than", "grep -s ^write_bytes "),
     "link.slow": (lambda: with_n2(round_trip_us={3: 150_000}), "from n2 to n3 takes 150 ms", '"${EDITOR'),
     "version.mixed": (
-        lambda: replace(healthy(), view=make_view(version="0.0.9")),
-        "the nodes run 2 versions: 0.0.9 on n3; 0.1.0 on n1, n2",
+        lambda: replace(healthy(), view=make_view(version="0.13.0")),
+        f"the nodes run 2 versions: 0.13.0 on n3; {__version__} on n1, n2",
         "raftctl status -o wide",
     ),
     "tls.plain": (

@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Hashable
 from contextlib import asynccontextmanager
 
+from raftnode import __version__
 from raftnode.config.settings import NodeSettings
 from raftnode.core.clock import BOOT_CLOCK
 from raftnode.daemon.log import LogWriter
@@ -50,7 +51,9 @@ class FakeReplica:
     def check_hello(self, hello: Hello, caller: Caller | None = None, host: str = "") -> Welcome | Rejected:
         if hello.node_id and hello.cluster_id != CLUSTER:
             return Rejected(REJECT_CLUSTER, f"this is cluster {CLUSTER}")
-        return Welcome(PROTOCOL_VERSION, CLUSTER, self.node_id, f"i{self.node_id}", f"n{self.node_id}")
+        return Welcome(
+            PROTOCOL_VERSION, CLUSTER, self.node_id, f"i{self.node_id}", f"n{self.node_id}", version=__version__
+        )
 
     def check_welcome(self, peer: int, welcome: Welcome) -> Rejected | None:
         return Rejected(REJECT_CLUSTER, "refused by the dialing side") if self.refuse_welcome else None
@@ -120,7 +123,7 @@ class Node:
         self.replica = FakeReplica(node_id)
         self.log_text = io.StringIO()
         self.runtime = Runtime(
-            hello=Hello(PROTOCOL_VERSION, CLUSTER, node_id, f"i{node_id}"),
+            hello=Hello(PROTOCOL_VERSION, CLUSTER, node_id, f"i{node_id}", version=__version__),
             listen="127.0.0.1:0",
             settings=settings,
             security=security or Security("demo"),

@@ -11,7 +11,7 @@ from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.protocol import KeyedMachine
 from raftnode.replica.access import has_right
 from raftnode.wire import client as wire
-from raftnode.wire import kv, legacy
+from raftnode.wire import kv
 from raftnode.wire.client import NOT_DONE, AnyRequest, ErrorCode, EventRecord, Failed
 from raftnode.wire.identity import NODE, ROLES
 from raftnode.wire.leases import ListAttached
@@ -423,7 +423,6 @@ def test_a_refusal_names_the_command_that_grants_what_is_missing() -> None:
     everything = app.ask(1, wire.Read(app.next_id(), kv.encode(kv.List(b""))))
     assert denied(everything).endswith("raftctl tls client app-reader --role reader")
     assert everything.advice[1:] == ("tls", "client", "app-reader", "--role", "reader")
-    assert everything.advice == legacy.granting_advice(everything.message)
     for request in (wire.GetLog(app.next_id(), 1, 1), wire.TriggerSnapshot(app.next_id())):
         # A snapshot is taken to be copied, which an operator may not do.
         assert denied(app.ask(1, request)).endswith(

@@ -3,6 +3,7 @@
 import msgspec
 import pytest
 
+from raftnode import __version__
 from raftnode.core.membership import Configuration
 from raftnode.replica.membership.admission import Admission
 from raftnode.storage.data_dir import NodeIdentity, public_instance
@@ -25,11 +26,12 @@ from raftnode.wire.hello import (
 )
 from raftnode.wire.identity import CLIENT, NODE, Caller
 from raftnode.wire.identity import Identity as CallerIdentity
+from raftnode.wire.versions import OLDEST_VERSION, WAYS_ON
 from tests.support.replicas import Cluster, add_learner, change, first_configuration, promote, put, remove
 
 MEMBERS = first_configuration([1, 2, 3])
 ME = NodeIdentity(1, "ours", "demo", 1, "n1", "instance-1", "10.0.0.1:7000", "voter", MEMBERS, "")
-PEER = Hello(PROTOCOL_VERSION, "ours", 2, "instance-2", 1)
+PEER = Hello(PROTOCOL_VERSION, "ours", 2, "instance-2", 1, version=__version__)
 WITHOUT_2: Configuration = msgspec.structs.replace(MEMBERS, voters=(1, 3))
 
 
@@ -55,9 +57,9 @@ def code(answer: Welcome | Rejected | None) -> str:
 def test_a_member_and_a_client_are_welcome() -> None:
     """A client need not know the cluster's id, and is not told the instance id: it could speak in the node's name."""
     memory = Memory()
-    assert memory.hello(PEER) == Welcome(PROTOCOL_VERSION, "ours", 1, "instance-1", "n1", level=4)
+    assert memory.hello(PEER) == Welcome(PROTOCOL_VERSION, "ours", 1, "instance-1", "n1", level=4, version=__version__)
     for hello in (Hello(PROTOCOL_VERSION), Hello(PROTOCOL_VERSION, "ours")):
-        assert memory.hello(hello) == Welcome(PROTOCOL_VERSION, "ours", 1, "", "n1", level=4)
+        assert memory.hello(hello) == Welcome(PROTOCOL_VERSION, "ours", 1, "", "n1", level=4, version=__version__)
 
 
 def test_no_client_learns_an_instance_id() -> None:
@@ -103,7 +105,7 @@ def test_first_members_that_began_with_different_data_refuse_each_other(mine: st
     admission = Admission(msgspec.structs.replace(ME, instance_id=mine), {}, lambda node, instance: None)
     answers = (
         admission.check_hello(msgspec.structs.replace(PEER, instance_id=theirs), MEMBERS, MEMBERS),
-        admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, theirs)),
+        admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, theirs, version=__version__)),
     )
     assert [code(answer) for answer in answers] == [REJECT_CLUSTER] * 2
     assert all("restored from the same file" in answer.reason for answer in answers if isinstance(answer, Rejected))
@@ -116,7 +118,7 @@ def test_a_first_member_that_lost_its_data_is_told_so_whatever_it_begins_with_no
     admission = Admission(me, {2: "old.10-3-0000000a"}, lambda node, instance: None)
     answers = (
         admission.check_hello(msgspec.structs.replace(PEER, instance_id=theirs), MEMBERS, MEMBERS),
-        admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, theirs)),
+        admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, theirs, version=__version__)),
     )
     assert [code(answer) for answer in answers] == [REJECT_INSTANCE] * 2
 
@@ -135,7 +137,7 @@ def test_a_node_that_joined_a_restored_cluster_is_welcome() -> None:
     members = first_configuration([1, 2, 3], [4])
     hello = msgspec.structs.replace(PEER, node_id=4)
     assert isinstance(Admission(restored, {}, lambda n, i: None).check_hello(hello, members, members), Welcome)
-    welcome = Welcome(PROTOCOL_VERSION, "ours", 1, "a.10-3-0000000a")
+    welcome = Welcome(PROTOCOL_VERSION, "ours", 1, "a.10-3-0000000a", version=__version__)
     assert Admission(joined, {}, lambda n, i: None).check_welcome(1, welcome) is None
 
 
@@ -153,7 +155,10 @@ def test_a_wiped_node_is_refused_under_its_old_id() -> None:
     assert memory.kept == {2: "instance-2"}
     assert code(memory.hello(msgspec.structs.replace(PEER, instance_id="wiped"))) == REJECT_INSTANCE
     again = Admission(ME, memory.kept, memory.kept.__setitem__)
-    assert code(again.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "wiped"))) == REJECT_INSTANCE
+    assert (
+        code(again.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "wiped", version=__version__)))
+        == REJECT_INSTANCE
+    )
 
 
 def test_a_node_that_calls_itself_records_no_refusal() -> None:
@@ -162,7 +167,7 @@ def test_a_node_that_calls_itself_records_no_refusal() -> None:
     cluster.leader()
     replica = cluster.replica(1)
     own = replica.address_book.identity
-    hello = Hello(PROTOCOL_VERSION, own.cluster_id, own.node_id, own.instance_id, target_id=7)
+    hello = Hello(PROTOCOL_VERSION, own.cluster_id, own.node_id, own.instance_id, target_id=7, version=__version__)
     assert isinstance(replica.check_hello(hello), Rejected)
     assert "node.refused" not in cluster.nodes[1].event_types()
 
@@ -221,9 +226,9 @@ def test_a_node_that_cannot_be_remembered_is_not_admitted() -> None:
 @pytest.mark.parametrize(
     ("welcome", "reason"),
     [
-        (Welcome(9, "ours", 2, "instance-2"), REJECT_VERSION),
-        (Welcome(PROTOCOL_VERSION, "theirs", 2, "instance-2"), REJECT_CLUSTER),
-        (Welcome(PROTOCOL_VERSION, "ours", 3, "instance-3"), REJECT_NODE),
+        (Welcome(9, "ours", 2, "instance-2", version=__version__), REJECT_VERSION),
+        (Welcome(PROTOCOL_VERSION, "theirs", 2, "instance-2", version=__version__), REJECT_CLUSTER),
+        (Welcome(PROTOCOL_VERSION, "ours", 3, "instance-3", version=__version__), REJECT_NODE),
     ],
 )
 def test_whoever_answers_at_a_peers_address_is_checked(welcome: Welcome, reason: str) -> None:
@@ -231,15 +236,24 @@ def test_whoever_answers_at_a_peers_address_is_checked(welcome: Welcome, reason:
     memory = Memory()
     assert code(memory.admission.check_welcome(2, welcome)) == reason
     assert memory.kept == {}
-    assert memory.admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2")) is None
+    assert (
+        memory.admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2", version=__version__))
+        is None
+    )
 
 
 def test_a_peer_that_has_only_been_dialed_is_remembered() -> None:
     """It may vote and store entries before it dials back."""
     memory = Memory()
-    assert memory.admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2")) is None
+    assert (
+        memory.admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2", version=__version__))
+        is None
+    )
     assert memory.kept == {2: "instance-2"}
-    assert code(memory.admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "wiped"))) == REJECT_INSTANCE
+    assert (
+        code(memory.admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "wiped", version=__version__)))
+        == REJECT_INSTANCE
+    )
 
 
 COUNTER = ("counter", 1, (11,))
@@ -260,7 +274,7 @@ def test_a_peer_that_would_apply_entries_differently_is_refused_whoever_dials(mi
     admission = Admission(msgspec.structs.replace(ME, **mine), {}, lambda node, instance: None)
     answers = (
         admission.check_hello(msgspec.structs.replace(PEER, **theirs), MEMBERS, MEMBERS),
-        admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2", **theirs)),
+        admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2", **theirs, version=__version__)),
     )
     assert [code(answer) for answer in answers] == [REJECT_VERSION if "level" in mine else REJECT_MACHINE] * 2
     assert admission.known == {}
@@ -277,7 +291,9 @@ def test_the_dialer_compares_the_declarations_of_equal_shapes(field: str, is_ref
         for node, declared in ((1, "int"), (2, field))
     )
     welcome = two.check_hello(
-        Hello(PROTOCOL_VERSION, "ours", 1, "a", 2, level=EXACT_LEVEL, machine=COUNTER), MEMBERS, MEMBERS
+        Hello(PROTOCOL_VERSION, "ours", 1, "a", 2, level=EXACT_LEVEL, machine=COUNTER, version=__version__),
+        MEMBERS,
+        MEMBERS,
     )
     assert isinstance(welcome, Welcome)
     refusal = one.check_welcome(2, welcome)
@@ -288,7 +304,12 @@ def test_the_latest_machine_of_a_peer_is_known() -> None:
     """The cluster switches to a version only if each member can run it. That also holds after a downgrade."""
     admission = Admission(msgspec.structs.replace(ME, machine=COUNTER), {}, lambda node, instance: None)
     for machine in COUNTER, ("counter", 2, (22, 11)), COUNTER:
-        assert admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2", machine=machine)) is None
+        assert (
+            admission.check_welcome(
+                2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2", machine=machine, version=__version__)
+            )
+            is None
+        )
         assert admission.machines == {2: MachineId(*machine)}
 
 
@@ -436,3 +457,20 @@ def test_a_node_that_missed_such_a_replacement_follows_the_new_member() -> None:
     cluster.settle()
     assert cluster.leader() == 6
     assert 6 in cluster.replica(2).node.peers
+
+
+@pytest.mark.parametrize(("version", "named"), [("", "0.1.0"), ("0.9.0", "0.9.0"), ("0.12.0", "0.12.0")])
+def test_a_peer_that_is_too_old_is_refused_on_both_connections(version: str, named: str) -> None:
+    """The reason names both ways on."""
+    memory = Memory()
+    refusal = Rejected(REJECT_VERSION, f"node 2 runs raftnode {named}, which is too old: {WAYS_ON}")
+    assert memory.hello(msgspec.structs.replace(PEER, version=version)) == refusal
+    assert (
+        memory.admission.check_welcome(2, Welcome(PROTOCOL_VERSION, "ours", 2, "instance-2", "n2", version)) == refusal
+    )
+    assert isinstance(memory.hello(msgspec.structs.replace(PEER, version=OLDEST_VERSION)), Welcome)
+
+
+@pytest.mark.parametrize("version", ["", "0.1.0", "0.12.0", "not a version"])
+def test_no_client_is_refused_for_its_age(version: str) -> None:
+    assert isinstance(Memory().hello(Hello(PROTOCOL_VERSION, version=version)), Welcome)

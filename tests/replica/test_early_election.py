@@ -2,14 +2,12 @@
 
 from dataclasses import replace
 
-import msgspec
 import pytest
 
 from raftnode.config.settings import NodeSettings
 from raftnode.wire import client as wire
-from raftnode.wire.hello import PROTOCOL_VERSION, Welcome, decode_hello_answer
 from tests.support.full_disk import fill
-from tests.support.replicas import CLUSTER_ID, SETTINGS, Cluster, change, put
+from tests.support.replicas import SETTINGS, Cluster, change, put
 
 SEEDS = range(10)
 EARLY = SETTINGS.election_timeout_min / 2
@@ -88,21 +86,6 @@ def test_a_restarted_majority_does_not_take_a_silent_leader_for_absent() -> None
     restart(cluster, *followers)
     cluster.run_for(ALMOST_A_TIMEOUT)
     assert campaigns(cluster, *followers) == 0
-
-
-def test_the_welcome_of_an_older_node_does_not_count_as_leaderless() -> None:
-    fields_of_0_7 = [2, PROTOCOL_VERSION, CLUSTER_ID, 2, "instance", "n2", "0.7.0", 4, None, [], False, {}]
-    welcome = decode_hello_answer(msgspec.msgpack.encode(fields_of_0_7))
-    assert isinstance(welcome, Welcome)
-    assert not welcome.is_leaderless
-
-
-def test_nodes_with_older_peers_wait_for_the_election_timeout() -> None:
-    cluster = Cluster()
-    cluster.old_welcomes = True
-    cluster.run_for(ALMOST_A_TIMEOUT)
-    assert campaigns(cluster, *cluster.nodes) == 0
-    cluster.run_until(cluster.leading, SETTINGS.election_timeout_max, "a leader")
 
 
 def test_answers_from_the_start_do_not_count_once_a_leader_was_known() -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from raftnode import __version__
 from raftnode.storage.wal import Wal
 from raftnode.wire import client as wire
 from raftnode.wire import legacy
@@ -287,7 +288,12 @@ def test_a_change_of_the_members_says_who_asked_where_that_is_known() -> None:
 def test_another_cluster_at_a_members_address_is_an_event() -> None:
     """This node dialed it, and refuses its answer."""
     cluster = Cluster()
-    assert cluster.replica(1).check_welcome(2, Welcome(PROTOCOL_VERSION, "other", 2, "instance", "n2")) is not None
+    assert (
+        cluster.replica(1).check_welcome(
+            2, Welcome(PROTOCOL_VERSION, "other", 2, "instance", "n2", version=__version__)
+        )
+        is not None
+    )
     assert [(e.data["peer"], e.data["code"]) for e in events(cluster, 1, "node.refused")] == [("n2", "cluster")]
 
 
@@ -297,7 +303,9 @@ def test_a_refused_node_is_an_event_and_a_flood_of_them_is_one() -> None:
     cluster.leader()
     replica = cluster.replica(1)
     for node in (2, 2, *range(50, 80)):
-        hello = Hello(PROTOCOL_VERSION, CLUSTER_ID if node == 2 else "other", node, "x" * 10_000, 1)
+        hello = Hello(
+            PROTOCOL_VERSION, CLUSTER_ID if node == 2 else "other", node, "x" * 10_000, 1, version=__version__
+        )
         replica.check_hello(hello, host=f"10.0.0.{node}")
     wiped, stranger = events(cluster, 1, "node.refused")
     assert (wiped.data["peer"], wiped.data["code"], stranger.data["code"]) == ("n2", "instance", "cluster")
@@ -305,5 +313,5 @@ def test_a_refused_node_is_an_event_and_a_flood_of_them_is_one() -> None:
     assert len(str(wiped.data["reason"])) <= 300
     # The limit is one a minute. A jump of exactly 60 s may be rounded to less.
     cluster.nodes[1].set_clock(jump=60.001)
-    replica.check_hello(Hello(PROTOCOL_VERSION, CLUSTER_ID, 2, "wiped", 1))
+    replica.check_hello(Hello(PROTOCOL_VERSION, CLUSTER_ID, 2, "wiped", 1, version=__version__))
     assert len(events(cluster, 1, "node.refused")) == 3

@@ -200,14 +200,9 @@ def test_a_full_disk_ends_the_reports_and_the_holds_also_without_writes():
     cluster.run_until(lambda: watcher.reports, timeout=2.2)
 
 
-@pytest.mark.parametrize("leader", ["old", "not dialed"])
-def test_a_node_that_cannot_ask_its_leader_reports_nothing_and_is_not_behind(leader):
+def test_a_node_that_cannot_ask_its_leader_reports_nothing_and_is_not_behind():
     cluster = running()
-    if leader == "old":
-        cluster.old_welcomes = True
-        cluster.disconnect(FOLLOWER, LEADER)
-    else:
-        cluster.refuse_connections(LEADER, FOLLOWER)
+    cluster.refuse_connections(LEADER, FOLLOWER)
     watcher = Watcher(cluster, FOLLOWER)
     cluster.run_for(4.5)
     assert (questions(cluster, FOLLOWER), watcher.reports, watcher.is_behind) == ([], [], False)

@@ -24,6 +24,8 @@ from raftnode.wire.kv import (
 from tests.support.filesystem import Fault
 from tests.support.replicas import DATA, Client, Cluster, add_learner, change, failed, local_value, put, remove
 
+pytestmark = pytest.mark.usefixtures("future_levels")
+
 
 def write(client: Client, command: KvCommand) -> wire.Write:
     """Return a write outside any session."""
@@ -98,7 +100,8 @@ def test_an_older_member_prevents_it_and_the_refusal_names_it() -> None:
     cluster.settle()
     before = cluster.replica(leader).node.last_log_index
     answer = failed(client.ask(leader, lock(client)))
-    assert (answer.message, answer.outcome) == (f"n{old} runs an older version without locks: upgrade it", "not_done")
+    expected = f"n{old} runs an older version without feature level 2: upgrade it"
+    assert (answer.message, answer.outcome) == (expected, "not_done")
     assert answer.reason_code == Refusal.OLD_MEMBER
     restart(cluster, old, 2)
     cluster.kill(other)

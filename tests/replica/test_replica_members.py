@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from raftnode import __version__
 from raftnode.config.settings import NodeSettings
 from raftnode.core.membership import ConfChange, decode_configuration
 from raftnode.core.messages import AppendEntriesRequest, TimeoutNowRequest
@@ -632,7 +633,9 @@ def test_a_removal_inside_a_snapshot_shuts_its_node_out_too() -> None:
     cluster.kill(gone)
     cluster.restart(behind)
     cluster.run_until(lambda: "snapshot.installed" in cluster.nodes[behind].event_types())
-    answer = cluster.replica(behind).check_hello(Hello(PROTOCOL_VERSION, CLUSTER_ID, gone, "any", behind))
+    answer = cluster.replica(behind).check_hello(
+        Hello(PROTOCOL_VERSION, CLUSTER_ID, gone, "any", behind, version=__version__)
+    )
     assert isinstance(answer, Rejected)
     assert answer.code == REJECT_REMOVED
 

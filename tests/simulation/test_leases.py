@@ -20,6 +20,8 @@ import pytest
 from tests.simulation.leases import Leases
 from tests.support.scale import DEEP, LEASE_SEEDS, SECONDS_MAX
 
+pytestmark = pytest.mark.usefixtures("future_levels")
+
 OFTEN = (
     *("applied by an older version", "converted", "Transact: BadCommand", "snapshot with leases", "past list"),
     *("Txn: Decided", "Txn: Aborted", "DeleteRange: Deleted", "Revoke: Deleted", "renewed", "expired", "txn: ok"),

@@ -26,6 +26,8 @@ import pytest
 from tests.simulation.locks import Locks
 from tests.support.scale import DEEP, LOCK_SEEDS, SECONDS_MAX
 
+pytestmark = pytest.mark.usefixtures("future_levels")
+
 OFTEN = ("acquired", "renew: ok", "txn: ok", "released", "expired", "repeated", "leader killed", "old-member")
 SOMETIMES = (
     "lost",

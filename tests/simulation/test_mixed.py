@@ -7,6 +7,8 @@ import pytest
 from tests.simulation.mixed import MixedVersions
 from tests.support.scale import MIXED_SEEDS
 
+pytestmark = pytest.mark.usefixtures("future_levels")
+
 
 @pytest.mark.long
 def test_nodes_of_two_versions_restarted_at_any_moment_stay_equal() -> None:

@@ -17,6 +17,8 @@ from tests.support.planted import Patch
 from tests.support.replicas import Observer
 from tests.support.scale import SECONDS_MAX
 
+pytestmark = pytest.mark.usefixtures("future_levels")
+
 SEEDS_MAX = 60
 NOT_LINEARIZABLE = "is not linearizable"
 

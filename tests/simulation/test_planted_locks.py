@@ -19,6 +19,8 @@ from tests.simulation.timed_world import Caller
 from tests.support.planted import Patch
 from tests.support.scale import SECONDS_MAX
 
+pytestmark = pytest.mark.usefixtures("future_levels")
+
 SEEDS_MAX = 60
 
 

@@ -130,6 +130,10 @@ class FakeNode:
         """Answer every new connection with this from now on."""
         self._welcome = rejected
 
+    def run_version(self, version: str) -> None:
+        """Name another version to every new connection."""
+        self._welcome = msgspec.structs.replace(self._welcome, version=version)
+
     def become(self, node_id: int) -> None:
         """Welcome every new connection as another member, as a node does that has taken this one's address."""
         self._welcome = msgspec.structs.replace(self._welcome, node_id=node_id)

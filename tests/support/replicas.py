@@ -16,6 +16,7 @@ from functools import partial
 
 import msgspec
 
+from raftnode import __version__
 from raftnode.config.settings import NodeSettings
 from raftnode.core.errors import InvariantError, StorageError
 from raftnode.core.invariants import Observation, check, observe
@@ -690,8 +691,6 @@ class Cluster:
         self.events = 0
         self.with_certificates = False
         """Whether each node dials the others with a certificate, for the name that it has as a member."""
-        self.old_welcomes = False
-        """Whether each Welcome lacks `is_leaderless` and `answers_read_index`, as that of 0.7.0 does."""
         self.effects: Counter[str] = Counter()
         """What faults of processes and clocks came to; those of the network and the disks count for themselves."""
         self.on_event: Callable[[Event], None] | None = None
@@ -814,11 +813,8 @@ class Cluster:
         if other is None or other.replica is None or blocked or node.paused or other.paused:
             return False
         me = replica.address_book.identity
-        hello = decode_hello(
-            unframe(
-                encode_frame(Hello(PROTOCOL_VERSION, me.cluster_id, me.node_id, me.instance_id, peer, level=node.level))
-            )
-        )
+        sent = Hello(PROTOCOL_VERSION, me.cluster_id, me.node_id, me.instance_id, peer, version=__version__)
+        hello = decode_hello(unframe(encode_frame(msgspec.structs.replace(sent, level=node.level))))
         caller: Caller | None = None
         if self.with_certificates:
             caller = Caller(Identity(CLUSTER_NAME, NODE, me.node_name))
@@ -829,8 +825,6 @@ class Cluster:
         answer = decode_hello_answer(unframe(encode_frame(answers[0])))
         if isinstance(answer, Welcome):
             answer = msgspec.structs.replace(answer, level=other.level)
-            if self.old_welcomes:
-                answer = msgspec.structs.replace(answer, is_leaderless=False, answers_read_index=False)
         if isinstance(answer, Rejected):
             node.rejections.append(answer)
             node.guard(lambda here: here.dial_refused(answer))

@@ -23,7 +23,7 @@ from raftnode.wire.client import (
 from raftnode.wire.frame import FRAME_BYTES_MAX, FrameDecoder, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Rejected, Welcome, decode_hello
 
-WELCOME = encode_frame(Welcome(PROTOCOL_VERSION, "c1", 1, "instance", "n1"))
+WELCOME = encode_frame(Welcome(PROTOCOL_VERSION, "c1", 1, "instance", "n1", version=__version__))
 
 
 def welcomed(guard: ClusterGuard | None = None) -> ClientProtocol:
@@ -188,7 +188,7 @@ def test_the_first_cluster_that_answers_is_the_only_one() -> None:
     (hello,) = FrameDecoder().feed(other.data_to_send())
     assert decode_hello(hello).cluster_id == "c1"
     with pytest.raises(ConnectionFailed, match="another cluster answers there: this is cluster c2, not c1") as raised:
-        other.receive_data(encode_frame(Welcome(PROTOCOL_VERSION, "c2", 1, "instance")))
+        other.receive_data(encode_frame(Welcome(PROTOCOL_VERSION, "c2", 1, "instance", version=__version__)))
     assert raised.value.foreign
     assert not raised.value.sent
 
@@ -209,5 +209,5 @@ def test_a_guard_for_any_cluster_keeps_none() -> None:
     guard = ClusterGuard(any_cluster=True)
     welcomed(guard)
     other = ClientProtocol(guard, "n9:7001")
-    other.receive_data(encode_frame(Welcome(PROTOCOL_VERSION, "c2", 1, "instance")))
+    other.receive_data(encode_frame(Welcome(PROTOCOL_VERSION, "c2", 1, "instance", version=__version__)))
     assert guard.cluster_id == ""

@@ -7,7 +7,6 @@ import pytest
 
 from raftnode.client.connections.staleness import Proofs, Staleness
 from raftnode.wire.kv import Change, ChangesResult
-from raftnode.wire.progress import sends_progress
 from tests.support.fake_node import make_status
 
 
@@ -20,7 +19,7 @@ def watch(monkeypatch):
     clock.now = 5
     watch.on_trouble("no node answers")
     clock.now = 10
-    watch.on_request(9, expects_proofs=True)
+    watch.on_request(9)
     return watch
 
 
@@ -42,7 +41,7 @@ def test_an_answer_counts_once_it_is_complete_and_applied(watch, result, seconds
 
 def test_a_watch_that_never_reaches_the_newest_index_is_current_as_of_an_earlier_answer(watch):
     watch.on_answer(12, change_at(19), 20)
-    watch.on_request(10, expects_proofs=True)
+    watch.on_request(10)
     watch.on_answer(12, change_at(20), 30)
     watch.on_applied()
     assert watch.seconds == 1
@@ -58,7 +57,7 @@ def test_without_an_answer_a_proof_counts_when_a_later_one_arrives(watch):
 
 def test_a_proof_during_a_lost_request_does_not_count(watch):
     watch.on_proof(9.5, now=10)
-    watch.on_request(9, expects_proofs=True)
+    watch.on_request(9)
     watch.on_proof(9.7, now=12)
     assert watch.seconds == 10
 
@@ -66,7 +65,7 @@ def test_a_proof_during_a_lost_request_does_not_count(watch):
 @pytest.mark.parametrize(("current_at", "doubt"), [(4, "n1 has a full disk"), (6, "")])
 def test_only_a_proof_from_after_the_first_trouble_ends_the_doubt(watch, current_at, doubt):
     watch.on_trouble("n1 has a full disk")
-    watch.on_request(current_at, expects_proofs=True)
+    watch.on_request(current_at)
     watch.on_answer(12, change_at(20), 20)
     watch.on_applied()
     assert watch.doubt == doubt
@@ -82,8 +81,3 @@ def test_a_follower_is_current_as_of_the_last_commit_index_of_a_leader_that_it_h
         first = make_status(1, [], commit_index=10 * second, **fields)
         proofs.compare([first, make_status(2, [], role="follower", applied_index=10 * (second - 2))], second)
     assert proofs.current_at(2) == current_at
-
-
-def test_nodes_send_progress_from_0_10_0_on():
-    versions = ["", "0.2.0", "0.9.0", "0.10.0", "0.11.0rc1", "1.0.0"]
-    assert list(filter(sends_progress, versions)) == versions[3:]

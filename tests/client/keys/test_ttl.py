@@ -5,11 +5,10 @@ import math
 
 import pytest
 
-from raftnode.client import AsyncClient, Client, VersionMismatch
+from raftnode.client import AsyncClient, Client
 from raftnode.wire import client as wire
 from raftnode.wire.kv import LATER_LEVEL, KeyValue
 from tests.support.fake_node import FakeCluster
-from tests.support.versions import cluster_of_0_1_0
 
 
 def test_a_missing_key_differs_from_a_key_without_a_ttl(nodes: FakeCluster, client: Client) -> None:
@@ -30,8 +29,3 @@ def test_the_result_is_the_remaining_time(nodes: FakeCluster, client: Client, re
     answer = wire.KeyTtl(0, KeyValue(b"k", b"", 1, 1, 1), 1, 30_000, remaining_ms)
     nodes.interfere = lambda _node, request: answer if isinstance(request, wire.GetTtl) else None
     assert client.ttl("k") == remaining_ms / 1000
-
-
-def test_an_older_leader_is_named() -> None:
-    with cluster_of_0_1_0() as old, Client(old.endpoints) as client, pytest.raises(VersionMismatch):
-        client.ttl("k")

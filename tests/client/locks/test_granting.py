@@ -25,7 +25,6 @@ from raftnode.client import (
 from raftnode.client.locks import lease as lease_time
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from raftnode.wire.codes import Refusal
 from raftnode.wire.leases import Revoke, lease_key
 from tests.client.helpers import KEY, asynchronously, change, has, until
 from tests.support.fake_node import SILENCE, FakeCluster
@@ -147,14 +146,6 @@ def test_a_slow_grant_gives_a_lease_with_its_full_time(
     nodes.interfere = expire
     with client.lease() as lease:
         assert client.put("k", "v", lease=lease).revision == (4 if expires else 2)
-
-
-def test_an_old_leader_is_named_as_the_cause(nodes: FakeCluster, client: Client) -> None:
-    refusal = wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "not a key-value command: Invalid value 13 - at `$[0]`")
-    nodes.interfere = lambda _, request: refusal if type(request) is wire.Write else None
-    with pytest.raises(Refused) as raised:
-        client.lease().grant()
-    assert raised.value.reason_code == Refusal.OLD_MEMBER
 
 
 def test_a_cancelled_block_revokes_its_lease_and_a_loss_cancels_nothing(nodes: FakeCluster) -> None:

@@ -52,10 +52,10 @@ def delete(nodes: FakeCluster, key: bytes) -> None:
     nodes.machine.apply(nodes.append(b"", "another client"), kv.encode(kv.Delete(key)))
 
 
-def without_queue(nodes: FakeCluster) -> None:
-    """Let the nodes answer as those of 0.2.0 do."""
-    unknown = wire.unknown_request(0, "n1", "0.2.0")
-    nodes.interfere = lambda _node, request: unknown if isinstance(request, wire.AwaitLock) else None
+@pytest.fixture
+def without_queue(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let every contender behave as that of a semaphore whose keys are too long for a queue."""
+    monkeypatch.setattr("raftnode.client.locks.contender.slots_over_limit", lambda key, slots: "too long")
 
 
 def after(nodes: FakeCluster, kind: type, count: int) -> threading.Event:
@@ -122,10 +122,13 @@ def test_a_semaphore_that_is_too_large_for_a_queue_works_without(
     assert nodes.count(wire.AwaitLock) == 0
 
 
-def test_slots_work_on_nodes_without_a_queue(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
-    without_queue(nodes)
+def test_slots_work_if_their_keys_are_too_long_for_a_queue(
+    nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("raftnode.wire.slots.SLOT_KEYS_BYTES_MAX", len(KEY))
     attempts = [run(contender(dispatcher, slots=2).acquire(wait, 5)) for wait in (0.01, 0, 0.01)]
     assert [held and held.key for held in attempts] == [KEY + b"/1", KEY + b"/2", None]
+    assert nodes.count(wire.AwaitLock) == 0
 
 
 def test_a_waiter_writes_only_when_it_is_its_turn(nodes: FakeCluster, dispatcher: Dispatcher) -> None:
@@ -333,13 +336,13 @@ def test_a_longer_key_is_another_lock(nodes: FakeCluster, dispatcher: Dispatcher
     assert not run(other.wait(Deadline(0.1)))
 
 
+@pytest.mark.usefixtures("without_queue")
 def test_a_wait_for_a_key_that_is_older_than_the_history_writes_nothing(
     nodes: FakeCluster, dispatcher: Dispatcher
 ) -> None:
     """Every watch from the key's revision has a gap. If that meant "try again", waiting would fill the log."""
     nodes.machine = SharedMachine(changes_max=2)
     nodes.machine.raise_level(2)
-    without_queue(nodes)
     acquire(dispatcher)
     for _ in range(5):
         nodes.machine.apply(nodes.append(b"", "put"), kv.encode(kv.Put(b"other", b"")))
@@ -350,13 +353,17 @@ def test_a_wait_for_a_key_that_is_older_than_the_history_writes_nothing(
 
 @pytest.mark.parametrize("has_queue", [True, False])
 def test_an_outage_does_not_prolong_a_wait(
-    nodes: FakeCluster, dispatcher: Dispatcher, monkeypatch: pytest.MonkeyPatch, has_queue: bool
+    nodes: FakeCluster,
+    dispatcher: Dispatcher,
+    monkeypatch: pytest.MonkeyPatch,
+    request: pytest.FixtureRequest,
+    has_queue: bool,
 ) -> None:
     """The key is free, but no leader takes the write. The timeout is only for the first answer."""
     monkeypatch.setattr("raftnode.client.locks.key_contender.LAST_TRY_S", 0.05)
     monkeypatch.setattr("raftnode.client.locks.contender.LAST_TRY_S", 0.05)
     if not has_queue:
-        without_queue(nodes)
+        request.getfixturevalue("without_queue")
     acquire(dispatcher)
     other = contender(dispatcher)
     assert run(other.acquire(0, 5)) is None

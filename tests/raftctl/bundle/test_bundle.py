@@ -131,7 +131,7 @@ def test_an_entry_without_its_data_is_compared_with_its_like_only(cluster: FakeC
 def test_what_a_node_does_not_give_is_named_and_the_rest_is_saved(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One is stopped, one refuses its log, one falls silent; one of 0.1.0 hangs up when asked for details."""
+    """One is stopped, one refuses its log, one falls silent; one hangs up when asked for details."""
     monkeypatch.setattr("raftctl.bundle.gather.ANSWER_S", 0.5)
     fill(cluster, 2)
     cluster.stop(3)

@@ -10,7 +10,7 @@ from raftctl.cli import registry
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import tree
-from tests.support.fake_node import HANG_UP, FakeCluster, Reply
+from tests.support.fake_node import FakeCluster
 
 READS = {
     "status",
@@ -62,22 +62,6 @@ READS = {
 """The commands that change nothing, or only run a program: every other one has --dry-run."""
 
 
-@pytest.fixture(params=["0.1.0", "newer"])
-def store(request: pytest.FixtureRequest, cluster: FakeCluster) -> FakeCluster:
-    """The scripted nodes, of 0.1.0 or of a release that knows TLS and can evaluate a write."""
-
-    def old(_node: int, asked: Any) -> Reply | None:
-        return HANG_UP if isinstance(asked, wire.EvaluateWrite) else None
-
-    def newer(node: int, asked: Any) -> Reply | None:
-        if not isinstance(asked, wire.GetStatus):
-            return None
-        return wire.StatusResult(0, msgspec.structs.replace(cluster.status(node), tls=wire.TlsStatus("off")))
-
-    cluster.interfere = old if request.param == "0.1.0" else newer
-    return cluster
-
-
 @pytest.mark.parametrize("path", sorted(registry.COMMANDS))
 def test_every_command_that_changes_something_has_a_dry_run(path: str) -> None:
     """A new command is in the list above, or takes --dry-run."""
@@ -105,16 +89,16 @@ def test_the_list_of_reading_commands_has_no_other() -> None:
     ],
 )
 def test_a_write_is_evaluated_against_a_linearizable_read(
-    store: FakeCluster, cli: Cli, words: str, record: dict[str, Any]
+    cluster: FakeCluster, cli: Cli, words: str, record: dict[str, Any]
 ) -> None:
     """It says so, and nothing is written; the record has what the write would have had."""
     cli("kv put word abc")
     cli("kv put number 7")
-    written = store.count(wire.Write)
+    written = cluster.count(wire.Write)
     got = cli(f"{words} --dry-run -o json").json
     assert got | record | {"changed": False, "dry_run": True, "revision": 2} == got
-    assert store.count(wire.Write) == written
-    assert store.count(wire.EvaluateWrite) + store.count(wire.Read) == 1
+    assert cluster.count(wire.Write) == written
+    assert cluster.count(wire.EvaluateWrite) == 1
     first, second = cli(f"{words} --dry-run").out.splitlines()
     assert first.startswith(f"changed: false  would change: {'true' if record['would_change'] else 'false'}")
     assert second == "  by a linearizable read at revision 2; another write may still come first"
@@ -139,7 +123,7 @@ def test_a_write_is_evaluated_against_a_linearizable_read(
         "kv incr number --by 9223372036854775807",
     ],
 )
-def test_what_a_write_would_be_refused_is_refused_in_a_dry_run(store: FakeCluster, cli: Cli, words: str) -> None:
+def test_what_a_write_would_be_refused_is_refused_in_a_dry_run(cluster: FakeCluster, cli: Cli, words: str) -> None:
     """With the same error and exit code."""
     cli("kv put word abc")
     cli("kv put number 7")

@@ -15,6 +15,7 @@ import pytest
 from raftctl.cli import registry
 from raftctl.cluster.errors import explain
 from raftctl.main import run
+from raftnode import __version__
 from raftnode.cli_common import errors
 from raftnode.client.errors import failed_error
 from raftnode.wire import client as wire
@@ -225,9 +226,9 @@ def test_version_shows_which_nodes_are_new(cluster: FakeCluster, cli: Cli) -> No
     got = cli("version")
     assert [line.split() for line in got.out.splitlines()[1:]] == [
         ["NAME", "ID", "VERSION"],
-        ["n1", "1", "0.1.0"],
+        ["n1", "1", __version__],
         ["n2", "2", "9.0.0"],
-        ["n3", "3", "0.1.0"],
+        ["n3", "3", __version__],
     ]
     alone = cli("version -e 127.0.0.1:1")
     assert (alone.code, alone.out) == (0, got.out.splitlines(keepends=True)[0])

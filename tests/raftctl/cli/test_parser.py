@@ -68,7 +68,7 @@ def test_options_that_all_commands_have_are_replaced_in_silence(cli: Cli, option
         "wait|--leader --lag <10 --members 3",
         "wait|--timeout=2s --health healthy",
         "version|-o yaml",
-        "completion|words kv ge",
+        "completion|offer kv ge",
         "completion|bash",
         "cluster up|-f demo/cluster.toml --node n1 --node n2 --no-wait",
         "cluster up|--wait --cluster-file=x",

@@ -246,21 +246,6 @@ def test_many_watches_show_in_a_pipe_without_a_new_column(staged, cli):
     assert (header[9:11], rows[0][11:13], rows[1][12:14]) == (["WATCHES", "WORK/S"], ["0", "12ms"], ["100", "0ms"])
 
 
-def test_the_watches_and_the_work_at_a_server_of_0_12_0_are_unknown(staged, cli):
-    def without_work(after, real=staged.nodes[2].page):
-        page = json.loads(real(after))
-        del page["has_work"], page["rows"][0]["watches"], page["rows"][0]["work_s"]
-        return json.dumps(page).encode()
-
-    staged.nodes[2].add("worker.py", requests=5)
-    staged.nodes[2].page = without_work
-    got = cli("clients -o json").json
-    ((row,), (warning,)) = got["clients"], got["warnings"]
-    assert (row["requests_per_second"], row["watches"], row["work_ms_per_second"]) == (5, None, None)
-    assert [name in warning for name in ("n1", "n2")] == [False, True]
-    assert cli("clients -o wide").out.splitlines()[1].split()[11:13] == ["-", "-"]
-
-
 def test_a_long_table_is_read_in_pages_and_dropped_rows_are_a_warning(staged, cli):
     for server in (staged.nodes[1], staged.gateway()):
         for number in range(ROWS_AT_ONCE + 5):
@@ -326,14 +311,12 @@ def test_chosen_text_is_escaped(staged, cli):
     assert r"\r\u009b" in got.out
 
 
-TOO_OLD = wire.unknown_request(0, "n1", "0.11.0")
 DENIED = wire.Failed(0, wire.ErrorCode.DENIED, "billing may not see clients")
 
 
 @pytest.mark.parametrize(
     ("reply", "reason"),
     [
-        (TOO_OLD, "0.11.0, is too old"),
         (DENIED, "may not"),
         (SILENCE, "no answer"),
         (HANG_UP, "closed"),
@@ -351,17 +334,14 @@ def test_a_node_without_a_list_is_named_and_the_others_are_shown(staged, cli, re
 
 
 def test_without_any_list_the_command_fails(staged, cli):
-    staged.replies = {1: TOO_OLD, 2: DENIED, 3: HANG_UP}
+    staged.replies = {1: DENIED, 2: DENIED, 3: HANG_UP}
     assert (cli("clients").code, cli("clients n3").code, cli("clients n4").code) == (9, 4, 3)
-    got = cli("clients n1")
-    assert (got.error, got.out, "0.11.0" in got.err, got.advice) == ("E_VERSION", "", True, ["top"])
     assert cli("clients --watch 5s").advice == ["clients --watch=5s"]
 
 
 @pytest.mark.parametrize(
     ("answer", "reason"),
     [
-        (http(404, b""), "too old"),
         (http(403, b""), "only over TLS"),
         (http(502, b""), "502"),
         (http(200, b"<html>"), "not a list"),
@@ -371,7 +351,7 @@ def test_without_any_list_the_command_fails(staged, cli):
         (b"SSH-2.0\r\n\r\n", "HTTP"),
         (b"", "closed"),
     ],
-    ids=range(9),
+    ids=range(8),
 )
 def test_a_gateway_without_a_list_is_named(staged, cli, answer, reason):
     staged.gateway(answer=answer)
@@ -432,7 +412,7 @@ def test_another_server_at_the_url_gets_neither_a_certificate_nor_a_request(secu
 def test_a_watch_prints_a_line_for_each_sample_and_each_warning_once(staged, cli, monkeypatch):
     monkeypatch.setattr("raftctl.commands.monitor.clients.repeat", lambda _ctx, _every, once: [once() for _ in "123"])
     staged.nodes[1].add("worker.py", requests=5)
-    staged.replies[2] = TOO_OLD
+    staged.replies[2] = DENIED
     got = cli("clients --watch")
     assert [(line["schema"], line["clients"][0]["requests_per_second"]) for line in got.lines] == [
         ("raftctl.clients/1", 5)
@@ -501,10 +481,10 @@ def test_the_doctor_advises_it_for_an_unhealthy_gateway_under_load(staged, cli, 
     assert (found["next"] == "raftctl clients") == (requests == 100)
 
 
-def test_the_doctor_measures_nothing_without_a_trouble_and_survives_old_nodes(staged, cli):
+def test_the_doctor_measures_nothing_without_a_trouble_and_survives_refusals(staged, cli):
     cli("doctor")
     assert staged.cluster.count(wire.GetClients) == 0
-    staged.lag, staged.replies = 5000, dict.fromkeys((1, 2, 3), TOO_OLD)
+    staged.lag, staged.replies = 5000, dict.fromkeys((1, 2, 3), DENIED)
     assert "raftctl wait" in json.dumps(cli("doctor -o json").json["findings"])
     assert staged.cluster.count(wire.GetClients) == 3
 

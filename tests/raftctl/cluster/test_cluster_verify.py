@@ -137,8 +137,8 @@ def test_members_that_hold_the_same_are_equal(written: FakeCluster, cli: Cli) ->
     ]
 
 
-def test_a_node_that_knows_no_digests_is_compared_by_its_entries_and_keys(written: FakeCluster, cli: Cli) -> None:
-    """One of 0.1.0 closes the connection. The digests in the output are the same."""
+def test_a_node_that_gives_no_digests_is_compared_by_its_entries_and_keys(written: FakeCluster, cli: Cli) -> None:
+    """The digests in the output are the same."""
     expected = cli("cluster verify -o json").json
     asked: Counter[type] = Counter()
 
@@ -620,19 +620,3 @@ def test_only_the_entries_from_a_range_that_differs_on_are_fetched(
     written.interfere = interfere
     (difference,) = cli("cluster verify -o json").json["differences"]
     assert (difference["members"], difference["index"], min(fetched)) == (["n2"], 9, 9)
-
-
-@pytest.mark.parametrize("fails", [False, True])
-def test_a_member_that_cannot_continue_a_digest_is_asked_for_the_rest_at_once(
-    written: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch, fails: bool
-) -> None:
-    def interfere(node: int, request: Any) -> Reply | None:
-        if node == 2 and isinstance(request, wire.GetLogDigest):
-            asked.append(request.last)
-            return HANG_UP if fails and request.after else None
-        return None
-
-    expected, asked = cli("cluster verify -o json").json, []
-    monkeypatch.setattr("raftctl.cluster.comparison.DIGEST_ENTRIES", 4)
-    written.interfere = interfere
-    assert (cli("cluster verify -o json").json, asked) == (expected, [4, 12])

@@ -34,7 +34,6 @@ def test_metrics_are_those_of_all_nodes_or_of_one(cli: Cli) -> None:
 
 
 def test_a_node_that_knows_no_such_request_is_named_with_its_answer(cli: Cli) -> None:
-    """As those of 0.1.0: they have a status, and no details."""
     with FakeCluster(1) as cluster:
         cluster.interfere = lambda node, request: (
             wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "unknown request 34")

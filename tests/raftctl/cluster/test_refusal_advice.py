@@ -40,6 +40,5 @@ def test_the_advice_for_a_short_ttl_has_one_that_is_accepted(least_ms: int) -> N
     with pytest.raises(CommandRefused) as caught:
         check_least_ttl(kv.PutExpiring(b"k", b"v", 1), least_ms)
     failed = refusal(1, caught.value)
-    reworded, older = replace(failed, message="too short"), replace(failed, detail=0)
-    for answer in (failed, reworded, older):
+    for answer in (failed, replace(failed, message="too short")):
         assert kv.whole_ms(duration(next_step(answer).split()[-1])) == least_ms

@@ -781,10 +781,10 @@ def test_a_node_that_refuses_this_client_is_not_down() -> None:
 
 
 def test_a_node_of_the_first_release_is_not_taken_for_one_that_was_formatted_again() -> None:
-    """It gives its instance id, where later ones give a digest of it. A rolling upgrade was called a loss of data."""
+    """It gives its instance id, where later ones give a digest of it. A bundle may have both."""
     members = [MemberStatus(i, f"n{i}", f"h{i}:1", "voter", instance_id=f"digest-{i}") for i in (1, 2)]
     new = make_status(1, members, instance_id="digest-1", last_log_index=9, tls=TlsStatus("off"))
-    assert replaced_data([new, make_status(2, members, instance_id="raw", last_log_index=9)]) == ([], [])
+    assert replaced_data([new, make_status(2, members, instance_id="raw", last_log_index=9, tls=None)]) == ([], [])
     again = make_status(2, members, instance_id="other", last_log_index=9, tls=TlsStatus("off"))
     assert replaced_data([new, again]) == (["n1"], ["n2"])
 

@@ -58,13 +58,12 @@ def test_rates_are_those_between_two_answers_by_the_nodes_own_clock() -> None:
 
 
 def test_a_rate_that_is_not_known_is_not_0() -> None:
-    """After a restart, for the first answer, without details, from a node that does not count, and without an fsync."""
+    """After a restart, for the first answer, without details, and without an fsync."""
     restarted = NOW.status.started_at.replace("2026", "2027")
     new = figures_of(BEFORE, NOW._replace(status=msgspec.structs.replace(NOW.status, started_at=restarted)))
     for figures in (new, figures_of(None, NOW), figures_of(NOW, NOW)):
         assert figures == TopFigures(clients=1, waiting=3, memory_bytes=5)
-    old = msgspec.structs.replace(NOW.status, counters={}, tls=None)
-    assert figures_of(BEFORE, Answer(old)) == TopFigures(commits_per_second=100.0)
+    assert figures_of(BEFORE, Answer(NOW.status)).cpu_percent is None
     idle = figures_of(BEFORE, NOW._replace(details=BEFORE.details))
     assert (idle.fsync_ms, idle.fsync_p99_ms, idle.cpu_percent) == (None, None, 0.0)
 
@@ -115,7 +114,7 @@ def test_piped_it_gives_one_object_a_line(cluster: FakeCluster, cli: Cli) -> Non
     got = cli("top --every 10ms --count 2")
     assert [line["schema"] for line in got.lines] == ["raftctl.top/1"] * 2
     assert cluster.nodes[1].connections == 1
-    assert cli("top --every 10ms --count 1 -o table").out.splitlines()[1] == "- commits/s  - reads/s  - clients"
+    assert cli("top --every 10ms --count 1 -o table").out.splitlines()[1] == "- commits/s  - reads/s  0 clients"
 
 
 def test_catching_up_is_told_in_what_is_sent() -> None:

@@ -1,7 +1,6 @@
 """raftctl and nodes, or files, of different versions."""
 
 import tomllib
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -9,52 +8,10 @@ import pytest
 from raftnode import __version__
 from raftnode.core.types import LogEntry
 from raftnode.storage.wal import Wal
-from raftnode.wire import client as wire
 from raftnode.wire.hello import REJECT_VERSION, Rejected
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import log_entries, make_data_dir, make_snapshot, tree
-from tests.support.fake_node import FakeCluster, FakeNode
-from tests.support.versions import cluster_of_0_1_0
-
-
-@pytest.fixture
-def old(monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCluster]:
-    """Three nodes of 0.1.0, which RAFTCTL_ENDPOINTS names."""
-    with cluster_of_0_1_0(3) as nodes:
-        monkeypatch.setenv("RAFTCTL_ENDPOINTS", nodes.endpoints)
-        yield nodes
-
-
-@pytest.mark.parametrize("dry_run", ["", " --dry-run"])
-@pytest.mark.parametrize("command", ["member drain n2", "member undrain n2", "member update n2 --address 127.0.0.1:9"])
-def test_a_change_that_the_leader_does_not_know_is_refused_with_both_versions(
-    cli: Cli, old: FakeCluster, command: str, dry_run: str
-) -> None:
-    """Nothing was changed, and that is what the command says: not "unknown", not "changed", and not after a timeout."""
-    failed = cli(f"{command}{dry_run} --no-wait")
-    assert (failed.code, failed.out) == (2, "")
-    assert failed.err.splitlines() == [
-        "error: n1 runs raftnode 0.1.0, which does not know this request  [E_VERSION, exit 2]",
-        f"  this is raftctl {__version__}",
-        "  upgrade n1, or use raftctl 0.1.0",
-    ]
-    assert old.count(wire.ChangeMembers) == 0
-
-
-@pytest.mark.parametrize("command", ["metrics", "config effective", "config effective n1"])
-def test_what_nodes_of_0_1_0_cannot_say_is_explained_by_their_version(cli: Cli, old: FakeCluster, command: str) -> None:
-    """They run, so "closed the connection" would send the operator the wrong way."""
-    failed = cli(command)
-    assert failed.code == 4
-    assert all(version in failed.err for version in ("raftnode 0.1.0", __version__))
-    assert "status -o wide" in failed.advice
-
-
-def test_the_doctor_says_which_nodes_are_too_old_to_be_examined(cli: Cli, old: FakeCluster) -> None:
-    """The advice is about versions, and not about rights."""
-    unchecked = [finding for finding in cli("doctor -o json").json["findings"] if finding["code"] == "node.unchecked"]
-    assert sorted(finding["subject"] for finding in unchecked) == ["n1", "n2", "n3"]
-    assert {finding["next"] for finding in unchecked} == {"raftctl status -o wide"}
+from tests.support.fake_node import FakeNode
 
 
 def test_nodes_of_another_protocol_are_told_from_nodes_that_are_down(cli: Cli) -> None:

@@ -75,10 +75,10 @@ from tests.support.terminal import Terminal
 def test_what_all_nodes_deny_is_said_once_with_the_command_that_grants_it() -> None:
     """A second command behind a colon would make both useless."""
     grant = "raftctl tls client dev --replace --role writer --role monitor"
-    denial = f"dev may not see events: it has writer; to grant it: {grant}"
-    (found,) = diagnose(
-        replace(healthy(), undescribed={"n1": denial, "n2": denial}, denial=Failed(0, ErrorCode.DENIED, denial))
-    )
+    why = "dev may not see events: it has writer; to grant it"
+    denial = f"{why}: {grant}"
+    failed = Failed(0, ErrorCode.DENIED, denial, advice=(why, *grant.split()[1:]))
+    (found,) = diagnose(replace(healthy(), undescribed={"n1": denial, "n2": denial}, denial=failed))
     assert found.next == grant
     assert "n1, n2" in found.text
     assert "raftctl" not in found.text

@@ -16,6 +16,7 @@ from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.member_report import member_report
 from raftctl.output.report import Report
 from raftctl.output.shell_commands import screen_lines
+from raftnode import __version__
 from raftnode.client.deadline import Deadline
 from raftnode.wire import client as wire
 from raftnode.wire.details import Durations
@@ -59,7 +60,7 @@ def test_a_member_that_answers_describes_itself() -> None:
     assert shown.title.splitlines()[1].endswith(", follows n1")
     assert rows(shown.title) == {
         "address": "10.0.0.3:1, host host-n3",
-        "process": "version 0.1.0, up 1m0s, memory 40.0 MiB",
+        "process": f"version {__version__}, up 1m0s, memory 40.0 MiB",
         "data": "/var/lib/raftnode, log 2.0 MiB, snapshots 1.0 MiB",
         "certificate": "expires 2099-01-01T00:00:00.000Z",
         "gateway": "https://10.0.0.1:2379, healthy",

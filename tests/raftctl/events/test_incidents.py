@@ -14,6 +14,7 @@ from raftctl.events.fields import seconds_of
 from raftctl.events.grouping import FLAPPING_MIN, find_incidents
 from raftctl.events.ordering import in_order
 from raftctl.events.timeline import draw
+from raftnode import __version__
 from raftnode.config.values import rfc3339
 from raftnode.wire import client as wire
 from raftnode.wire.client import MemberAction, MemberOperation
@@ -83,7 +84,9 @@ def members_changed(cluster: Cluster, leader: int) -> None:
 
 def wiped(cluster: Cluster, leader: int) -> None:
     for node in cluster.followers(leader):
-        cluster.replica(node).check_hello(Hello(PROTOCOL_VERSION, CLUSTER_ID, leader, "wiped", node))
+        cluster.replica(node).check_hello(
+            Hello(PROTOCOL_VERSION, CLUSTER_ID, leader, "wiped", node, version=__version__)
+        )
 
 
 @pytest.mark.long

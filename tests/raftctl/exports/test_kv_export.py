@@ -100,17 +100,6 @@ def test_an_export_is_of_one_revision_while_others_write(
     assert state(b"b/") == states[got.lines[-1]["revision"]]
 
 
-def test_a_leader_of_an_earlier_version_is_not_asked_for_times_to_live(cluster: FakeCluster, cli: Cli) -> None:
-    apply(cluster, kv.Put(b"k", b"v"))
-    expected = cli("kv export")
-    cluster.interfere = lambda _node, request: (
-        wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "unknown")
-        if isinstance(request, wire.Read) and isinstance(kv.decode_query(request.query), kv.WithTtls)
-        else None
-    )
-    assert cli("kv export") == expected
-
-
 def test_the_times_to_live_need_the_right_to_read_their_prefix() -> None:
     assert KvMachine().query_keys(kv.encode(kv.WithTtls(kv.Changes(b"a/", 0)))) == (b"a/",)
 

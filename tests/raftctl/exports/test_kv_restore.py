@@ -8,7 +8,7 @@ import pytest
 from raftnode.client.locks.fencing import fenced
 from raftnode.wire import client as wire
 from raftnode.wire import kv
-from raftnode.wire.gateway import MARK, member_key
+from raftnode.wire.gateway import MARK, OWN, member_key
 from raftnode.wire.leases import Grant, Revoke, lease_key
 from raftnode.wire.txn import Assign, DeleteRange, Txn
 from tests.raftctl.conftest import Cli
@@ -213,29 +213,20 @@ def test_a_restore_that_stops_names_the_command_for_the_same_deletion(
 
 @pytest.mark.parametrize("prefix", [b"", b"-a", b"it's $x\n"])
 def test_a_deletion_prints_the_command_that_undoes_it(logged: LoggedCluster, cli: Cli, prefix: bytes) -> None:
-    """Beside a gateway of 0.3.0, which marks its leased keys, all keys are deleted in transactions."""
+    """A gateway of 0.3.0 has marked its leased keys. To spare its own keys, the deletion raises the level."""
+
+    def raise_level(_node: int, request: object) -> None:
+        if isinstance(request, wire.Write) and prefix == b"" and logged.machine.level == 3:
+            logged.raise_level(4)
+
     logged.raise_level(3)
     logged.write(kv.Put(member_key(1, 3), b""), *(kv.Put(prefix + b"%d" % n, b"") for n in range(150)))
     logged.write(kv.Transact([], [kv.Put(leased := prefix + b"leased", b""), kv.Put(MARK + b"7/" + leased, b"")]))
-    before = contents(logged)
+    before, logged.interfere = contents(logged), raise_level
     done = cli("kv delete --prefix --all --yes --hex", prefix.hex())
     assert "warning" not in done.err
-    assert ("--revision" in done.err) == (prefix == b"")
     assert cli(done.err.partition("raftctl ")[2], "--yes").code == 0
-    assert contents(logged).keys() == before.keys() - {leased}
-
-
-def test_the_undo_of_transactions_has_what_was_written_between_them(logged: LoggedCluster, cli: Cli) -> None:
-    def write_between(_node: int, request: object) -> None:
-        if isinstance(request, wire.Write) and request.sequence == 2:
-            logged.write(kv.Put(b"z", b"between"))
-
-    logged.raise_level(3)
-    logged.write(kv.Put(member_key(1, 3), b""), *(kv.Put(b"%d" % n, b"") for n in range(150)))
-    before, logged.interfere = contents(logged), write_between
-    undo = cli("kv delete --prefix '' --all --yes").err.partition("raftctl ")[2]
-    logged.interfere = lambda _, request: None
-    assert (cli(undo, "--yes").err, contents(logged)) == ("", {**before, b"z": b"between"})
+    assert {key for key in contents(logged).keys() ^ before.keys() if not key.startswith(OWN)} == {leased}
 
 
 @pytest.mark.parametrize("options", ["", "--dry-run", "-o json", "--yes -o json"])

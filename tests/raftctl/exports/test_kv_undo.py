@@ -1,10 +1,8 @@
 """Past revisions in raftctl kv, and the line that undoes kv delete --prefix."""
 
 from collections.abc import Callable
-from typing import Any
 
 import pytest
-from msgspec.structs import replace
 
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -13,7 +11,7 @@ from raftnode.wire.leases import Grant
 from raftnode.wire.txn import Assign, Txn
 from tests.raftctl.conftest import Cli
 from tests.raftctl.keys import apply, contents, feed
-from tests.support.fake_node import FakeCluster, Reply
+from tests.support.fake_node import FakeCluster
 from tests.support.shared_machine import SharedMachine
 
 Paste = Callable[[str], None]
@@ -103,19 +101,6 @@ def test_a_revision_is_shown_as_it_was_or_not_at_all(cluster: FakeCluster, cli: 
         assert (got.code, got.error, got.out) == (3, error, "")
 
 
-def test_an_old_leader_does_not_know_the_ttls_of_the_past(cluster: FakeCluster, cli: Cli) -> None:
-    def answer(_node: int, request: Any) -> Reply | None:
-        if not isinstance(request, wire.Read):
-            return None
-        return wire.ReadResult(
-            0, 2, kv.encode(replace(kv.decode_result(cluster.machine.query(request.query)), leases=None))
-        )
-
-    apply(cluster, kv.PutExpiring(b"k", b"", 9000), kv.Delete(b"k"))
-    cluster.interfere, cluster.first_log_index = answer, 3
-    assert cli("kv export --revision 1").error == "E_COMPACTED"
-
-
 @pytest.mark.parametrize(
     "words",
     [
@@ -131,14 +116,12 @@ def test_options_that_name_no_revision_are_refused(cluster: FakeCluster, cli: Cl
     assert (cli(f"kv {words}").code, cluster.count(wire.Read)) == (2, 0)
 
 
-@pytest.mark.parametrize("level", [3, 4])
 @pytest.mark.parametrize("prefix", [b"", b"\0"])
 def test_deleting_all_keys_spares_those_of_the_gateways(
-    cluster: FakeCluster, cli: Cli, paste: Paste, monkeypatch: pytest.MonkeyPatch, prefix: bytes, level: int
+    cluster: FakeCluster, cli: Cli, paste: Paste, prefix: bytes
 ) -> None:
-    status, cluster.machine.level = cluster.status, level
-    monkeypatch.setattr(cluster, "status", lambda node: replace(status(node), level=level))
-    own = {member_key(1, level): b"http://g1", COMPACTED: b"1"}
+    cluster.machine.level = 4
+    own = {member_key(1, 4): b"http://g1", COMPACTED: b"1"}
     before = own | {b"\0" + bytes([byte]): b"" for byte in range(200)}
     apply(cluster, *(kv.Put(key, value) for key, value in before.items()))
     line = "kv delete --prefix --all --yes -o json --hex"

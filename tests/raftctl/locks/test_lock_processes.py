@@ -353,16 +353,6 @@ def test_an_error_of_raftctl_is_not_taken_for_one_of_the_command(
     assert cluster.machine.record(KEY) is None
 
 
-def test_an_older_leader_is_named() -> None:
-    """It only says that it does not understand the command."""
-    refusal = wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "not a key-value command: Invalid value 5 - at `$[0]`")
-    with FakeCluster(version="0.1.0") as old:
-        old.interfere = lambda _node, request: refusal if isinstance(request, wire.Write) else None
-        result = lock("-e", old.endpoints, "--", "echo", "ran")
-    assert (result.code, result.out) == (125, "")
-    assert "n1 runs an older version without locks" in result.err
-
-
 def test_systemd_learns_who_has_the_lock(cluster: FakeCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A service that waits has started."""
     take(cluster, b"h2")

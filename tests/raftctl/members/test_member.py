@@ -153,7 +153,12 @@ def test_add_tells_how_to_start_the_new_node_and_gives_up_with_exit_7(cluster: F
             ]
             return wire.StatusResult(0, msgspec.structs.replace(status, members=listed))
         if isinstance(request, wire.ChangeMembers) and request.operations[0].action is wire.MemberAction.PROMOTE:
-            return wire.Failed(0, wire.ErrorCode.REFUSED, "n4 has not caught up: it has entry 0 of 3")
+            return wire.Failed(
+                0,
+                wire.ErrorCode.REFUSED,
+                "n4 has not caught up: it has entry 0 of 3",
+                reason_code=Refusal.NOT_CAUGHT_UP,
+            )
         return None
 
     cluster.interfere = never_promotable
@@ -171,7 +176,9 @@ def test_a_learner_that_has_just_died_is_waited_for_as_any_other(cluster: FakeCl
         if not isinstance(request, wire.ChangeMembers) or request.dry_run:
             return None
         time.sleep(request.wait_ms / 1000)
-        return wire.Failed(0, wire.ErrorCode.REFUSED, "n4 is not up: it has entry 3 of 3")
+        return wire.Failed(
+            0, wire.ErrorCode.REFUSED, "n4 is not up: it has entry 3 of 3", reason_code=Refusal.NOT_CAUGHT_UP
+        )
 
     cluster.interfere = silent
     assert cli("member add n4 --timeout 0.4s --address", ADDRESS).code == 7
@@ -191,13 +198,11 @@ def test_the_last_moments_of_a_wait_do_not_flood_the_leader(cluster: FakeCluster
 
 @pytest.mark.long
 @pytest.mark.parametrize("name", ["quorum5", "full", "leader", "not-found", "timeout"])
-@pytest.mark.parametrize("code", [Refusal.NOT_CAUGHT_UP.value, ""])
 def test_the_name_of_a_learner_does_not_decide_whether_it_is_waited_for(
-    cluster: FakeCluster, cli: Cli, name: str, code: str
+    cluster: FakeCluster, cli: Cli, name: str
 ) -> None:
-    """The refusal has a code beside its text; nodes of earlier releases send the text only."""
     text = f"{name} has not caught up: it has entry 0 of 3, and it was never heard from"
-    refusal = wire.Failed(0, wire.ErrorCode.REFUSED, text, reason_code=code)
+    refusal = wire.Failed(0, wire.ErrorCode.REFUSED, text, reason_code=Refusal.NOT_CAUGHT_UP)
     cluster.interfere = lambda _node, request: (
         refusal
         if isinstance(request, wire.ChangeMembers) and request.operations[0].action is wire.MemberAction.PROMOTE
@@ -234,7 +239,12 @@ def test_a_dry_run_of_an_addition_under_way_says_what_would_happen(cluster: Fake
             ]
             return wire.StatusResult(0, msgspec.structs.replace(status, members=listed))
         if isinstance(request, wire.ChangeMembers) and not request.force:
-            return wire.Failed(0, wire.ErrorCode.REFUSED, "n4 has not caught up: it has entry 0 of 3")
+            return wire.Failed(
+                0,
+                wire.ErrorCode.REFUSED,
+                "n4 has not caught up: it has entry 0 of 3",
+                reason_code=Refusal.NOT_CAUGHT_UP,
+            )
         return None
 
     cluster.interfere = behind
@@ -720,7 +730,12 @@ def behind(cluster: FakeCluster, then: Callable[[], None]) -> Callable[[int, Any
             return wire.StatusResult(0, msgspec.structs.replace(status, members=listed))
         if isinstance(request, wire.ChangeMembers) and request.operations[0].action is wire.MemberAction.PROMOTE:
             then()
-            return wire.Failed(0, wire.ErrorCode.REFUSED, "n4 has not caught up: it has entry 0 of 3")
+            return wire.Failed(
+                0,
+                wire.ErrorCode.REFUSED,
+                "n4 has not caught up: it has entry 0 of 3",
+                reason_code=Refusal.NOT_CAUGHT_UP,
+            )
         return None
 
     return interfere

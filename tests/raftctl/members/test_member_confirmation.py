@@ -71,12 +71,6 @@ def freeze_n2(cluster):
     report(cluster, by=[2], members=list(status.members), term=status.term, leader_id=status.leader_id)
 
 
-def test_a_drain_does_not_wait_for_a_node_of_the_first_release_to_show_it(cluster, run):
-    freeze_n2(cluster)
-    report(cluster, by=[2], tls=None)
-    assert run("drain n3").code == 0
-
-
 @pytest.mark.parametrize("line", [*CHANGES, *APPLIED])
 def test_a_member_that_answers_without_the_change_is_exit_7(cluster, run, line):
     freeze_n2(cluster)

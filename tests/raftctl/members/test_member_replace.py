@@ -9,6 +9,7 @@ import msgspec
 import pytest
 
 from raftnode.wire import client as wire
+from raftnode.wire.codes import Refusal
 from tests.raftctl.conftest import Cli
 from tests.raftctl.scripted import report
 from tests.support.fake_node import HANG_UP, FakeCluster, Reply
@@ -26,7 +27,12 @@ def never_promotable(cluster: FakeCluster) -> Callable[[int, Any], Reply | None]
             listed = [msgspec.structs.replace(m, promotable=False) for m in status.members]
             return wire.StatusResult(0, msgspec.structs.replace(status, members=listed))
         if isinstance(request, wire.ChangeMembers) and request.operations[0].action is wire.MemberAction.PROMOTE:
-            return wire.Failed(0, wire.ErrorCode.REFUSED, "n4 has not caught up: it has entry 0 of 3")
+            return wire.Failed(
+                0,
+                wire.ErrorCode.REFUSED,
+                "n4 has not caught up: it has entry 0 of 3",
+                reason_code=Refusal.NOT_CAUGHT_UP,
+            )
         return None
 
     return interfere

@@ -44,7 +44,7 @@ class Group(Demo):
         members = [replace(member, **self.reports.get(member.id, {})) for member in status.members]
         return StatusResult(0, replace(status, members=members))
 
-    def kill(self, node: int, silent_ms: int | None = MINUTE, **report: object) -> None:
+    def kill(self, node: int, silent_ms: int = MINUTE, **report: object) -> None:
         self.nodes.stop(node)
         self.reports[node] = {"state": "down", "last_contact_ms": 99 * MINUTE, "silent_ms": silent_ms, **report}
 
@@ -119,18 +119,6 @@ def test_a_successors_certificate_shows_that_a_member_is_not_at_its_address(
     assert [member.is_displaced for member in view.members] == [False, False, False, owner == "n5"]
     (step,) = plan_steps([ClusterNode(m.id, m.name, m.address, None) for m in members[:3]], view)
     assert (refusal_unless_dead(view, view.members[3], step, 60) is None) == is_dead
-
-
-@pytest.mark.parametrize(
-    ("match_index", "contact_ms", "said"),
-    [(5, MINUTE, ""), (5, MINUTE - 1, "for only"), (0, MINUTE, "does not report"), (5, -1, "does not report")],
-)
-def test_an_older_leader_counts_only_from_a_contact_in_its_term(
-    group: Group, cli: Cli, match_index: int, contact_ms: int, said: str
-) -> None:
-    group.kill(4, None, match_index=match_index, last_contact_ms=contact_ms)
-    got = cli(f"cluster apply {group.write(**THREE)} --dead-after 1m --yes")
-    assert (got.code, group.changes, said in got.err) == ((6, [], True) if said else (0, ["remove 4"], True))
 
 
 def test_a_later_step_is_refused_before_the_first_is_taken(group: Group, cli: Cli) -> None:

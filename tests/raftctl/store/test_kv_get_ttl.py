@@ -6,7 +6,6 @@ from raftnode.wire import client as wire
 from raftnode.wire.kv import LATER_LEVEL, KeyValue
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
-from tests.support.versions import cluster_of_0_1_0
 
 
 def shown(cli: Cli, words: str) -> tuple[object, ...]:
@@ -45,12 +44,3 @@ def test_a_local_read_needs_no_leader(cluster: FakeCluster, cli: Cli) -> None:
     cli("kv put k v")
     cluster.leader = 0
     assert shown(cli, "k --consistency local") == ("v", None, None)
-
-
-def test_older_leaders_give_the_value_without_a_time(cluster: FakeCluster, cli: Cli) -> None:
-    unknown = wire.unknown_request(0, "n1", "0.2.0")
-    cluster.interfere = lambda _node, request: unknown if isinstance(request, wire.GetTtl) else None
-    with cluster_of_0_1_0() as oldest:
-        for nodes in (cluster, oldest):
-            cli(f"kv put k v -e {nodes.endpoints}")
-            assert shown(cli, f"k -e {nodes.endpoints}") == ("v", None, None)

@@ -84,21 +84,6 @@ def test_the_largest_value_is_read_at_once() -> None:
     assert transaction(words_of(io.BytesIO(b"put k '%s'" % value)), hex_=False).then == [kv.Put(b"k", value)]
 
 
-@pytest.mark.parametrize("words", ["kv txn put a 1", "kv put a 1 --ttl 1m", "kv delete --prefix a --yes"])
-def test_an_old_leader_is_named_as_the_cause(cluster: FakeCluster, cli: Cli, words: str) -> None:
-    """Its own message is that of a decoder. Any other refusal keeps its message."""
-    cli("kv put a 0")
-    message = "not a key-value command: Invalid value 8 - at `$[0]`"
-    cluster.interfere = lambda _node, request: (
-        wire.Failed(0, wire.ErrorCode.BAD_REQUEST, message) if isinstance(request, wire.Write) else None
-    )
-    got = cli(words)
-    assert got.code == 6
-    assert "n1 runs an older version" in got.err
-    message = "the key is empty"
-    assert message in cli(words).err
-
-
 def test_nothing_is_sent_after_a_mistake(cluster: FakeCluster, cli: Cli) -> None:
     assert (cli("kv txn put a 1 del b").code, cluster.count(wire.Write)) == (2, 0)
 

@@ -112,19 +112,3 @@ def test_a_lease_that_gets_a_key_during_the_question_stays(
     monkeypatch.setattr(lease, "require_yes", lambda *_: None)
     monkeypatch.setattr(lease, "confirm", lambda _: apply(cluster, Txn([], [Assign(b"k", b"", 0x1B)]), Grant(9, 9000)))
     assert (cli("lease revoke --empty").code, ids(cli)) == (0, ["1a", "1b", "9"])
-
-
-@pytest.mark.parametrize("words", ["kv usage", "lease list", "lease show 1a", "lease revoke 1a"])
-def test_an_older_leader_is_named_as_the_cause(cluster: FakeCluster, cli: Cli, words: str) -> None:
-    answers = {
-        wire.GetLeases: wire.unknown_request(0, "n1", "0.4.0"),
-        wire.Read: wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "not a key-value query"),
-    }
-    cluster.interfere = lambda _node, request: answers.get(type(request))
-    assert cli(words).error == "E_VERSION"
-
-
-def test_an_older_leader_still_shows_the_lease_of_a_key(cluster: FakeCluster, cli: Cli) -> None:
-    answer = wire.KeyTtl(0, cluster.machine.record(b"a/c"), cluster.machine.revision, 9000, 9000)
-    cluster.interfere = lambda _node, request: answer if isinstance(request, wire.GetTtl) else None
-    assert cli("kv get a/c -o json").json["lease"] == "1a"

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from raftnode import __version__
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.settings import NodeSettings
 from raftnode.core.messages import InstallSnapshotRequest
@@ -212,7 +213,15 @@ class FormedCluster(Cluster):
         target.dialed_at = self.clock.now
         if target.reject is not None:
             me = replica.address_book.identity
-            hello = Hello(PROTOCOL_VERSION, me.cluster_id, me.node_id, me.instance_id, peer, cluster_name=CLUSTER_NAME)
+            hello = Hello(
+                PROTOCOL_VERSION,
+                me.cluster_id,
+                me.node_id,
+                me.instance_id,
+                peer,
+                cluster_name=CLUSTER_NAME,
+                version=__version__,
+            )
             target.has_seen_data = True
             target.reject(hello)
         return target.node is not None and target.node is self.nodes.get(peer)

@@ -10,8 +10,8 @@ load     An idle client, and a client in a long outage, ask and dial rarely. tes
          the tighter counts of particular stories.
 close    After `close()`, no connection or thread remains, and no exception is unhandled. `World` checks this.
 
-With a round trip above 20 ms, "return", "lock" and "mirror" are only recorded. "stale" holds on every route, except
-with nodes of 0.9.0 behind a proxy. The 8 s of "mirror" begin again when a balancer chooses a faulty node.
+With a round trip above 20 ms, "return", "lock" and "mirror" are only recorded. "stale" holds on every route.
+The 8 s of "mirror" begin again when a balancer chooses a faulty node.
 """
 
 from collections import Counter, defaultdict
@@ -57,8 +57,6 @@ class Contract:
         story, rules = self._story, set(LIMITS)
         if story.route == "distant" or story.round_trip_s > 0.02:
             rules -= {"return", "lock", "mirror"}
-        if story.old and self._world.route.is_proxied:
-            rules -= {"stale", "mirror"}
         broken = [f"{rule}: {self.figures[rule]:.3g}" for rule in sorted(rules) if self.figures[rule] > LIMITS[rule]]
         assert not broken, ", ".join(broken)
 
@@ -130,9 +128,9 @@ class Contract:
         self._record("once", not 0 <= extra <= self._increments["unknown"])
 
     def check_idle_load(self, since):
-        """Clients of old nodes poll, and a timeout that is shorter than a handshake causes retries."""
+        """A timeout that is shorter than a handshake causes retries."""
         story = self._story
-        if not story.old and story.timeout > 4 * story.round_trip_s:
+        if story.timeout > 4 * story.round_trip_s:
             self._check_load(since, IDLE_LOAD, (story.mirrors + story.lock) * (self._clock.now - since))
 
     def check_outage_load(self, since):

@@ -5,7 +5,6 @@ from types import SimpleNamespace
 
 from msgspec.structs import replace
 
-from raftnode import __version__
 from raftnode.client.backoff import PATIENCE_S
 from raftnode.client.connections.member_address import is_expected
 from raftnode.wire.client import GetStatus, StatusResult, Watch, decode_answer, decode_request
@@ -35,10 +34,6 @@ class Inbound:
     def __hash__(self):
         return self._socket.fileno()
 
-    @property
-    def _version(self):
-        return "0.9.0" if self.node.id in self._net.old else __version__
-
     def _end_slow_handshake(self):
         if not self._is_welcomed and not self.node.paused:
             self.close()
@@ -67,15 +62,15 @@ class Inbound:
             self.close()
             return
         self._is_welcomed = True
-        self._send(replace(self.node.replica.check_hello(decode_hello(body)), version=self._version), "Welcome")
+        self._send(self.node.replica.check_hello(decode_hello(body)), "Welcome")
 
     def _serve(self, body):
         request = decode_request(body)
         self._socket.log(f"n{self.node.id} gets", request)
         self._net.requests.append((self._net.clock.now, self.node.id, request))
-        if self.node.id in self._net.old and isinstance(request, Watch):
+        if self.node.id in self._net.impatient and isinstance(request, Watch):
             request = replace(request, hold_ms=0)
-        if self.node.id in self._net.old and isinstance(request, GetStatus):
+        if self.node.id in self._net.impatient and isinstance(request, GetStatus):
             request = replace(request, wait_ms=0)
         self.node.replica.receive_client(self._key, request)
         self.node.schedule_turn(0.0)
@@ -83,8 +78,7 @@ class Inbound:
     def take(self, _, body):
         summary = answer = decode_answer(body)
         if isinstance(answer, StatusResult):
-            status = replace(answer.status, version=self._version)
-            answer = replace(answer, status=status)
+            status = answer.status
             summary = f"status {answer.id}: leader {status.leader_id}, {status.applied_index=}, {status.is_behind=}"
         self._send(answer, summary)
 

@@ -82,8 +82,6 @@ class Run:
     def _begin_program(self):
         """Start the mirrors, take the lock, and return the callers' client."""
         story, world, contract = self.story, self.world, self.contract
-        if story.old:
-            world.net.old.update(range(10))
         holder = watcher = caller = world.client()
         if story.timeout != TIMEOUT_S:
             # A renewal or a watch would find the leader for the short calls.

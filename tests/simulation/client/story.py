@@ -41,8 +41,6 @@ class Story:
     own: str = "drop"
     round_trip_s: float = 0.001
     tls: bool = True
-    old: bool = False
-    """Whether the nodes run 0.9.0."""
     jitter: int = 0
 
     def __str__(self):
@@ -85,6 +83,5 @@ def random_story(seed):
         own=rng.choice(["drop", "drop", "refuse", "open"]),
         round_trip_s=rng.choice([0.001, 0.001, 0.001, 0.02, 0.07, 0.15]),
         tls=rng.random() < 0.7,
-        old=rng.random() < 0.1,
         jitter=seed,
     )

@@ -29,8 +29,8 @@ class Net:
         """The nodes whose packets vanish."""
         self.denying = set()
         """The nodes that refuse the program's credentials."""
-        self.old = set()
-        """The nodes that treat clients as 0.9.0 does."""
+        self.impatient = set()
+        """The nodes that answer a status request without waiting, and send a watch no reports."""
         self.handshake_s = 0.002
         """How long a node needs for its part of a TLS handshake."""
         self.inbound = []

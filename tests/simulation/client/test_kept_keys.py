@@ -30,13 +30,12 @@ def test_a_service_with_a_short_ttl_asks_and_dials_rarely(kind, idle_s):
 
 @pytest.mark.parametrize("ttl", [6, 10])
 @pytest.mark.parametrize("ttls_down", [0.5, 0.9, 1.2, 1.5, 1.8])
-@pytest.mark.parametrize("survivor", ["follows", "is old", "is cut off", "is killed"])
+@pytest.mark.parametrize("survivor", ["follows", "is cut off", "is killed"])
 def test_it_is_renewed_within_a_third_of_its_ttl_after_a_leader_is_back(kind, ttl, ttls_down, survivor):
     with World(kind) as world:
         client = world.client()
         kept = world.enter(client.keep, "s/1", "up", ttl=ttl)
         before = world.call(client.get, "s/1")
-        world.net.old = {3} if survivor == "is old" else set()
         world.faults.strike("kill", 1, 2, *([3] if survivor == "is killed" else []))
         world.run_for(ttl * ttls_down)
         world.net.requests.clear()

@@ -51,14 +51,9 @@ def test_a_service_without_a_quorum_asks_and_dials_rarely(kind, monkeypatch):
         assert kept.failure is None
 
 
-@pytest.mark.parametrize(
-    ("killed", "old", "return_s"),
-    [((1, 2), set(), 0.5), ((1, 2), {3}, 3.0), ((1, 2, 3), set(), 3.0)],
-    ids=["survivor", "old survivor", "no survivor"],
-)
-def test_a_waiting_call_slows_down_and_a_survivor_ends_its_pause(kind, killed, old, return_s):
+@pytest.mark.parametrize(("killed", "return_s"), [((1, 2), 0.5), ((1, 2, 3), 3.0)], ids=["survivor", "no survivor"])
+def test_a_waiting_call_slows_down_and_a_survivor_ends_its_pause(kind, killed, return_s):
     with World(kind) as world:
-        world.net.old = old
         client, read = read_in_an_outage(world, *killed)
         requests, dials = traffic(world, 3)
         assert requests.total() <= 6
@@ -70,10 +65,10 @@ def test_a_waiting_call_slows_down_and_a_survivor_ends_its_pause(kind, killed, o
         assert not client._network.guard.outage.is_on
 
 
-@pytest.mark.parametrize("killed", [(1, 2), (1, 2, 3)], ids=["old survivor", "no survivor"])
+@pytest.mark.parametrize("killed", [(1, 2), (1, 2, 3)], ids=["impatient survivor", "no survivor"])
 def test_a_short_call_makes_a_try_during_the_pause_of_another_and_ends_it(kind, killed):
     with World(kind) as world:
-        world.net.old = {3}
+        world.net.impatient = {3}
         client, read = read_in_an_outage(world, *killed)
         come_back(world)
         short = world.start(client.get, "k", timeout=0.4)
@@ -91,8 +86,8 @@ def test_a_short_call_does_not_wait_for_another_call_at_a_cut_off_survivor(kind)
 
 def test_a_dead_leader_that_a_survivor_still_names_does_not_end_the_outage(kind):
     with World(kind) as world, false_status(3, leader_id=1, leader_address=address_of(1)):
-        # Like a node that knows a leader, an old node answers without waiting.
-        world.net.old = {3}
+        # A node that knows a leader answers without waiting.
+        world.net.impatient = {3}
         _, read = read_in_an_outage(world, 1, 2)
         requests, _ = traffic(world, 3)
         assert requests.total() <= 6

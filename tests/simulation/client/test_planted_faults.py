@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from raftnode.client.backoff import Outage
 from raftnode.client.connections.pool import ConnectionPool
 from raftnode.client.connections.protocol import ClientProtocol
+from raftnode.client.connections.staleness import Staleness
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.locks.lease import LeaseTime
 from raftnode.client.watches.lag import LagMonitor
@@ -53,7 +54,8 @@ def a_holder_stops_early(patch):
 
 
 def a_mirror_needs_no_proof(patch):
-    patch.setattr(ClientProtocol, "expects_proofs", False)
+    patch.setattr(Staleness, "seconds", 0.0)
+    patch.setattr(Staleness, "doubt", "")
 
 
 def watches_never_move(patch):

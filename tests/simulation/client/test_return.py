@@ -86,7 +86,7 @@ def test_a_restarted_follower_is_connected_again_for_the_next_failover(kind):
 @pytest.mark.parametrize("trouble", [{"is_behind": True}, {"leader_contact_ms": 5000}])
 def test_a_survivor_in_trouble_does_not_speak_for_the_other_follower(kind, trouble):
     with World(kind) as world, false_status(3, **trouble):
-        world.net.old = {3}  # Without its reports, the comparisons go on.
+        world.net.impatient = {3}  # Without its reports, the comparisons go on.
         watch_at_n1(world)
         world.faults.strike("kill", 1, 2)
         world.run_for(5)

@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from raftnode.client import NotDone
-from raftnode.wire.client import TransferLeadership, Watch
+from raftnode.wire.client import Watch
 from tests.simulation.client.helpers import both_kinds, received, write
 from tests.simulation.client.world import World
 from tests.support.replicas import put
@@ -40,50 +40,14 @@ def are_current(mirrors, value=b"v"):
     return all(mirror.failure is None and mirror.get("flag") == value for mirror in mirrors)
 
 
-@pytest.mark.parametrize("old", [set(), {1, 2, 3}], ids=["new nodes", "old nodes"])
 @pytest.mark.parametrize("route", ["direct", "distant", "forwarded", "round-robin"])
-def test_idle_mirrors_have_no_failure(kind, route, old):
+def test_idle_mirrors_have_no_failure(kind, route):
     with World(kind, route=route) as world:
-        world.net.old = old
         mirrors = three_mirrors(world, silence=60)
         always(world, lambda: are_current(mirrors, None), 5)
         before = len(world.net.requests)
         always(world, lambda: are_current(mirrors, None), 20)
-        if not old:
-            assert [type(request) for *_, request in world.net.requests[before:]] == 2 * 3 * [Watch]
-
-
-def test_an_upgrade_behind_a_balancer_causes_no_failure(kind):
-    """Under an old leader, even a new follower sends no reports."""
-    with World(kind, route="round-robin") as world:
-        world.net.old, world.cluster.old_welcomes = {1}, True
-        world.cluster.disconnect(3, 1)
-        mirrors = three_mirrors(world)
-        move_balancer(world, 3)
-        always(world, lambda: are_current(mirrors, None), 12)
-        world.net.old, world.cluster.old_welcomes = set(), False
-        world.cluster.disconnect(3, 1)
-        always(world, lambda: are_current(mirrors, None), 12)
-        world.faults.strike("congest", 3)
-        world.run_until(lambda: have_failed(mirrors), 8)
-        move_balancer(world, 3)
-        always(world, lambda: have_failed(mirrors), 3)
-
-
-@pytest.mark.parametrize("route", ["haproxy", "round-robin"])
-def test_an_old_leader_that_the_client_has_never_met_causes_no_failure(kind, route):
-    with World(kind, route=route) as world:
-        world.net.old, world.route.pinned = {2}, [1]
-        mirrors = three_mirrors(world)
-        world.run_for(3)
-        world.route.pinned, world.cluster.old_welcomes = [], True
-        for follower in (1, 3):
-            world.cluster.disconnect(follower, 2)
-        world.run_for(1)
-        operator = world.cluster.client()
-        operator.ask(1, TransferLeadership(operator.next_id(), 2))
-        assert world.cluster.leader() == 2
-        always(world, lambda: are_current(mirrors, None), 20)
+        assert [type(request) for *_, request in world.net.requests[before:]] == 2 * 3 * [Watch]
 
 
 @pytest.mark.parametrize("outage_s", [1, 10])
@@ -105,10 +69,8 @@ def test_a_node_that_only_names_a_leader_does_not_clear_the_failure(kind, outage
 
 
 @pytest.mark.parametrize("route", ["direct", "haproxy"])
-@pytest.mark.parametrize("old", [set(), {1, 2, 3}], ids=["new nodes", "old nodes"])
-def test_all_idle_mirrors_recover_without_a_change(kind, route, old):
+def test_all_idle_mirrors_recover_without_a_change(kind, route):
     with World(kind, route=route) as world:
-        world.net.old = old
         mirrors = three_mirrors(world)
         world.faults.strike("kill", 1, 2)
         world.run_for(9)
@@ -152,10 +114,8 @@ def test_a_mirror_that_waits_for_its_callback_says_so(kind):
             assert "no node has confirmed" in str(mirror.failure)
 
 
-@pytest.mark.parametrize("old", [set(), {1, 2, 3}], ids=["new nodes", "old nodes"])
-def test_mirrors_at_a_distant_site_leave_a_follower_that_falls_behind(kind, old):
+def test_mirrors_at_a_distant_site_leave_a_follower_that_falls_behind(kind):
     with World(kind, route="distant") as world:
-        world.net.old = old
         mirrors = three_mirrors(world)
         world.run_for(3)
         world.faults.strike("congest", 3)

@@ -1,0 +1,47 @@
+"""Every admitted node knows the feature levels up to COMMON_LEVEL, so no member holds them back."""
+
+import pytest
+
+from raftnode.machine.protocol import LevelNeeded
+from raftnode.wire import client as wire
+from raftnode.wire import kv
+from raftnode.wire.leases import LEASE_LEVEL, Grant
+from raftnode.wire.versions import COMMON_LEVEL
+from tests.support.replicas import Cluster, put
+
+
+@pytest.fixture
+def cluster() -> Cluster:
+    """Its leader has not met node 3."""
+    cluster = Cluster()
+    for node in cluster.nodes:
+        cluster.kill(node)
+    cluster.restart(1)
+    cluster.restart(2)
+    return cluster
+
+
+@pytest.mark.parametrize(
+    ("command", "level"),
+    [
+        (kv.PutExpiring(b"lock", b"holder", 30_000), 2),
+        (kv.Transact([kv.RangeIs(b"a", b"b", 0, 0)], [kv.GetKey(b"a")]), 3),
+        (Grant(7, 30_000), LEASE_LEVEL),
+    ],
+)
+def test_the_level_rises_lazily_although_a_member_has_not_been_up(cluster: Cluster, command, level: int) -> None:
+    client, leader = cluster.client(), cluster.leader()
+    assert isinstance(client.ask(leader, put(client, b"plain")), wire.Written)
+    assert isinstance(client.ask(leader, wire.EvaluateWrite(client.next_id(), kv.encode(command))), wire.ReadResult)
+    assert not cluster.levels
+    assert isinstance(client.ask(leader, wire.Write(client.next_id(), 0, 1, 0, kv.encode(command))), wire.Written)
+    cluster.restart(3)
+    cluster.settle()
+    machines = [cluster.replica(node).machine for node in cluster.nodes]
+    assert {(machine.level, machine.digest()) for machine in machines} == {(level, machines[0].digest())}
+
+
+def test_only_a_higher_level_needs_every_member(cluster: Cluster) -> None:
+    levels = cluster.replica(cluster.leader()).levels
+    assert levels.obstacle(LevelNeeded(COMMON_LEVEL)) is None
+    assert levels.obstacle(LevelNeeded(COMMON_LEVEL + 1)) is not None
