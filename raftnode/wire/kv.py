@@ -409,8 +409,9 @@ class TtlsResult(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=11)
     result: ListResult | ChangesResult
     ttls_ms: list[int]
     revision: int
-    leases: list[int]
-    origins: list[int]
+    # A node always sends these. The defaults serve old pickles.
+    leases: list[int] | None = None
+    origins: list[int] | None = None
 
 
 KvResult = (
