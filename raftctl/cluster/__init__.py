@@ -12,7 +12,6 @@ Asking the nodes:
     client_rates.py      ranks these clients by their load
     health.py            judges the answers, and returns the `View` of view.py
     member_state.py      decides the state of each member for that
-    old_nodes.py         refuses to judge a cluster whose leader may be too old
     patience.py          decides how long to wait for work that advances
     tasks.py             follows the progress of a snapshot or a digest
     verification.py      checks that the members have the same log and keys, with comparison.py

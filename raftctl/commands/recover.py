@@ -8,7 +8,8 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
-from raftctl.diagnosis.node_directory import read_settings
+from raftctl.diagnosis.local_node import ask_address
+from raftctl.diagnosis.node_directory import find_process, read_settings
 from raftctl.diagnosis.remedies import Deployed
 from raftctl.local.cluster_files import is_surely_here, is_taken
 from raftctl.local.processes import locked_by
@@ -28,6 +29,7 @@ from raftctl.recovery.survivors import (
 )
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotFound, RefusedError
+from raftnode.cli_common.old_nodes import old_nodes_error
 from raftnode.config.deployed import deployed_from
 from raftnode.config.settings import SettingsError
 from raftnode.wire.address import normal_address, parse_address, same_address
@@ -68,7 +70,7 @@ def recover(
 
     The exit codes are:
 
-    - 2: The directories belong to different clusters.
+    - 2: The directories belong to different clusters, or a running node refuses members that are too old.
     - 3: No directory has anything to save, or a later version wrote one of them.
     - 6: A directory is that of an embedded node: see A LOST DIRECTORY in raftnode-embedded(7).
     - 9: You lack permission to read one of them, and it may be the best one.
@@ -76,6 +78,7 @@ def recover(
     Example: raftctl recover demo/data/n1 demo/data/n2
     """
     survivors = _read_survivors(directories)
+    _check_not_refused(survivors)
     ranked = rank(survivors)
     ordered = [*ranked, *(s for s in survivors if s not in ranked)]
     records = [_record(s, ranked) for s in ordered]
@@ -122,6 +125,14 @@ def _read_survivors(directories: Sequence[str]) -> list[Survivor]:
                 code="E_MACHINE",
             )
     return survivors
+
+
+def _check_not_refused(survivors: Sequence[Survivor]) -> None:
+    """Raise UsageError if running survivors lack a leader because of their version. The others may still work."""
+    processes = (find_process(survivor.data_dir, checks_data=False) for survivor in survivors)
+    asked = (ask_address(process) for process in processes if process and process.process)
+    if error := old_nodes_error([node.status for node in asked if node and node.status], ()):
+        raise error
 
 
 def _report(

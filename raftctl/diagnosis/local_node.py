@@ -45,9 +45,11 @@ from raftctl.local.credentials import load_credentials
 from raftctl.recovery.survivors import voters_of
 from raftnode.cli_common.advice import Advice, Arguments, advise, raftctl, render
 from raftnode.cli_common.errors import CommandError, system_error
+from raftnode.cli_common.old_nodes import too_old_error
 from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
+from raftnode.client.errors import NodeTooOld
 from raftnode.config import data_files
 from raftnode.config.cluster_file import join_command
 from raftnode.config.tls_path import tls_dir_of
@@ -69,6 +71,7 @@ from raftnode.wire.hello import (
     REJECT_TLS_EXPIRED,
     REJECT_TLS_NOT_YET,
 )
+from raftnode.wire.versions import is_too_old
 
 if TYPE_CHECKING:
     from raftnode.client.connections.tls import TlsConfig
@@ -145,7 +148,10 @@ def _patience_ms(details: NodeDetails | None) -> float:
 
 
 def ask_running_node(directory: NodeDirectory) -> RunningNode | None:
-    """Ask the node that runs on a data directory for its state; None if none runs there, or its process is stopped."""
+    """Ask the node that runs on a data directory for its state; None if none runs there, or its process is stopped.
+
+    Raises UsageError if the node is too old, because its status would be misread.
+    """
     process = directory.process
     if process is None or process.process is None or process.is_stopped:
         return None
@@ -169,6 +175,9 @@ def ask_running_node(directory: NodeDirectory) -> RunningNode | None:
         if (status.cluster_id, status.node_id) != (process.cluster_id, process.node_id):
             reason = f"{status.node_name} of cluster {status.cluster_name} answers there"
             return RunningNode(address, known, failure=reason, credentials=credentials)
+        if is_too_old(status.version):
+            old = NodeTooOld(address, status.node_name, status.version)
+            raise too_old_error([old], "only the raftctl of its own release can examine it while it runs")
         if details is None:
             described = ask_all([address], GetDetails(0), Deadline(ASK_S), trust=trust).answers.get(address)
             details = _decode(described.details) if described is not None else None
@@ -246,12 +255,17 @@ def ask_occupant(directory: NodeDirectory) -> RunningNode | None:
     process, obstacle = directory.process, directory.obstacle
     if process is None or process.process is not None or obstacle is None or system_error(obstacle) != errno.EADDRINUSE:
         return None
+    return ask_address(process)
+
+
+def ask_address(process: NodeProcess) -> RunningNode | None:
+    """Ask for the status at the address where a directory's node listens; None if no node gives one."""
     known = _known_address(process)
     address, credentials = _local(process.listen or known), _credentials(process.data_dir)
     try:
         trust = load_credentials(credentials) if credentials else None
     except CommandError:
-        # The finding about the certificate says why.
+        # The doctor's finding about the certificate says why.
         return None
     answer = ask_all([address], GetStatus(0), Deadline(ASK_S), trust=trust).answers.get(address)
     return None if answer is None else RunningNode(address, known, answer.status, credentials=credentials)

@@ -12,7 +12,9 @@ from raftnode.cli_common.dev_advice import REPLACE_DEV
 from raftnode.cli_common.errors import RefusedError
 from raftnode.cli_common.text import name_list
 from raftnode.wire.client import LAGGING_ENTRIES, MemberState
+from raftnode.wire.codes import dial_refusal
 from raftnode.wire.counted import counted
+from raftnode.wire.hello import REJECT_VERSION
 
 REDIAL_S: Final = 5.0
 """How long to wait for a link between voters. A node's attempt to connect takes up to 3 s, and its pause 1 s."""
@@ -149,9 +151,10 @@ def evaluate_stop(view: View, member: Member) -> Stop:
 
 
 def _unreached(voter: Member, peers: list[Member]) -> list[str]:
-    """Return the names of the peers to which a voter reports no connection."""
+    """Return the names of the peers to which a voter has no connection."""
     if voter.status is None:
-        return []
+        # A node that is too old cannot be asked, but the peers that refuse it say so.
+        return [peer.name for peer in peers if peer.status and dial_refusal(peer.status, voter.id) == REJECT_VERSION]
     return [peer.name for peer in peers if peer.id in voter.status.dialing or peer.id in voter.status.cannot_dial]
 
 

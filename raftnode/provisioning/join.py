@@ -21,6 +21,7 @@ from raftnode.cli_common.denials import connection_denied, unusable_credentials
 from raftnode.cli_common.dev_advice import REPLACE_DEV
 from raftnode.cli_common.errors import CommandError, ConflictError, Unreachable
 from raftnode.cli_common.interrupts import tell_if_interrupted
+from raftnode.cli_common.old_nodes import old_nodes_error
 from raftnode.cli_common.text import quote
 from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.deadline import Deadline
@@ -28,7 +29,15 @@ from raftnode.client.dispatch.blocking import BlockingNetwork, run
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.dispatch.leader_search import ask_up_to_leader, settled_leader
-from raftnode.client.errors import ClientError, NoLeader, NotAllowed, OutcomeUnknown, Refused, WrongCluster
+from raftnode.client.errors import (
+    ClientError,
+    NoLeader,
+    NoNodeAnswers,
+    NotAllowed,
+    OutcomeUnknown,
+    Refused,
+    WrongCluster,
+)
 from raftnode.config import data_files
 from raftnode.config.cluster_file import move_away
 from raftnode.config.paths import exists
@@ -393,6 +402,10 @@ def _gave_up(request: JoinRequest, error: ClientError, lost: str) -> CommandErro
             f"last known: {lost}",
             _again(request),
         )
+    if isinstance(error, NoLeader | NoNodeAnswers):
+        statuses = error.statuses if isinstance(error, NoLeader) else ()
+        if old := old_nodes_error(statuses, error.failures.values()):
+            return old
     asked = f"asked {', '.join(request.endpoints)} for {request.timeout:g} s"
     if isinstance(error, NoLeader):
         said = error.said or next((s.no_leader_reason for s in error.statuses if s.no_leader_reason), "none leads")

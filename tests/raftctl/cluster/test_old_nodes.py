@@ -1,16 +1,21 @@
 """raftctl gives no verdict and no advice for a lost majority while nodes that are too old may take writes."""
 
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 from msgspec.structs import replace
 
 from raftnode import __version__
+from raftnode.cli_common.errors import UsageError
+from raftnode.provisioning.join import JoinRequest, join
+from raftnode.storage.data_dir import DataDir, read_identity
 from raftnode.wire import client as wire
 from raftnode.wire.hello import REJECT_VERSION
 from raftnode.wire.versions import WAYS_ON, too_old_reason
 from tests.raftctl.conftest import Cli
+from tests.raftctl.data_dirs import make_data_dir
 from tests.support.fake_node import FakeCluster
 
 OLD = "0.11.0"
@@ -62,7 +67,7 @@ def assert_refused(cli: Cli, command: str, named: str) -> None:
 def test_old_nodes_that_may_lead_are_named_in_place_of_a_verdict(nodes, cli, old, command):
     make_old(nodes, *old)
     nodes.leader = 0
-    assert_refused(cli, command, f"raftctl {__version__} needs nodes of 0.13.0 or later, and n1 runs {OLD}, n2 runs")
+    assert_refused(cli, command, f"version {__version__} needs nodes of 0.13.0 or later, and n1 runs {OLD}, n2 runs")
     assert not any(nodes.nodes[node].requests for node in old)
 
 
@@ -110,3 +115,53 @@ def test_half_of_the_voters_are_no_majority(cli):
         make_old(nodes, 1, 2)
         nodes.leader = 0
         assert_refused(cli, f"status -e {nodes.endpoints}", f"n2 runs {OLD}")
+
+
+@pytest.mark.parametrize(("refuses", "code"), [(True, 6), (False, 0)])
+def test_a_leader_cannot_stop_if_the_other_voters_refuse_each_other(nodes, cli, refuses, code):
+    """A leader of 0.13.0 works with both."""
+    make_old(nodes, 3)
+    refusal = {"cannot_dial": {3: too_old_reason("node 3", OLD)}, "cannot_dial_codes": {3: REJECT_VERSION}}
+
+    def answer(node, request):
+        if not isinstance(request, wire.GetStatus):
+            return None
+        status = nodes.status(node)
+        members = [replace(member, state="up") for member in status.members]
+        return wire.StatusResult(0, replace(status, members=members, **(refusal if refuses and node == 2 else {})))
+
+    nodes.interfere = answer
+    got = cli("member can-stop n1 --timeout 1s")
+    assert (got.code, "n2 cannot connect to n3" in got.out + got.err) == (code, refuses), got
+
+
+@pytest.mark.parametrize("old", [(1, 2, 3), (1, 2)], ids=["all", "the majority"])
+def test_a_node_that_cannot_join_names_the_old_nodes(nodes, tmp_path, old):
+    make_old(nodes, *old)
+    nodes.leader = 0
+    request = JoinRequest(tuple(nodes.endpoints.split(",")), "n4", "127.0.0.1:9", tmp_path / "n4", timeout=0.5)
+    with pytest.raises(UsageError, match=f"n1 runs {OLD}") as raised:
+        join(request)
+    assert (raised.value.code, raised.value.next_step) == ("E_VERSION", WAYS_ON)
+
+
+@pytest.fixture
+def running(nodes, tmp_path):
+    """Give a data directory whose process is this one, and whose address is that of n1."""
+    path = make_data_dir(tmp_path / "n1")
+    (path / "node.toml").write_text(f'[node]\nlisten = "{nodes.nodes[1].address}"\n')
+    with closing(DataDir.open(path)):
+        yield path
+
+
+def test_recover_gives_no_plan_for_a_node_that_refuses_the_old_majority(nodes, cli, running):
+    nodes.leader = 0
+    assert cli(f"recover {running}").code == 0
+    report(nodes, cannot_dial={2: too_old_reason("node 2", OLD)}, cannot_dial_codes={2: REJECT_VERSION})
+    got = cli(f"recover {running}")
+    assert (got.error, got.out, OLD in got.err) == ("E_VERSION", "", True)
+
+
+def test_the_doctor_does_not_judge_the_status_of_an_old_node_on_this_machine(nodes, cli, running):
+    report(nodes, version=OLD, cluster_id=read_identity(running).cluster_id)
+    assert_refused(cli, f"doctor --data-dir {running}", f"n1 runs {OLD}")
