@@ -29,10 +29,12 @@ from raftctl.recovery.survivors import (
 )
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotFound, RefusedError
-from raftnode.cli_common.old_nodes import old_nodes_error
+from raftnode.cli_common.old_nodes import old_nodes_error, too_old_error
+from raftnode.client.errors import NodeTooOld
 from raftnode.config.deployed import deployed_from
 from raftnode.config.settings import SettingsError
 from raftnode.wire.address import normal_address, parse_address, same_address
+from raftnode.wire.versions import is_too_old
 
 COLUMNS: Final = (
     Column("RANK"),
@@ -70,7 +72,7 @@ def recover(
 
     The exit codes are:
 
-    - 2: The directories belong to different clusters, or a running node refuses members that are too old.
+    - 2: The directories belong to different clusters, or nodes that are too old may still accept writes.
     - 3: No directory has anything to save, or a later version wrote one of them.
     - 6: A directory is that of an embedded node: see A LOST DIRECTORY in raftnode-embedded(7).
     - 9: You lack permission to read one of them, and it may be the best one.
@@ -78,7 +80,7 @@ def recover(
     Example: raftctl recover demo/data/n1 demo/data/n2
     """
     survivors = _read_survivors(directories)
-    _check_not_refused(survivors)
+    _check_old_nodes(survivors)
     ranked = rank(survivors)
     ordered = [*ranked, *(s for s in survivors if s not in ranked)]
     records = [_record(s, ranked) for s in ordered]
@@ -127,11 +129,14 @@ def _read_survivors(directories: Sequence[str]) -> list[Survivor]:
     return survivors
 
 
-def _check_not_refused(survivors: Sequence[Survivor]) -> None:
-    """Raise UsageError if running survivors lack a leader because of their version. The others may still work."""
+def _check_old_nodes(survivors: Sequence[Survivor]) -> None:
+    """Raise UsageError if a running survivor shows that nodes which are too old may still accept writes."""
     processes = (find_process(survivor.data_dir, checks_data=False) for survivor in survivors)
     asked = (ask_address(process) for process in processes if process and process.process)
-    if error := old_nodes_error([node.status for node in asked if node and node.status], ()):
+    statuses = [node.status for node in asked if node and node.status]
+    if led := [s for s in statuses if is_too_old(s.version) and s.leader_id is not None]:
+        raise too_old_error((NodeTooOld("", s.node_name, s.version) for s in led), "the cluster still has a leader")
+    if error := old_nodes_error(statuses, ()):
         raise error
 
 

@@ -125,7 +125,7 @@ def _backup_advice(facts: Facts, wishes: Wishes, old: Sequence[Placement]) -> st
             save = raftctl("snapshot save -", "-e", place.address, "--credentials", f"{report.data_dir}/tls")
             fetch = as_root(place.host, wishes.user, f"{quote(report.programs)}/{save}")
             verify = raftctl("snapshot verify", target)
-            return advise_shell(reason, f"{fetch} > {quote(str(target))}") + ShellCommand(" && ") + verify
+            return advise_shell(reason, f"(umask 077; {fetch} > {quote(str(target))})") + ShellCommand(" && ") + verify
     return reason
 
 

@@ -4,7 +4,7 @@ Such nodes do not talk to clients or to newer nodes, but they may have a quorum 
 answers, that looks like a lost majority, and the advice for that would discard the writes.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from typing import Final
 
 from raftnode import __version__
@@ -19,7 +19,7 @@ from raftnode.wire.versions import OLDEST_VERSION, WAYS_ON
 _MAY_WORK: Final = "no newer node leads, but the old nodes may have a quorum and accept writes"
 
 
-def old_nodes_error(statuses: Sequence[NodeStatus], failures: Iterable[ConnectionFailed]) -> UsageError | None:
+def old_nodes_error(statuses: Sequence[NodeStatus], failures: Collection[ConnectionFailed]) -> UsageError | None:
     """Return the error that replaces any verdict, or None if the leader cannot be a node that is too old."""
     if any(status.role == "leader" for status in statuses):
         return None
@@ -29,7 +29,8 @@ def old_nodes_error(statuses: Sequence[NodeStatus], failures: Iterable[Connectio
     if _is_majority(statuses) and not follows_old:
         return None
     if too_old:
-        return too_old_error(too_old.values(), _MAY_WORK)
+        silent = sorted(str(failure) for failure in failures if failure.address not in too_old)
+        return too_old_error(too_old.values(), printable("; ".join([_MAY_WORK, *silent])))
     # This machine may reach only the newer nodes, for example through a forwarded port.
     for status in statuses:
         for member, reason in status.cannot_dial.items():

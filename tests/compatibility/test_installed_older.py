@@ -67,7 +67,8 @@ def test_a_rolling_upgrade_is_refused_and_loses_nothing(release: Path, cluster: 
         refused = cluster.raftctl_of(None, f"{line} --timeout 3s")
         error = json.loads(refused.stderr.splitlines()[-1])
         assert (refused.returncode, error["code"], error["next"], refused.stdout) == (2, "E_VERSION", WAYS_ON, "")
-    for line in (f"recover {cluster.data_dir('n3')}", f"doctor --data-dir {cluster.data_dir('n1')}"):
+    old, new = map(cluster.data_dir, ("n1", "n3"))
+    for line in (f"recover {new}", f"recover {old}", f"doctor --data-dir {old}"):
         refused = cluster.raftctl_of(None, line)
         assert (refused.returncode, "E_VERSION" in refused.stderr, refused.stdout) == (2, True, ""), line
     assert upgrade_together(cluster, release) == {b"snapshot": b"1", b"log": b"2", b"meanwhile": b"3"}

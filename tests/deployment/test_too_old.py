@@ -74,7 +74,8 @@ def test_the_refusal_has_the_commands_of_both_ways(world: World) -> None:
         quote(os.path.abspath("deployed/before-upgrade.snap")),
     )
     assert backup == (
-        f"ssh -l ops m1 \"sudo sh -ec '/opt/raft/venv/bin/raftctl {save}'\" > {file} && raftctl snapshot verify {file}"
+        f"(umask 077; ssh -l ops m1 \"sudo sh -ec '/opt/raft/venv/bin/raftctl {save}'\" > {file}) "
+        f"&& raftctl snapshot verify {file}"
     )
     retire, start = f"{DEPLOY} --retire", f"{DEPLOY} --restart --upgrade"
     assert stop == ["packaging/build.sh", retire, start]

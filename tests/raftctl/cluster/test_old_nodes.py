@@ -110,6 +110,13 @@ def test_a_majority_without_a_leader_gets_its_verdict_beside_an_old_node(nodes, 
     assert (got.error, "NO LEADER" in got.out) == ("", True), got.err
 
 
+def test_a_stopped_node_is_named_beside_the_old_one(nodes, cli):
+    make_old(nodes, 3)
+    nodes.leader = 0
+    nodes.stop(2)
+    assert_refused(cli, "status", f"{nodes.nodes[2].address}: connection refused")
+
+
 def test_half_of_the_voters_are_no_majority(cli):
     with FakeCluster(4) as nodes:
         make_old(nodes, 1, 2)
@@ -160,6 +167,13 @@ def test_recover_gives_no_plan_for_a_node_that_refuses_the_old_majority(nodes, c
     report(nodes, cannot_dial={2: too_old_reason("node 2", OLD)}, cannot_dial_codes={2: REJECT_VERSION})
     got = cli(f"recover {running}")
     assert (got.error, got.out, OLD in got.err) == ("E_VERSION", "", True)
+
+
+@pytest.mark.parametrize(("leader", "error"), [(2, "E_VERSION"), (0, "")])
+def test_recover_gives_a_plan_for_an_old_node_only_if_it_has_no_leader(nodes, cli, running, leader, error):
+    nodes.leader = leader
+    report(nodes, version=OLD)
+    assert cli(f"recover {running}").error == error
 
 
 def test_the_doctor_does_not_judge_the_status_of_an_old_node_on_this_machine(nodes, cli, running):
