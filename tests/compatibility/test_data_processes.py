@@ -17,6 +17,7 @@ import pytest
 import tomli_w
 
 from raftctl.main import run
+from raftnode import __version__
 from raftnode.client import Client
 from raftnode.client.deadline import Deadline
 from raftnode.embedded import Node
@@ -409,16 +410,25 @@ def stamp_in(directory: Path) -> dict[str, Any]:
     return stamp
 
 
+def upgrade(site: Loopback) -> None:
+    """Take the steps that work from any release."""
+    site.deploy("--retire --yes")
+    site.deploy(f"--restart --upgrade --package {site.package(f'{__version__}+1')}")
+
+
 @pytest.mark.parametrize("old", RECORDS, indirect=True)
 def test_deploy_continues_the_record_on_a_machine(old: Path, site: Loopback) -> None:
-    """Only the backup job is missing there, because it is outside the data directory. A change gets a serial."""
-    process, before = site.process(1), stamp_in(old / "prod")
-    assert [step["action"] for step in site.deploy()["steps"]] == ["schedule_backups", "record"]
-    assert stamp_in(Path("prod")) == before
+    """After the upgrade, nothing is left to do, and the data is there. A change gets a serial."""
+    before = stamp_in(old / "prod")
+    upgrade(site)
+    process, upgraded = site.process(1), stamp_in(Path("prod"))
+    assert (site.deploy()["steps"], stamp_in(Path("prod"))) == ([], upgraded)
+    assert site.raftctl("kv get billing/1")["value"] == "paid"
     site.raftctl("tls revoke billing -f prod/cluster.toml")
     site.deploy()
     stamp = stamp_in(Path("prod"))
-    assert (stamp["lineage"], stamp["ancestors"][before["id"]]) == (before["lineage"], before["serial"])
+    assert stamp["lineage"] == before["lineage"]
+    assert [stamp["ancestors"][each["id"]] for each in (before, upgraded)] == [before["serial"], upgraded["serial"]]
     assert json.loads((site.data(1) / "tls" / "deployment.json").read_text())["state"]["stamp"] == stamp
     assert site.process(1) == process
 
@@ -454,7 +464,7 @@ def test_the_record_beside_the_backups_refreshes_a_stale_directory_after_a_wipe(
 def test_a_restored_cluster_keeps_its_folder_at_the_remote(old: Path, site: Loopback) -> None:
     """The folder is in the operator's state, and in the machine's record."""
     folder = json.loads((old / "prod" / "deployed" / "state.json").read_text())["backup_folder"]
-    site.deploy()
+    upgrade(site)
     job = json.loads((site.root(1) / "etc/raftnode-backup/job.json").read_text())
     assert job["remote"] == f"offsite:raft/{folder}"
     assert site.deploy("--list-backups")["remote_folder"] == folder

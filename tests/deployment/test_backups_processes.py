@@ -106,7 +106,7 @@ def test_a_node_without_a_leader_keeps_its_backups(site: Loopback, monkeypatch: 
     # After a restart, n1 cannot still take itself or n2 for the leader.
     site.power_off(2)
     site.systemctl(1, "restart")
-    monkeypatch.setattr(job, "CLUSTER_TIMEOUT", "5s")
+    monkeypatch.setattr(job, "CLUSTER_SECONDS", 5)
     settings = {"node": "n1", "address": f"127.0.0.1:{site.port}", "keep": 1, "remote": "", "schedule": "daily"}
     failure = job.main(settings, site.data(1), directory)
     assert list(directory.glob("*.snap")) == [good]
