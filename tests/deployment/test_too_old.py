@@ -168,3 +168,9 @@ def test_a_machine_reports_the_release_in_a_virtual_environment(tmp_path: Path) 
     package.mkdir(parents=True)
     (package / "__init__.py").write_text('"""Raft."""\n\n__version__ = "0.2.0"\n')
     assert release(python) == "0.2.0"
+
+
+def test_no_advice_stops_old_nodes_for_a_package_that_is_too_old(world: World) -> None:
+    make_old(world, *ALL)
+    world.version = "0.12.0+1.level4"
+    assert advised(world, upgrade=True) == []

@@ -42,3 +42,8 @@ def test_the_advice_for_a_short_ttl_has_one_that_is_accepted(least_ms: int) -> N
     failed = refusal(1, caught.value)
     for answer in (failed, replace(failed, message="too short")):
         assert kv.whole_ms(duration(next_step(answer).split()[-1])) == least_ms
+
+
+def test_a_denial_shows_the_command_that_grants_the_right() -> None:
+    failed = Failed(0, ErrorCode.DENIED, "any words", advice=("to grant it", "tls", "client", "dev"))
+    assert explain(failed_error(failed)).why == "to grant it: raftctl tls client dev"

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
+from raftctl.commands.kv.delete_prefix import _undo_line
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.gateway import COMPACTED, member_key
@@ -129,3 +130,8 @@ def test_deleting_all_keys_spares_those_of_the_gateways(
     assert (planned["count"], done["count"], again["changed"], contents(cluster)) == (200, 200, False, own)
     paste(done["undo"])
     assert contents(cluster) == before
+
+
+@pytest.mark.parametrize(("batches", "options"), [([5, 6], "--revision 4"), ([5, 7], "--revision 4 --through 6")])
+def test_the_undo_has_what_was_written_between_the_batches(batches: list[int], options: str) -> None:
+    assert _undo_line(b"a/", batches).startswith(f"raftctl kv export a/ {options} --skip-leased")
