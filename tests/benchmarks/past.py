@@ -161,8 +161,7 @@ def measure_full_budget(entries: int, per_fsync: int) -> None:
 def measure_start() -> None:
     # Both logs fill most of the default budget, and end halfway between two snapshots.
     measure_full_budget(3_350_000, 100)
-    # Version 0.5.0 counts an fsync as 4 KiB, and would take minutes to reach its much smaller past.
-    measure_full_budget(350_000 if __version__ == "0.5.0" else 2_950_000, 1)
+    measure_full_budget(2_950_000, 1)
 
 
 def measure_traffic(entries: int) -> None:

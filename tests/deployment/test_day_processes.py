@@ -26,7 +26,6 @@ pytestmark = [pytest.mark.skipif(not CACHE, reason="RAFT_TEST_MACHINES is not se
 Boot = Callable[[int], Machine]
 
 DEPLOY = "raftctl deploy ~/prod/cluster.toml"
-SCRIPT = "examples/clusters/deploy.sh ~/prod/cluster.toml"
 TOKEN = "raftctl lock job --ttl 8s -- printenv RAFT_LOCK_TOKEN"
 SCRAPE = """
 import json, urllib.request
@@ -166,11 +165,11 @@ def row(title: str, ops: Machine, options: str, at: str, directory: str = ".") -
 
 
 @contextlib.contextmanager
-def writing(ops: Machine, python: str = "/usr/lib/raftctl/current/bin/python") -> Iterator[None]:
+def writing(ops: Machine) -> Iterator[None]:
     """Write during the block. No write may fail, be lost, or be applied twice."""
     ops.write("writer.py", WRITER)
     with ThreadPoolExecutor() as pool:
-        writer = pool.submit(ops.type, f"{python} writer.py")
+        writer = pool.submit(ops.type, "/usr/lib/raftctl/current/bin/python writer.py")
         try:
             yield
         finally:
@@ -209,7 +208,7 @@ def test_the_days_on_which_the_cluster_stays_up(boot: Boot, ops: Machine) -> Non
     assert "HEALTHY" in nodes["n1"].type("dpkg --status raftctl; man -w raftctl; sudo raftctl status")
     assert nodes["n1"].type("sudo find /home /root /run /tmp /var/tmp -name '*.key'") == ""
     before = [machine.type(STATE) for machine in nodes.values()]
-    assert "HEALTHY" in ops.type(f"checkout/{SCRIPT}")
+    assert "changed: false" in ops.type(DEPLOY)
     assert [machine.type(STATE) for machine in nodes.values()] == before
 
     with writing(ops):
@@ -257,7 +256,7 @@ def renew_certificates(ops: Machine, n2: Machine) -> None:
 
 def change_members(boot: Boot, ops: Machine, nodes: dict[str, Machine]) -> None:
     edit_nodes(ops, add=(4,))
-    assert "n4 (10.0.0.14)" in ops.type(f"checkout/{SCRIPT} --check", code=2), "its machine does not exist yet"
+    assert "n4 (10.0.0.14)" in ops.type(f"{DEPLOY} --dry-run", code=6), "its machine does not exist yet"
     nodes["n4"] = bare(boot(14))
     row("add a node", ops, "", "join the cluster")
     assert_healthy(ops, *nodes)
@@ -283,16 +282,27 @@ def change_members(boot: Boot, ops: Machine, nodes: dict[str, Machine]) -> None:
     assert_healthy(ops, *nodes)
 
 
+def upgrade_with_a_stop(ops: Machine, nodes: dict[str, Machine]) -> None:
+    """Install this version beside nodes that are too old for a rolling upgrade, and follow the guide."""
+    install(ops)
+    before = [machine.type(PROCESS) for machine in nodes.values()]
+    assert "E_VERSION" in ops.type(f"cd checkout; {DEPLOY} --upgrade", code=2)
+    assert [machine.type(PROCESS) for machine in nodes.values()] == before
+    step("stop the old nodes", ops, f"{DEPLOY} --retire --yes")
+    step("start the new ones", ops, f"cd checkout; {DEPLOY} --restart --upgrade")
+    assert_healthy(ops, *nodes)
+    assert ops.type("raftctl kv get greeting") == "hello\n"
+
+
 def test_a_cluster_of_deploy_sh_is_upgraded_restored_and_recovered(boot: Boot, ops: Machine, tmp_path: Path) -> None:
     """Version 0.3.0 deploys it. The data directory of n1 is a mount point."""
     nodes = {f"n{number}": boot(10 + number) for number in (1, 2, 3)}
     nodes["n1"].type("sudo mkdir /srv/disk /var/lib/raftnode; sudo mount --bind /srv/disk /var/lib/raftnode")
     host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", COMMITS["0.3.0"])
     ops.unpack(tmp_path / "old.tar", "old")
-    ops.type(f"cd old; sudo apt install $(packaging/build.sh); {SCRIPT} --gateway; raftctl kv put greeting hello")
-    install(ops)
-    with writing(ops):
-        row("take over and upgrade", ops, "--upgrade", "restart the node", "checkout")
+    deploy = "examples/clusters/deploy.sh ~/prod/cluster.toml --gateway"
+    ops.type(f"cd old; sudo apt install $(packaging/build.sh); {deploy}; raftctl kv put greeting hello")
+    upgrade_with_a_stop(ops, nodes)
     for machine in nodes.values():
         for process in (GATEWAY, GATEWAY.removesuffix("-gateway")):
             machine.type(f"grep -F $(realpath /usr/lib/raftctl/current) /proc/$({process})/cmdline")
@@ -345,8 +355,8 @@ def recover(boot: Boot, ops: Machine, nodes: dict[str, Machine]) -> None:
     assert_gateways_serve(ops, nodes, "last")
 
 
-def test_a_cluster_under_opt_raft_is_upgraded_under_writes(boot: Boot, ops: Machine, tmp_path: Path) -> None:
-    """It is installed as the README of 0.2.0 says. No write fails, and none is lost or applied twice."""
+def test_a_cluster_under_opt_raft_is_upgraded(boot: Boot, ops: Machine, tmp_path: Path) -> None:
+    """It is installed as the README of 0.2.0 says."""
     nodes = {f"n{number}": boot(10 + number) for number in (1, 2, 3)}
     host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", COMMITS["0.2.0"])
     for machine in (ops, *nodes.values()):
@@ -360,13 +370,8 @@ def test_a_cluster_under_opt_raft_is_upgraded_under_writes(boot: Boot, ops: Mach
     )
     side_by_side(nodes, f"cd old; {bootstrap}")
 
-    with writing(ops, "old/.venv/bin/python"):
-        before = nodes["n1"].type(PROCESS)
-        install(ops)
-        step("upgrade", ops, f"cd checkout; {SCRIPT} --upgrade")
-        assert nodes["n1"].type(PROCESS) == before
-        step("restart", ops, f"cd checkout; {documented('maintenance', 'examples/clusters/rolling-restart.sh')}")
-    assert_healthy(ops, *nodes)
+    ops.type("old/.venv/bin/raftctl kv put greeting hello --timeout 60s")
+    upgrade_with_a_stop(ops, nodes)
     for name, machine in nodes.items():
         command = machine.type("cat /proc/$(systemctl show --property MainPID --value raftnode)/cmdline")
         assert command.startswith("/usr/lib/raftctl/")
@@ -392,7 +397,7 @@ def test_a_package_leaves_a_running_node_and_its_data_alone(
     before = node.type(f"{PROCESS}; {GATEWAY}")
     ops.type("sed -i '1i raise SystemExit(99)' checkout/raftnode/metrics.py")
     package = ops.type(f"checkout/packaging/build.sh {option}").split()[-1]
-    assert "n1: installed" in ops.type(f"checkout/{SCRIPT} --upgrade --package {package}")
+    assert "n1: installed" in ops.type(f"{DEPLOY} --no-restart --upgrade --package {package} 2>&1")
     node.type(r"""printf '[http]\nlisten = "127.0.0.1:9100"\n' | sudo tee /var/lib/raftnode/node.toml""")
     scrape = "import urllib.request as r; print(r.urlopen('http://127.0.0.1:9100/metrics').read().decode())"
     assert "# HELP raft" in node.type(f'sudo systemctl reload raftnode; python3 -c "{scrape}"')
