@@ -120,6 +120,8 @@ RULES = (
     Rule("raftnode.config", _own("cli_common", "config", "wire", "core"), forbidden=EVENT_LOOP),
     # Exit codes, streams and advice are for commands: neither the storage nor the replica may import them.
     Rule("raftnode.cli_common", _own("cli_common", "quoting", "wire", "core"), forbidden=EVENT_LOOP),
+    # It reads the client's failures, for both raftctl and `raftnode join`.
+    Rule("raftnode.cli_common.old_nodes", _own("cli_common", "client", "wire"), forbidden=EVENT_LOOP),
     Rule(
         "raftnode.provisioning",
         _own("provisioning", "cli_common", "config", "storage", "wire", "core"),
