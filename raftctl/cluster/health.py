@@ -6,7 +6,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftctl.cluster.certificates import certificate_problems, reload_problems
-from raftctl.cluster.member_state import Attempts, Survey, newest_list
+from raftctl.cluster.member_state import Attempts, Survey
 from raftctl.cluster.problems import (
     LEADER_UNREACHABLE,
     Problem,
@@ -35,6 +35,7 @@ from raftctl.cluster.waiting import forming_problems, joining_problems, waiting_
 from raftctl.output.text import escape_text, human_duration
 from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise
 from raftnode.client.connections.member_address import forwarding_advice
+from raftnode.client.connections.membership import newest_list
 from raftnode.client.dispatch.discovery import address_of_member
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy

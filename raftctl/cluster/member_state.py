@@ -22,7 +22,7 @@ from typing import Final, NamedTuple
 
 from raftctl.cluster.problems import cannot_reach, followed_leader, is_dial_answered, replaced_data, replaced_problems
 from raftctl.cluster.view import DOWN, FOREIGN, FULL, HEALTHY, ISOLATED, REJECTED, STARTING, Member
-from raftnode.client.connections.membership import find_leader
+from raftnode.client.connections.membership import find_leader, newest_list
 from raftnode.wire.client import MemberStatus, NodeStatus
 from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import LAGGING_ENTRIES, MemberState
@@ -94,11 +94,6 @@ class Evidence(NamedTuple):
         """Why it is not up although it answers the leader; empty if it is up, or silent."""
         state = self.listed.state
         return "" if state is None or state in (MemberState.UP, MemberState.DOWN) else state
-
-
-def newest_list(statuses: Sequence[NodeStatus]) -> NodeStatus:
-    """Return the status whose list of members counts."""
-    return find_leader(statuses) or max(statuses, key=lambda s: (s.configuration_index, s.term))
 
 
 class Survey:

@@ -10,6 +10,7 @@ from typing import Final
 from raftnode import __version__
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import printable
+from raftnode.client.connections.membership import newest_list
 from raftnode.client.errors import ConnectionFailed, NodeTooOld
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.codes import dial_refusal
@@ -50,6 +51,5 @@ def too_old_error(nodes: Iterable[NodeTooOld], why: str) -> UsageError:
 def _is_majority(statuses: Sequence[NodeStatus]) -> bool:
     if not statuses:
         return False
-    newest = max(statuses, key=lambda status: (status.configuration_index, status.term))
-    voters = {member.id for member in newest.members if member.kind in ("voter", "outgoing")}
+    voters = {member.id for member in newest_list(statuses).members if member.kind in ("voter", "outgoing")}
     return 2 * len(voters & {status.node_id for status in statuses}) > len(voters)

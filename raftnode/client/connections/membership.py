@@ -72,6 +72,11 @@ def find_leader(statuses: Collection[NodeStatus]) -> NodeStatus | None:
     return leader
 
 
+def newest_list(statuses: Collection[NodeStatus]) -> NodeStatus:
+    """Return the status whose list of members counts."""
+    return find_leader(statuses) or max(statuses, key=lambda s: (s.configuration_index, s.term))
+
+
 def _is_removed(node: NodeStatus, leader: NodeStatus) -> bool:
     """Return whether the leader's configuration lacks the node, and is not older than the node's own."""
     is_listed = any(member.id == node.node_id for member in leader.members)
