@@ -1,4 +1,4 @@
-"""The machines of loopback.py, and their operators, as fixtures."""
+"""The machines of loopback.py, their operators, and the model of world.py, as fixtures."""
 
 import sys
 from collections.abc import Iterator
@@ -9,6 +9,7 @@ import pytest
 from raftnode.testing.nodes import reserved_ports
 from tests.deployment.loopback import Loopback
 from tests.deployment.operators.team import Team
+from tests.deployment.world import World
 
 
 @pytest.fixture
@@ -27,3 +28,12 @@ def team(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> Iterator[Team]:
     operators = Team(site, monkeypatch)
     yield operators
     print(*operators.acts, sep="\n", file=sys.stderr)
+
+
+@pytest.fixture
+def world() -> World:
+    """Three modelled nodes with gateways. n1 leads."""
+    formed = World()
+    formed.deploy(gateways=True)
+    formed.log.clear()
+    return formed

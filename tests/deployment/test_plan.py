@@ -21,15 +21,6 @@ from tests.deployment.world import EMPTY, Killed, World, drill, kill_after, make
 Options = dict[str, Any]
 
 
-@pytest.fixture
-def world() -> World:
-    """Three nodes with gateways. n1 leads."""
-    formed = World()
-    formed.deploy(gateways=True)
-    formed.log.clear()
-    return formed
-
-
 def wipe(world: World) -> None:
     world.machines = dict.fromkeys(world.machines, EMPTY)
 

@@ -24,14 +24,6 @@ WISHES: list[dict[str, Any]] = [
 ]
 
 
-@pytest.fixture
-def world() -> World:
-    formed = World()
-    formed.deploy(gateways=True)
-    formed.log.clear()
-    return formed
-
-
 def advised(world: World, **options: Any) -> list[str]:
     """Return the commands in a refusal for the version."""
     with pytest.raises(CommandError) as caught:
