@@ -51,8 +51,8 @@ def create(
     Without --values, a log entry has only its operation, client, length and checksum. Snapshots are never included.
     Before you send the file, read REPORT A BUG in raft-operations(7).
 
-     The exit code is 0 if any node answers. Only its owner can read FILE. With TLS, only the roles backup and admin get
-     log entries. A modified bundle is refused.
+    The exit code is 0 if any node answers. Only its owner can read FILE. With TLS, only the roles backup and admin get
+    log entries. A modified bundle is refused.
 
     Example: raftctl bundle create fault.zip
     """

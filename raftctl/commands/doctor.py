@@ -61,7 +61,7 @@ def doctor(
     - warning: It works, but needs attention soon.
     - note: Worth knowing. Nothing is wrong. Without other findings, notes are on standard error.
 
-    A terminal folds repeated findings, and those that do not fit on the screen. -o wide shows all.
+    On a terminal, findings are folded if they repeat or do not fit on the screen. -o wide shows all.
 
     Without findings, it prints nothing outside a terminal, so cron sends no mail. For scripts, see FINDING CODES in
     raftctl(1).

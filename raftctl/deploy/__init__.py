@@ -19,7 +19,7 @@ The planner does no I/O:
     upkeep.py           plans the joins, removals and certificates of a cluster that exists
     rollout.py          plans its starts, reloads, restarts and upgrades
     quota.py            predicts the quota after a plan
-    versions.py         reads the versions of packages, and refuses those that are too old
+    versions.py         reads a package's version, and refuses the package if it is too old
 
 The operator's directory:
 

@@ -177,7 +177,7 @@ def ask_running_node(directory: NodeDirectory) -> RunningNode | None:
             return RunningNode(address, known, failure=reason, credentials=credentials)
         if is_too_old(status.version):
             old = NodeTooOld(address, status.node_name, status.version)
-            raise too_old_error([old], "only the raftctl of its own release can examine it while it runs")
+            raise too_old_error([old], "this raftctl would misread its status, so it has checked nothing")
         if details is None:
             described = ask_all([address], GetDetails(0), Deadline(ASK_S), trust=trust).answers.get(address)
             details = _decode(described.details) if described is not None else None
