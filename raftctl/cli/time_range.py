@@ -72,12 +72,7 @@ def chosen_range(ctx: CommandContext, since: str | None, until: str | None, *, c
     for option, text, moment in (("--since", since, range.since), ("--until", until, range.until)):
         if text is None or moment is None:
             continue
-        parsed = _parse(option, text, ctx.now, range.since if option == "--until" else None)
-        if readings := _readings(text, parsed, ctx.now):
-            taken = f"{option} {quote(text)} is taken as {readings[0].meaning}"
-            note(f"warning: {taken}; {_how_to_write(option, readings)}")
-        else:
-            _note_zone(option, text, parsed)
+        _note_zone(option, text, _parse(option, text, ctx.now, range.since if option == "--until" else None))
     return range
 
 
@@ -86,14 +81,10 @@ def chosen_moment(ctx: CommandContext, text: str) -> float:
     if text.isdigit() and not _DATE.fullmatch(text):
         why = "it may be a revision or a number of seconds"
         raise UsageError(f"--at cannot be {text}", why, f"write --revision {text}, or --at {text}s")
-    parsed = _parse("--at", text, ctx.now)
-    if readings := _readings(text, parsed, ctx.now):
-        why = "it may be " + ", or ".join(reading.meaning for reading in readings)
-        raise UsageError(f"--at {quote(text)} is ambiguous", why, _how_to_write("--at", readings), code="E_AMBIGUOUS")
     moment = _moment("--at", text, ctx.now)
     if moment > ctx.now:
         raise UsageError(f"--at {text} is in the future", f"the local time is {_local(ctx.now)}", f"write {WHEN}")
-    _note_zone("--at", text, parsed)
+    _note_zone("--at", text, _parse("--at", text, ctx.now))
     return moment
 
 
@@ -124,10 +115,6 @@ def _readings(text: str, parsed: datetime | float, now: float) -> list[_Reading]
         _Reading(f"{each:%H:%M} {side} the clocks change", each.isoformat())
         for each, side in zip(local, sides, strict=True)
     ]
-
-
-def _how_to_write(option: str, readings: Sequence[_Reading]) -> str:
-    return "; ".join(f"for {meaning}, write {option} {quote(spelling)}" for meaning, spelling in readings)
 
 
 def _note_zone(option: str, text: str, parsed: datetime | float) -> None:
@@ -170,8 +157,18 @@ def format_cursor(positions: dict[int, int]) -> str:
 
 
 def _moment(option: str, text: str, now: float, begin: float | None = None, *, cursors: bool = False) -> float:
-    """Return the seconds since the epoch. A time without a zone is local. `begin`: what --since means, for --until."""
+    """Return the seconds since the epoch. Raises UsageError, also if the text has several meanings.
+
+    A time without a zone is local. `begin`: what --since means, for --until.
+    """
     parsed = _parse(option, text, now, begin, cursors=cursors)
+    if readings := _readings(text, parsed, now):
+        raise UsageError(
+            f"{option} {quote(text)} is ambiguous",
+            "it may be " + ", or ".join(reading.meaning for reading in readings),
+            "; ".join(f"for {meaning}, write {option} {quote(spelling)}" for meaning, spelling in readings),
+            code="E_AMBIGUOUS",
+        )
     return parsed.timestamp() if isinstance(parsed, datetime) else parsed
 
 

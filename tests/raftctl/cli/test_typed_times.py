@@ -52,10 +52,17 @@ def test_both_readings_are_named_with_a_spelling_that_works(cli: Cli, text: str,
         assert (got.code, got.out, got.error) == (2, "", "E_AMBIGUOUS")
     assert [shlex.split(found)[0] for found in re.findall(r"write --at ([^;\"]+)", got.err)] == spellings
     assert [cli("kv export --at", spelling).code for spelling in spellings] == [0, 0]
-    assert parse_range(text, None, NIGHT) == parse_range(spellings[0], None, NIGHT)
     for option in ("--since", "--until"):
-        got = cli("log range", option, text)
-        assert (got.code, " is taken as " in got.err, spellings[1] in got.err) == (0, True, True)
+        for command in ("log range", "log tail", "log export", "events list", "events tail", "events explain"):
+            got = cli(command, option, text)
+            assert (got.code, got.out, "is ambiguous" in got.err) == (2, "", True)
+            assert [shlex.split(found)[0] for found in re.findall(rf"write {option} ([^;\n]+)", got.err)] == spellings
+        assert [cli("log range", option, spelling).code for spelling in spellings] == [0, 0]
+
+
+def test_an_ambiguous_time_is_refused_before_it_is_compared_with_the_other(cli: Cli) -> None:
+    assert cli("log range --since 14.30 --until 15:00 -o json").error == "E_AMBIGUOUS"
+    assert cli("events list --since 1:4411 --until 14.30 -o json").error == "E_AMBIGUOUS"
 
 
 @pytest.mark.parametrize(
@@ -64,7 +71,7 @@ def test_both_readings_are_named_with_a_spelling_that_works(cli: Cli, text: str,
 )
 def test_other_times_have_one_meaning(cli: Cli, text: str) -> None:
     assert cli("kv export --at", text).code == 0
-    assert "warning" not in cli("log range --since", text).err
+    assert cli("log range --since", text).code == 0
 
 
 @pytest.mark.parametrize(
@@ -85,7 +92,7 @@ def test_a_unit_or_a_whole_zone_leaves_one_meaning(cli: Cli, text: str, age_s: f
     """`date -I` prints such times."""
     assert parse_range(text, None, NIGHT).since == NIGHT - age_s
     assert cli("kv export --at", text).code == 0
-    assert "warning" not in cli("log range --since", text).err
+    assert cli("log range --since", text).code == 0
 
 
 @pytest.mark.parametrize(
