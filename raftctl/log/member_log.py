@@ -13,7 +13,7 @@ from raftctl.output.progress import reading_reporter
 from raftnode.cli_common.advice import advise, join
 from raftnode.cli_common.errors import InternalError, Unreachable
 from raftnode.client.deadline import Deadline
-from raftnode.wire.client import GetLog, ListSnapshots, LogEntryView, LogResult, SnapshotInfo
+from raftnode.wire.client import GetLog, ListSnapshots, LogEntryView, LogResult, SnapshotInfo, TimeSpan
 from raftnode.wire.entries import FEATURE_LEVEL
 
 if TYPE_CHECKING:
@@ -78,6 +78,9 @@ class MemberSource(LogSource):
         term = next((each.term for each in self.log.snapshots() if each.index == index), 0)
         return (yield from read_chunks(self._ctx, self._cluster, self._member, index, term))
 
+    def time_spans(self) -> list[TimeSpan]:
+        return self.log.time_spans()
+
     def begins_at(self) -> int:
         return self.log.extent()[0]
 
@@ -131,6 +134,11 @@ class MemberLog:
                 )
             yield from entries
             first += len(entries)
+
+    def time_spans(self) -> list[TimeSpan]:
+        """Return the times that the node remembers. A node before 0.14.0 remembers none."""
+        self._cluster.deadline = Deadline(self._ctx.timeout)
+        return self._cluster.call_any(GetLog(0, NO_INDEX, NO_INDEX, spans=True), self.address).spans
 
     def snapshots(self) -> list[SnapshotInfo]:
         self._cluster.deadline = Deadline(self._ctx.timeout)

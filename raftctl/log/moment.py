@@ -6,12 +6,12 @@ from typing import Final, NamedTuple
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.log.reach import Past
-from raftctl.log.source import PART_ENTRIES, LogSource
-from raftctl.log.times import Doubt, Mark, Samples, first_command, first_from, last_up_to
+from raftctl.log.source import LogSource, from_first
+from raftctl.log.times import Doubt, Edge, TimeSearch, first_command
 from raftctl.offline.log_entries import stamp, timestamp
 from raftctl.output.text import shown_time
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import NotFound, UsageError
+from raftnode.cli_common.errors import NoLeaderError, NotFound, UsageError
 from raftnode.config.values import rfc3339
 
 AT: Final = Opt("--at", "Use the state of this time or age, such as 03:10 or 10m.", "WHEN")
@@ -44,38 +44,38 @@ def moment_of(source: LogSource, revision: int) -> Moment:
 
 def revision_at(ctx: CommandContext, past: Past, time: float) -> int:
     """Return the last command that was written up to a time. Raises CommandError, also if that is ambiguous."""
-    limit_ms, what = round(time * 1000), f"the state of {shown_time(rfc3339(time))}"
-    marks = _commands_around(ctx, past, limit_ms)
-    before, after = last_up_to(marks, limit_ms), first_from(reversed(marks), limit_ms + 1)
-    is_reached = any(mark.time_ms and mark.time_ms <= limit_ms for mark in marks)
-    if not (is_reached or past.bases[past.oldest] <= rfc3339(time)) or after.position == past.oldest:
+    source, limit_ms, what = past.source, round(time * 1000), f"the state of {shown_time(rfc3339(time))}"
+
+    def edges(first: int) -> tuple[int, Edge, Edge]:
+        search = TimeSearch(ctx, source, first, source.committed_to)
+        return first, search.last_up_to(limit_ms), search.first_from(limit_ms + 1)
+
+    first, before, after = from_first([source], edges)
+    if after.position is None and past.may_lack_writes:
+        raise NoLeaderError(
+            f"{what} is not known",
+            f"no leader answers, and writes after revision {source.committed_to} may have been acknowledged by then",
+            "use the newest known state: " + ctx.command_line(at=None, revision=source.committed_to),
+        )
+    end = after.position or source.committed_to + 1
+    # A snapshot has the time of the member's clock, so it counts only if no entry says more.
+    is_after_base = past.bases[past.oldest] <= rfc3339(time) and (before.stop or math.inf) > past.oldest
+    known = before.position or (past.oldest if is_after_base else None)
+    if end <= past.oldest or (known is None and after.stop is None):
         raise past.gone(what)
-    certain = before.position or past.oldest
-    possible = max((mark.position for mark in marks if mark.position < (after.position or math.inf)), default=certain)
-    if possible > certain:
+    if possible := first_command(source, range(end - 1, max(known or 0, first - 1), -1)):
+        low, high = max(known or 0, first - 1), possible.entry.index
         raise UsageError(
             f"{what} is ambiguous",
-            f"{(before.doubt or Doubt.CLOCK).value}, so it lies between the revisions {certain} and {possible}",
-            advise("choose one with --revision; see them", "log range", certain + 1, possible),
+            f"{(before.doubt or Doubt.CLOCK).value}, so it lies between the revisions {low} and {high}",
+            advise("choose one with --revision; see them", "log range", low + 1, high),
             code="E_AMBIGUOUS",
         )
-    if not certain:
-        first = after.position
-        why = f"the first write is {moment_of(past.source, first)}" if first else "nothing was written yet"
-        raise NotFound(f"{what} is empty", why, "use a later time")
-    return certain
-
-
-def _commands_around(ctx: CommandContext, past: Past, limit_ms: int) -> list[Mark]:
-    """Return the commands around a time."""
-    source, progress, now_ms = past.source, ctx.progress(), round(ctx.now * 1000)
-    samples = Samples(source, past.bases, max(source.first_index, past.oldest), source.committed_to)
-    begin, end = samples.part_around(limit_ms, now_ms)
-    marks = []
-    for view in source.read(begin, end):
-        # A change of members has a time too, but it changes no key.
-        if view.entry.is_command:
-            marks.append(Mark.of(view, limit_ms, now_ms))
-        if not view.entry.index % PART_ENTRIES:
-            progress(f"looking for the time: entry {view.entry.index} of {end}")
-    return marks
+    if known is None:
+        raise past.gone(what)
+    last = first_command(source, range(known, past.oldest, -1))
+    if revision := last.entry.index if last else past.oldest:
+        return revision
+    earliest = first_command(source, range(end, source.committed_to + 1))
+    why = f"the first write is {moment_of(source, earliest.entry.index)}" if earliest else "nothing was written yet"
+    raise NotFound(f"{what} is empty", why, "use a later time")

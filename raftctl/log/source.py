@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import CommandError, NotFound
-from raftnode.wire.client import LogEntryView
+from raftnode.wire.client import LogEntryView, TimeSpan
 
 if TYPE_CHECKING:
     from raftnode.storage.snapshot_file import StoredSnapshot
@@ -54,6 +54,10 @@ class LogSource(ABC):
     def segments(self) -> tuple[tuple[str, int], ...] | None:
         """Return the files of the log with their sizes; None for a member, which does not report them."""
         return None
+
+    def time_spans(self) -> list[TimeSpan]:
+        """Return the times that are known without reading the entries. Raises CommandError."""
+        return []
 
     def bases(self) -> dict[int, str]:
         """Return the states from which the log can be replayed: the time of each snapshot, by its last entry.

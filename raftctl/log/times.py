@@ -3,27 +3,30 @@
 Each leader has its own clock, and a clock may be wrong for a while. So an entry's time proves something only if the
 entries around it agree. If the times fall, either the earlier ones were ahead or the later ones are behind, and the log
 does not show which. A time in the future was ahead for sure, and counts as unknown.
+
+Any entry may contradict the others, so a search covers the whole log: from its beginning to the first later time, and
+from its end to the last earlier time. It skips a span of entries only if the lowest and the highest time of that span
+prove that reading it would not change the result.
 """
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from enum import Enum
-from itertools import chain
-from typing import Final, NamedTuple
+from typing import Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.time_range import Range
-from raftctl.log.source import LogSource, from_first, pages_backward
+from raftctl.log.source import LogSource, from_first
 from raftctl.offline.log_entries import stamp
 from raftctl.output.output import note
 from raftnode.config.values import FUTURE_S
 from raftnode.wire.client import LogEntryView
+from raftnode.wire.entries import SPAN_ENTRIES
 
 SKEW_MS: Final = 1000
 """Times that fall by less are no sign of a wrong clock: the clocks of two leaders differ a little."""
 
-NEIGHBORS: Final = 1000
-"""How many more entries the search for a time reads on each side."""
+PROGRESS_ENTRIES: Final = 100
 
 
 class Doubt(Enum):
@@ -33,48 +36,42 @@ class Doubt(Enum):
     CLOCK = "a clock was wrong, a leader's or this machine's"
 
 
-class Mark(NamedTuple):
-    """What a search needs of an entry. A `time_ms` of None is unknown, and `doubt` says why if it is a command."""
+_CLOCK: Final = Doubt.CLOCK
 
-    position: int
-    time_ms: float | None
-    doubt: Doubt | None = None
+Span = tuple[int, int]
+"""The first and the last index of entries that are read or skipped together."""
 
-    @classmethod
-    def of(cls, view: LogEntryView, limit_ms: float, now_ms: float) -> "Mark":
-        """Return the mark of an entry for a search of `limit_ms`. Only a limit in the future trusts such times."""
-        time_ms = stamp(view).time_ms
-        if not time_ms:
-            return cls(view.entry.index, None, Doubt.UNTIMED if view.entry.is_command else None)
-        return cls(view.entry.index, None if limit_ms <= now_ms + 1000 * FUTURE_S < time_ms else time_ms, Doubt.CLOCK)
+Mark = tuple[int, int | None, Doubt | None]
+"""An entry's index, its time if that is known, and the doubt that it raises if its time proves nothing."""
 
 
-class Edge(NamedTuple):
-    """How far the entries certainly lie on one side of a time."""
+class Edge:
+    """Finds the last entry that was certainly written up to a time, among entries in the order of a search.
 
-    position: int | None
-    """The last such entry in the direction of the search; None: there is none."""
-    doubt: Doubt | None
-    """Why the next commands may lie on that side too; None: the next time is on the other side."""
+    A search from the end of the log negates all times. It finds the first entry that was certainly written since.
+    """
 
+    def __init__(self, limit_ms: int) -> None:
+        self.limit_ms = limit_ms
+        self.latest_ms = -math.inf
+        """The highest time so far."""
+        self.position: int | None = None
+        """That entry, if there is one."""
+        self.doubt: Doubt | None = None
+        """Why the entries between `position` and `stop` may have been written up to that time too."""
+        self.stop: int | None = None
+        """The first entry with a later time, if there is one. It ends the search."""
 
-def last_up_to(marks: Iterable[Mark], limit_ms: float) -> Edge:
-    """Return the last of `marks` that was certainly written up to a time. Stops at the first later time."""
-    position, doubt, latest = None, None, -math.inf
-    for mark in marks:
-        if mark.time_ms is not None and mark.time_ms > limit_ms:
-            break
-        if mark.time_ms is not None and mark.time_ms > latest - SKEW_MS:
-            position, doubt, latest = mark.position, None, max(latest, mark.time_ms)
-        else:
-            doubt = doubt or mark.doubt
-    return Edge(position, doubt)
-
-
-def first_from(marks_backward: Iterable[Mark], limit_ms: float) -> Edge:
-    """Return the first entry that was certainly written at a time or later. The last entry comes first."""
-    mirrored = (mark if mark.time_ms is None else mark._replace(time_ms=-mark.time_ms) for mark in marks_backward)
-    return last_up_to(mirrored, -limit_ms)
+    def advance(self, marks: Iterable[Mark]) -> None:
+        """Take the next entries, up to `stop`."""
+        for index, time_ms, doubt in marks:
+            if time_ms is not None and time_ms > self.limit_ms:
+                self.stop = index
+                return
+            if time_ms is not None and time_ms > self.latest_ms - SKEW_MS:
+                self.position, self.doubt, self.latest_ms = index, None, max(self.latest_ms, time_ms)
+            else:
+                self.doubt = self.doubt or doubt
 
 
 def first_command(source: LogSource, indexes: range) -> LogEntryView | None:
@@ -83,28 +80,76 @@ def first_command(source: LogSource, indexes: range) -> LogEntryView | None:
     return next((view for view in views if view.entry.is_command), None)
 
 
-class Samples:
-    """The commands at the bases and at both ends of `first`..`last`. They choose the part in which to search.
+class TimeSearch:
+    """Finds times among the entries `first`..`last` of a log. Any call may raise CommandError."""
 
-    The times of snapshots play no part: they come from the member's clock, and those of entries from the leaders'.
-    """
+    def __init__(self, ctx: CommandContext, source: LogSource, first: int, last: int) -> None:
+        self._source = source
+        self._future_ms = round(1000 * (ctx.now + FUTURE_S))
+        self._progress = ctx.progress()
+        begins = range(first - (first - 1) % SPAN_ENTRIES, last + 1, SPAN_ENTRIES)
+        self._spans = [(max(begin, first), min(begin + SPAN_ENTRIES - 1, last)) for begin in begins if first <= last]
+        self._known = {(span.first, span.last): span for span in source.time_spans()} if len(begins) > 1 else {}
+        self._passed = 0
+        """How many spans were read or skipped."""
 
-    def __init__(self, source: LogSource, bases: Iterable[int], first: int, last: int) -> None:
-        """Read them. Raises CommandError."""
-        self._first, self._last = first, last
-        inside = [index for index in bases if index <= last]
-        self._last_base = max(inside, default=0)
-        found = [first_command(source, range(first, last + 1))]
-        found += [first_command(source, range(end, first - 1, -1)) for end in sorted({*inside, last})]
-        self._views = [view for view in found if view]
+    def last_up_to(self, limit_ms: int) -> Edge:
+        """Find the last entry that was certainly written up to a time."""
+        return self._find(limit_ms, 1)
 
-    def part_around(self, limit_ms: int, now_ms: int) -> tuple[int, int]:
-        """Return the first and the last index of the part in which the times pass this one."""
-        marks = [Mark.of(view, limit_ms, now_ms) for view in self._views]
-        begin = last_up_to((mark for mark in marks if mark.position <= self._last_base), limit_ms).position
-        end = first_from(reversed(marks), limit_ms + 1).position
-        # Only its neighbors show that the time of a sample is wrong.
-        return max((begin or 0) - NEIGHBORS, self._first), min((end or self._last) + NEIGHBORS, self._last)
+    def first_from(self, limit_ms: int) -> Edge:
+        """Find the first entry that was certainly written at a time or later."""
+        return self._find(limit_ms, -1)
+
+    def _find(self, limit_ms: int, sign: int) -> Edge:
+        # Only a limit in the future trusts such times.
+        trusted_ms = self._future_ms if limit_ms <= self._future_ms else math.inf
+        edge = Edge(sign * limit_ms)
+        # The next spans, which have no later time, and their highest time.
+        unread: list[Span] = []
+        unread_ms = -math.inf
+        for span in self._spans[::sign]:
+            peak_ms = self._peak(span, sign, trusted_ms)
+            if peak_ms > edge.limit_ms:
+                edge.advance(self._marks([*unread, span], sign, trusted_ms))
+                if edge.stop is not None:
+                    return edge
+                unread, unread_ms = [], -math.inf
+                continue
+            if peak_ms > max(edge.latest_ms, unread_ms) - SKEW_MS:
+                # An entry of this span will be the position, so only the highest time of the spans before it matters.
+                self._passed += len(unread)
+                edge.latest_ms, unread = max(edge.latest_ms, unread_ms), []
+            unread.append(span)
+            unread_ms = max(unread_ms, peak_ms)
+        edge.advance(self._marks(unread, sign, trusted_ms))
+        return edge
+
+    def _peak(self, span: Span, sign: int, trusted_ms: float) -> float:
+        """Return the highest time among a span's marks; infinity if only reading can show it."""
+        known = self._known.get(span)
+        if known is None or known.highest_ms > trusted_ms:
+            return math.inf
+        if not known.highest_ms:
+            return -math.inf
+        return max(sign * known.lowest_ms, sign * known.highest_ms)
+
+    def _marks(self, spans: list[Span], sign: int, trusted_ms: float) -> Iterator[Mark]:
+        for span in spans:
+            marks = self._read(span, sign, trusted_ms)
+            yield from marks if sign > 0 else reversed([*marks])
+            self._passed += 1
+
+    def _read(self, span: Span, sign: int, trusted_ms: float) -> Iterator[Mark]:
+        share = min(self._passed / len(self._spans), 1.0)
+        for view in self._source.read(*span):
+            index, time_ms = view.entry.index, stamp(view).time_ms
+            if not time_ms:
+                yield index, None, Doubt.UNTIMED if view.entry.is_command else None
+            else:
+                yield index, None if time_ms > trusted_ms else sign * time_ms, _CLOCK
+            if not index % PROGRESS_ENTRIES:
+                self._progress(f"looking for the time: {share:.0%}, entry {index}", share)
 
 
 def indexes_between(ctx: CommandContext, source: LogSource, first: int, last: int, times: Range) -> tuple[int, int]:
@@ -112,54 +157,39 @@ def indexes_between(ctx: CommandContext, source: LogSource, first: int, last: in
 
     A missing bound leaves that end as it is. Raises CommandError.
     """
-    if times.since is None and times.until is None:
+    if (times.since is None and times.until is None) or first < source.first_index:
+        # If the user has named a discarded entry, reading it says so.
         return first, last
-    if first < source.first_index:
-        # The user has named a discarded entry, and reading it says so.
-        return _search(ctx, source, first, last, times)
-    begin, end = from_first([source], lambda oldest: _search(ctx, source, max(first, oldest), last, times))
+    begin, end = from_first([source], lambda oldest: _search(ctx, source, oldest, max(first, oldest), last, times))
     return (first if times.since is None else begin), end
 
 
-def _search(ctx: CommandContext, source: LogSource, first: int, last: int, times: Range) -> tuple[int, int]:
-    now, doubts, may_be_cut = round(ctx.now * 1000), [], False
-    # A bundle lists no snapshots.
-    is_long = last - first > NEIGHBORS and ctx.recording is None
-    samples = Samples(source, source.bases(), first, last) if is_long else None
+def _search(
+    ctx: CommandContext, source: LogSource, oldest: int, first: int, last: int, times: Range
+) -> tuple[int, int]:
+    """Return that part. The entries outside `first`..`last` count too, because they may show a wrong clock."""
+    search = TimeSearch(ctx, source, oldest, source.last_index)
+    doubt, may_be_cut = None, False
     if times.since is not None:
         since = round(times.since * 1000)
-        may_be_cut = 1 < first == source.begins_at()
-        begin = samples.part_around(since - 1, now)[0] if samples else first
-        before = _last_before(source, begin, last, since, now)
-        if before.position is None and begin > first:
-            # The sample had a wrong time.
-            before = _last_before(source, first, last, since, now)
-        if before.position is not None:
-            first, may_be_cut = before.position + 1, False
-        doubts.append(before.doubt)
+        before = search.last_up_to(since - 1)
+        if before.stop is None and since > round(ctx.now * 1000):
+            # No entry was written after now.
+            return max(first, source.last_index + 1), last
+        may_be_cut = before.position is None and 1 < first == source.begins_at()
+        first = max(first, (before.position or 0) + 1)
+        if before.stop is None or before.stop > first:
+            doubt = before.doubt
     if times.until is not None:
-        until = round(times.until * 1000)
-        end = samples.part_around(until - 1, now)[1] if samples else last
-        after = _first_since(source, first, end, until, now)
-        if after.position is None and end < last:
-            after = _first_since(source, first, last, until, now)
-        last = last if after.position is None else after.position - 1
-        doubts.append(after.doubt)
+        after = search.first_from(round(times.until * 1000))
+        if after.position is not None:
+            last = min(last, after.position - 1)
+        if after.stop is None or after.stop < last:
+            doubt = doubt or after.doubt
     if times.since is not None and (intact := source.intact_from(first, last)) > first:
         first, may_be_cut = intact, True
     if may_be_cut:
         note(f"the log may not reach back that far: it begins at entry {first}")
-    if first <= last and (doubt := next(filter(None, doubts), None)):
+    if first <= last and doubt:
         note(f"warning: some of these entries may lie outside the period: {doubt.value}")
     return first, last
-
-
-def _last_before(source: LogSource, first: int, last: int, limit_ms: int, now_ms: int) -> Edge:
-    marks = (Mark.of(view, limit_ms, now_ms) for view in source.read(first, last))
-    # No entry was written after now.
-    return last_up_to(chain(marks, [Mark(max(first - 1, last), now_ms)]), limit_ms - 1)
-
-
-def _first_since(source: LogSource, first: int, last: int, limit_ms: int, now_ms: int) -> Edge:
-    views = (view for page in pages_backward(source, first, last) for view in reversed([*page]))
-    return first_from((Mark.of(view, limit_ms, now_ms) for view in views), limit_ms)

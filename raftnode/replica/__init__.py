@@ -29,4 +29,5 @@ The components share one `ReplicaContext` (`component.py`). They reach the outsi
     timers.py     all deadlines
 
 backlog.py has the committed entries that wait to be applied, and committed_log.py serves the log to clients.
+log_times.py remembers the times of its entries, for searches by time.
 """

@@ -4,6 +4,7 @@ from raftnode.core.errors import LogCompacted
 from raftnode.core.membership import Configuration
 from raftnode.core.node import RaftNode
 from raftnode.core.types import LogEntry
+from raftnode.replica.log_times import LogTimes
 from raftnode.storage.wal import Wal
 
 
@@ -13,6 +14,7 @@ class CommittedLog:
     def __init__(self, node: RaftNode, wal: Wal) -> None:
         self._node = node
         self._wal = wal
+        self.times = LogTimes()
         self._members_before: dict[int, Configuration] = {}
         """For each change of members that this process has applied. The core forgets them with a compaction."""
 
@@ -34,8 +36,16 @@ class CommittedLog:
         if first < self.first_index:
             raise LogCompacted(first, self.first_index)
         if self.is_archived(first):
-            return self._wal.archive.read(first, last, bytes_max)
-        return self._node.log_entries_within(first, last, bytes_max)
+            entries = self._wal.archive.read(first, last, bytes_max)
+        else:
+            entries = self._node.log_entries_within(first, last, bytes_max)
+        if entries:
+            self.note_times(entries)
+        return entries
+
+    def note_times(self, entries: list[LogEntry]) -> None:
+        """Remember the times of consecutive committed entries."""
+        self.times.note(entries, self.first_index)
 
     def note_change(self, index: int) -> None:
         """Remember what the CONFIGURATION entry at `index` has changed."""

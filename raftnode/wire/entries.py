@@ -14,12 +14,16 @@ import msgspec
 from raftnode.core.errors import SerializationError
 from raftnode.core.membership import ConfigurationEntry
 from raftnode.core.types import FEATURE_LEVEL as FEATURE_LEVEL
-from raftnode.core.types import EntryKind, Number
+from raftnode.core.types import EntryKind, LogEntry, Number
 from raftnode.wire.counted import counted
 from raftnode.wire.frame import UNREADABLE, FrameError, decode_as
 
 TIME_MS_MAX: Final = 253_402_214_400_000
 """The last day of the year 9999. A later time cannot be shown."""
+SPAN_ENTRIES: Final = 10_000
+"""A node remembers the lowest and the highest time of the entries 1 to 10,000, 10,001 to 20,000, and so on."""
+
+_COMMAND: Final = EntryKind.COMMAND
 
 
 @final
@@ -106,6 +110,19 @@ def stamp_of(data: bytes, kind: EntryKind = EntryKind.COMMAND) -> Stamp:
 def _stamp(entry: OpenEntry | WriteEntry | ConfigurationEntry) -> Stamp:
     time_ms = entry.time_ms if 0 < entry.time_ms <= TIME_MS_MAX else 0
     return Stamp(entry.by, time_ms, entry.client if type(entry) is WriteEntry else "")
+
+
+def extreme_times(entries: list[LogEntry]) -> tuple[int, int]:
+    """Return the lowest and the highest time in the stamps of these entries; zeros if none has a time."""
+    # A node does this for every entry, and most are commands with a valid time.
+    try:
+        times = [read_entry(entry.data).time_ms if entry.kind is _COMMAND else 0 for entry in entries]
+    except UNREADABLE:
+        times = [0]
+    if (lowest := min(times)) > 0 and (highest := max(times)) <= TIME_MS_MAX:
+        return lowest, highest
+    times = [time_ms for entry in entries if (time_ms := stamp_of(entry.data, entry.kind).time_ms)]
+    return min(times, default=0), max(times, default=0)
 
 
 def describe_data(data: bytes, describe_command: Callable[[bytes], str]) -> str:

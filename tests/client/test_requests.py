@@ -52,8 +52,8 @@ FIXED: list[tuple[Request[Any], str]] = [
     (GetStatus(7), "951e07c2c200"),
     (GetStatus(7, probe=True), "951e07c3c200"),
     (GetStatus(7, with_declarations=True), "951e07c2c300"),
-    (GetLog(7, 1, 9), "9a1f07010900cd03e8ce0010000001c3c2"),
-    (GetLog(7, 1, 9, 5, 10, 100), "9a1f070109050a6401c3c2"),
+    (GetLog(7, 1, 9), "9b1f07010900cd03e8ce0010000001c3c2c2"),
+    (GetLog(7, 1, 9, 5, 10, 100), "9b1f070109050a6401c3c2c2"),
     (GetEvents(7), "972007a0a0cd03e800c0"),
     (GetEvents(7, "1:4411", "member.*", 5, 1000), "972007a6313a34343131a86d656d6265722e2a05cd03e8c0"),
     (

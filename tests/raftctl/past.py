@@ -4,11 +4,13 @@ import zlib
 from collections import Counter
 from pathlib import Path
 
+import pytest
 from msgspec.structs import astuple, replace
 
 from raftnode.config.values import rfc3339
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.sessions.machine import Result, SessionMachine, encode_open_session, encode_write
+from raftnode.replica.log_times import LogTimes
 from raftnode.replica.snapshots.scheduler import snapshot_info
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire import client as wire
@@ -25,6 +27,11 @@ def at(second: float) -> str:
     return rfc3339(BEGIN + second)
 
 
+def shorten_spans(monkeypatch: pytest.MonkeyPatch, entries: int) -> None:
+    for module in ("raftctl.log.times", "raftnode.replica.log_times"):
+        monkeypatch.setattr(f"{module}.SPAN_ENTRIES", entries)
+
+
 class LoggedCluster(FakeCluster):
     """`second` is the leader's clock; None: it is of a release that records no time."""
 
@@ -34,6 +41,8 @@ class LoggedCluster(FakeCluster):
         self.quota_bytes, self.retains_past = 1 << 30, True
         self.entries_read = self.snapshots_read = 0
         """How many entries and snapshots the nodes have sent."""
+        self.remembers_times = True
+        """Whether the nodes answer `GetLog.spans`, which 0.13.0 ignores."""
         self._sequences: Counter[int] = Counter()
         self.state = SessionMachine(self.machine)
         self._store = SnapshotStore(path, keep=99, wall_clock=lambda: BEGIN + self.second, cluster_id=self.cluster_id)
@@ -120,6 +129,10 @@ class LoggedCluster(FakeCluster):
         found = super()._read_log(request)
         if isinstance(found, wire.LogResult):
             self.entries_read += len(found.entries)
+            if request.spans and self.remembers_times:
+                times = LogTimes()
+                times.note([view.entry for view in self.log], self.first_log_index)
+                return replace(found, spans=times.complete())
         return found
 
     def _lead(self, request: wire.AnyRequest) -> Reply:

@@ -339,7 +339,8 @@ class Polls(PendingRequests[Poll]):
         return wire.LogResult(request.id, views, node.commit_index, self._log.first_index)
 
     def _no_entries(self, request: wire.GetLog) -> Answer:
-        return wire.LogResult(request.id, [], self._node.commit_index, self._log.first_index)
+        spans = self._log.times.complete() if request.spans else []
+        return wire.LogResult(request.id, [], self._node.commit_index, self._log.first_index, spans=spans)
 
     def _events_after(self, client: Hashable, request: wire.GetEvents) -> wire.EventsResult | Failed:
         omitted = ""

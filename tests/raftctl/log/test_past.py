@@ -1,5 +1,6 @@
 """kv export and snapshot save give the state of any moment that a member still has."""
 
+import json
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -101,16 +102,18 @@ def test_a_log_that_is_read_in_parts_is_applied_once(
 
 
 @pytest.mark.long
-def test_the_last_member_gives_its_newest_revision_with_a_warning(
-    logged: LoggedCluster, cli: Cli, tmp_path: Path
-) -> None:
-    """That entry is no command, so it has the time of the one before."""
+def test_without_a_leader_a_time_needs_a_later_entry(logged: LoggedCluster, cli: Cli, tmp_path: Path) -> None:
+    """The newest entry is no command, so it has the time of the one before."""
     logged.write_at(1, 2)
     logged.raise_level(2)
     logged.stop(1)
     logged.stop(2)
-    got = cli(f"snapshot save {tmp_path}/s --revision 3 -o json")
-    assert (got.json["revision"], got.json["ts"], "may be missing" in got.err) == (3, at(2), True)
+    save = f"snapshot save {tmp_path}/s --force -o json --timeout 2s"
+    assert cli(f"{save} --at {at(1.5)}").json["revision"] == 1
+    refused = cli(f"{save} --at {at(5)}")
+    assert refused.error == "E_NO_LEADER"
+    got = cli(json.loads(refused.err)["next"].partition("raftctl ")[2])
+    assert (got.json["revision"], got.json["ts"], got.err) == (3, at(2), "")
 
 
 def test_a_member_that_lags_gives_no_state_for_a_later_time(logged: LoggedCluster, cli: Cli) -> None:

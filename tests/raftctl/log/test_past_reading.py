@@ -12,7 +12,7 @@ from raftnode.wire.leases import Grant, Revoke
 from raftnode.wire.txn import Assign, Txn
 from tests.raftctl.conftest import Cli
 from tests.raftctl.keys import contents
-from tests.raftctl.past import LoggedCluster, at
+from tests.raftctl.past import LoggedCluster, at, shorten_spans
 from tests.support.fake_node import Reply
 
 INTERVAL = 100
@@ -25,7 +25,7 @@ BATCH = kv.DeletePrefix(b"a/", 2)
 def keys(logged: LoggedCluster, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raftctl.log.batches.GAP_MAX", GAP)
     monkeypatch.setattr("raftctl.exports.deletion_search.GAP_MAX", GAP)
-    monkeypatch.setattr("raftctl.log.times.NEIGHBORS", PAGE)
+    shorten_spans(monkeypatch, PAGE)
     for module in ("exports.deletion_search", "log.source", "log.key_ranges"):
         monkeypatch.setattr(f"raftctl.{module}.PART_ENTRIES", PAGE)
     logged.raise_level(4)
@@ -164,16 +164,16 @@ def test_a_period_costs_its_intervals(logged: LoggedCluster, cli: Cli, command: 
 
 
 @pytest.mark.parametrize("command", ["range", "tail", "export"])
-@pytest.mark.parametrize("requests", [0, 1, 5])
+@pytest.mark.parametrize(("requests", "remembers_times"), [(0, True), (1, True), (0, False), (1, False), (5, False)])
 def test_a_search_outlasts_the_loss_of_the_oldest_entries(
-    logged: LoggedCluster, cli: Cli, command: str, requests: int
+    logged: LoggedCluster, cli: Cli, command: str, requests: int, remembers_times: bool
 ) -> None:
     def discard(_node: int, request: Any) -> None:
         if isinstance(request, wire.GetLog) and request.first <= 1000 and next(asked) == requests:
             logged.first_log_index = 801
 
     fill(logged, 10)
-    asked, logged.interfere = count(), discard
+    asked, logged.interfere, logged.remembers_times = count(), discard, remembers_times
     assert indexes(cli, f"log {command} --since {at(997)}") == [997, 998, 999, 1000]
     assert logged.first_log_index == 801
 

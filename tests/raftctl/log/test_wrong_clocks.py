@@ -7,9 +7,12 @@ from typing import Any
 import pytest
 
 from raftctl.log.replay import replay_to
+from raftnode.core.types import HardState
+from raftnode.storage.wal import Wal
 from raftnode.wire import client as wire
 from tests.raftctl.conftest import Cli
-from tests.raftctl.past import LoggedCluster, at
+from tests.raftctl.data_dirs import make_data_dir
+from tests.raftctl.past import LoggedCluster, at, shorten_spans
 from tests.support.scale import CLOCK_SEEDS
 
 DAY, YEAR = 86_400, 365 * 86_400
@@ -17,8 +20,8 @@ FUTURE = 100 * YEAR
 
 
 @pytest.fixture(autouse=True)
-def few_neighbors(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftctl.log.times.NEIGHBORS", 1)
+def short_spans(monkeypatch: pytest.MonkeyPatch) -> None:
+    shorten_spans(monkeypatch, 2)
 
 
 def state_at(cli: Cli, second: float) -> str:
@@ -104,3 +107,51 @@ def test_a_wrong_time_at_a_snapshot_hides_no_earlier_entry(logged: LoggedCluster
     logged.take_snapshot()
     logged.write_at(103)
     assert shown(cli, f"--since {at(50)}") == [4, 5, 6, 7]
+
+
+@pytest.mark.parametrize("remembers_times", [True, False])
+def test_a_slow_clock_hides_no_entry_between_two_snapshots(
+    logged: LoggedCluster, cli: Cli, tmp_path: Path, remembers_times: bool
+) -> None:
+    logged.remembers_times = remembers_times
+    logged.write_at(1, 2, 3, 1000, *range(100, 110))
+    logged.take_snapshot()
+    for command in ("kv export", "kv restore k --overwrite --yes", "snapshot save -"):
+        assert cli(f"{command} --at {at(400)} -o json").error == "E_AMBIGUOUS"
+    assert cli(f"bundle create {tmp_path}/b.zip").code == 0
+    for place in ("", f"--bundle {tmp_path}/b.zip"):
+        assert shown(cli, f"--since {at(400)} {place}") == list(range(4, 15))
+        assert shown(cli, f"12 --since {at(400)} {place}") == [12, 13, 14]
+
+
+@pytest.mark.parametrize("seconds", [(1, 1000, 100, 101), (1000, 100, 101, 102), (1000, None, None, 100)])
+def test_entries_before_the_oldest_snapshot_show_its_wrong_time(
+    logged: LoggedCluster, cli: Cli, seconds: tuple
+) -> None:
+    logged.write_at(0, *seconds)
+    logged.second = 102
+    logged.take_snapshot(trailing=4)
+    assert state_at(cli, 400) == "E_AMBIGUOUS"
+
+
+def test_a_data_directory_is_searched_completely(logged: LoggedCluster, cli: Cli, tmp_path: Path) -> None:
+    logged.write_at(1, 2, 3, 1000, *range(100, 110))
+    data_dir = make_data_dir(tmp_path / "n1", entries=0, snapshot=0)
+    wal = Wal.open(data_dir / "wal")
+    wal.save_hard_state(HardState(logged.term, 1))
+    wal.append([view.entry for view in logged.log])
+    wal.note_commit(wal.last_index)
+    wal.sync()
+    wal.close()
+    assert shown(cli, f"12 --since {at(400)} --data-dir {data_dir}") == [12, 13, 14]
+    assert cli(f"snapshot save {tmp_path}/s --at {at(400)} --data-dir {data_dir} -o json").error == "E_AMBIGUOUS"
+    assert cli(f"snapshot save {tmp_path}/s --at {at(2)} --data-dir {data_dir} -o json").json["revision"] == 2
+
+
+def test_a_long_search_shows_progress(logged: LoggedCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftctl.log.times.PROGRESS_ENTRIES", 1)
+    monkeypatch.setattr("raftctl.output.progress.LINE_EVERY_S", 0)
+    logged.remembers_times = False
+    logged.write_at(*range(1, 9))
+    for line in ("kv export --at", "log range --since", "log tail --until"):
+        assert "looking for the time: 25%" in cli(line, at(4)).err

@@ -1,0 +1,43 @@
+"""The lowest and highest times that a node remembers for spans of its log."""
+
+import pytest
+
+from raftnode.core.types import EntryKind, LogEntry
+from raftnode.machine.sessions.machine import encode_write
+from raftnode.replica.log_times import LogTimes
+from raftnode.wire.client import TimeSpan
+from raftnode.wire.entries import TIME_MS_MAX
+
+
+@pytest.fixture(autouse=True)
+def short_spans(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("raftnode.replica.log_times.SPAN_ENTRIES", 3)
+
+
+def write(index: int, time_ms: int) -> LogEntry:
+    return LogEntry(1, index, encode_write(0, 0, 0, b"", "", time_ms))
+
+
+@pytest.mark.parametrize("at_once", [1, 2, 4, 10])
+def test_entries_without_a_valid_time_do_not_count(at_once: int) -> None:
+    log = [write(1, 0), write(2, 7), write(3, 5), write(4, 9), write(5, TIME_MS_MAX + 1), write(6, -1)]
+    log += [LogEntry(1, 7, b"no write"), LogEntry(1, 8, b"", EntryKind.NOOP), write(9, 0), write(10, 3)]
+    times = LogTimes()
+    for begin in range(0, len(log), at_once):
+        times.note(log[begin : begin + at_once], 1)
+    assert times.complete() == [TimeSpan(1, 3, 5, 7), TimeSpan(4, 6, 9, 9), TimeSpan(7, 9, 0, 0)]
+
+
+def test_a_span_with_a_gap_is_not_complete() -> None:
+    """A member that receives a snapshot skips entries."""
+    times = LogTimes()
+    times.note([write(1, 1)], 1)
+    times.note([write(3, 3)], 1)
+    assert times.complete() == []
+
+
+def test_discarded_spans_are_forgotten() -> None:
+    times = LogTimes()
+    times.note([write(index, index) for index in range(1, 7)], 1)
+    times.note([write(7, 7)], 2)
+    assert times.complete() == [TimeSpan(4, 6, 4, 6)]
