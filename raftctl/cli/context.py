@@ -13,11 +13,12 @@ from raftctl.cli import registry
 from raftctl.cli.command import BUNDLE_PARAM, CONNECT_PARAMS, Arg, Command, check_bundle_option
 from raftctl.local.contexts import (
     EndpointSource,
-    changing_contexts,
     config_path,
     ignored_config,
     load_contexts,
     missing_config,
+    save_cluster_id,
+    share_address,
 )
 from raftctl.local.node import needs_sudo
 from raftctl.local.target import DEFAULT, Flags, NamedFile, Target, endpoint_origins, find_target
@@ -25,7 +26,7 @@ from raftctl.output.output import Output, note, wipe_progress
 from raftctl.output.text import shown_time
 from raftnode.cli_common.advice import Advice, Arguments, advise, completed, raftctl
 from raftnode.cli_common.errors import CommandError, Unreachable, UsageError, access_error
-from raftnode.cli_common.text import quote
+from raftnode.cli_common.text import printable, quote
 from raftnode.config.values import format_duration
 
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ if TYPE_CHECKING:
     from raftctl.output.progress import ProgressReporter
     from raftnode.client.connections.tls import TlsConfig
     from raftnode.config.cluster_file import ClusterFile
+    from raftnode.wire.client import NodeStatus
 
 _ISSUING: Final = ("tls client", "tls gateway", "tls init", "tls node", "tls renew", "tls revoke", "tls token")
 """The commands that need the authority. Only tls revoke also needs the nodes."""
@@ -59,7 +61,8 @@ class CommandContext:
         self.flags = Flags(*(values[name] for name in Flags._fields)) if command.connects else Flags()
         self._file: NamedFile | None = None
         self._cluster: Cluster | None = None
-        self._has_saved_id = False
+        self.saves_id = True
+        """Whether the next answer may save the cluster's id in a context that has none."""
         self._foreign_warning = ""
         """The last warning about endpoints of another cluster."""
         self.output = Output(self.common.get("output"), self.common["color"])
@@ -145,25 +148,28 @@ class CommandContext:
             return advise("see which tunnel reaches it", "deploy", file, "--dry-run")
         return mismatch_advice(error, self.flags, self.target, self.deployment) if self._used_target.endpoints else ""
 
-    def save_cluster_id(self, cluster_id: str) -> None:
-        """Save the cluster's id in the context that names the endpoints, if the context has none.
+    @property
+    def _may_save_id(self) -> bool:
+        """Whether a context without an id has supplied all endpoints, and this is not a dry run."""
+        target = self.target
+        if target.cluster_id or not target.origin.context or self.option("dry_run") or not self.saves_id:
+            return False
+        return target.endpoints == target.origin.read().endpoints
 
-        Not with --cluster-id, which is for one command. If it cannot be saved, this only prints a warning.
-        """
-        name = self.target.origin.context
-        if not name or self.target.cluster_id or not cluster_id or self._has_saved_id:
+    def _save_cluster_id(self, status: "NodeStatus") -> None:
+        """Save the id of the first cluster that answers in the context, as ssh saves a host key."""
+        self.saves_id = False
+        # A node of `raftnode run --dev` has a new id at each start.
+        if status.is_temporary or self._foreign_warning:
             return
-        self._has_saved_id = True
+        target, cluster_id = self.target, status.cluster_id
         try:
-            with changing_contexts(config_path(), dry_run=False) as contexts:
-                saved = contexts.saved.get(name)
-                if saved is None or saved.cluster_id or saved.endpoints != self.target.endpoints:
-                    return
-                contexts.saved[name] = saved._replace(cluster_id=cluster_id)
+            if save_cluster_id(target.origin.context, target.endpoints, cluster_id):
+                self.target = target._replace(cluster_id=cluster_id, id_origin=target.origin)
         except CommandError as error:
             self.note(
-                f"context {name} has no cluster id, and it could not be saved: {error.what}: {error.why}",
-                advise("save it", "context set", name, "--cluster-id", cluster_id),
+                f"warning: cannot save the cluster's id, so context {printable(target.origin.context)} accepts any "
+                f'cluster: {error.why}; add this line to the context: cluster_id = "{printable(cluster_id)}"'
             )
 
     @property
@@ -188,7 +194,9 @@ class CommandContext:
         former, members = former_members(self.target.origin.read().endpoints, self._cluster.asked)
         if former:
             reason = f"context {name} still names {', '.join(former)}, and no member is there; update it"
-            self.note(advise(reason, "context set", name, "-e", ",".join(members)))
+            keeps_id = share_address(self.target.origin.read().endpoints, members) or not self.target.cluster_id
+            pin = () if keeps_id else ("--cluster-id", self.target.cluster_id)
+            self.note(advise(reason, "context set", name, "-e", ",".join(members), *pin))
 
     def warn_of_contexts(self) -> None:
         """Warn about parts of the contexts file without effect. Called once, by commands that depend on the file."""
@@ -270,6 +278,8 @@ class CommandContext:
             trust,
             warn=self._warn_of_foreign_nodes,
         )
+        if not endpoints and self._may_save_id:
+            self._cluster.on_decided = self._save_cluster_id
         return self._cluster
 
     def _warn_of_foreign_nodes(self, text: str) -> None:
@@ -399,7 +409,10 @@ def run_command(command: Command, values: dict[str, Any]) -> None:
         ctx.offer_new_endpoints()
     except CommandError as error:
         if advice := ctx.context_advice(error):
-            error.next_step = advice + "; or " + error.next_step
+            from raftctl.cluster.errors import ONE_CLUSTER
+
+            # The context's advice already says where the endpoints come from.
+            error.next_step = advice if error.next_step is ONE_CLUSTER else advice + "; or " + error.next_step
         error.why, error.next_step = (completed(text, ctx.complete) for text in (error.why, error.next_step))
         raise
     except PermissionError as error:

@@ -8,7 +8,7 @@ from raftctl.local.target import Flags, Target
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError
 from raftnode.cli_common.text import quote
-from raftnode.client.errors import WrongCluster
+from raftnode.client.errors import NoNodeAnswers, WrongCluster
 
 _OTHER_TLS: Final = ("E_TLS_CA", "E_TLS_NAME", "E_TLS_PLAIN", "E_TLS_REQUIRED")
 """The codes of the errors that the nodes of another cluster can cause before they show its id."""
@@ -24,6 +24,10 @@ def mismatch_advice(error: CommandError, flags: Flags, target: Target, deploymen
         return f"{expected}: check the address of -e and any tunnel behind it, or leave out -e"
     if isinstance(cause, WrongCluster):
         return _id_advice(cause, target, deployment)
+    # A recreated cluster may have fewer nodes, so that most endpoints are silent.
+    has_stranger = isinstance(cause, NoNodeAnswers) and any(failure.foreign for failure in cause.failures.values())
+    if has_stranger and (owner := target.id_origin.context):
+        return _recreated_advice(owner, "")
     # A misspelled directory should be corrected. Another context may have other rights.
     if is_foreign or (error.code == "E_TLS_FILES" and os.path.isdir(target.credentials)):
         return _credentials_advice(flags, target, is_plain=error.code == "E_TLS_PLAIN")
@@ -43,8 +47,15 @@ def _id_advice(cause: WrongCluster, target: Target, deployment: str) -> str:
     if deployment:
         # Without its id, a drill's context would write through production's tunnel.
         return advise("check the deployment, and any tunnels to it", "deploy", deployment, "--dry-run")
-    reason = f"check the addresses of context {owner}, and any tunnel; only if its cluster was recreated, clear the id"
-    return advise(reason, "context set", owner, "--cluster-id", "")
+    found = [cluster_id for _, cluster_id in cause.found]
+    is_lasting = len(found) == 1 and not any(status.is_temporary for status in cause.statuses)
+    return _recreated_advice(owner, found[0] if is_lasting else "")
+
+
+def _recreated_advice(name: str, new_id: str) -> str:
+    """Return the command that lets a context reach its recreated cluster. Without `new_id`, the next answer decides."""
+    reason = f"check the addresses of context {name}, and any tunnel; only if its cluster was recreated on purpose"
+    return advise(reason, "context set", name, "--cluster-id", new_id)
 
 
 def _credentials_advice(flags: Flags, target: Target, *, is_plain: bool) -> str:

@@ -9,12 +9,14 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import ROUND_S, fetch_view, take_details
 from raftctl.cluster.view import find_one_member
 from raftctl.local.contexts import (
+    Contexts,
     EndpointSource,
     changing_contexts,
     config_path,
     find_context,
     load_contexts,
     parse_endpoints,
+    share_address,
 )
 from raftctl.local.overrides import check_choice, override_warning
 from raftctl.local.target import Flags, Origin, Target, endpoint_origins, find_target
@@ -45,7 +47,7 @@ def list_contexts(ctx: CommandContext) -> None:
     ctx.warn_of_contexts()
     contexts = load_contexts(config_path())
     if contexts.current in contexts.saved:
-        _warn_if_overridden(ctx, contexts.current, contexts.saved[contexts.current])
+        _warn_if_overridden(ctx, contexts)
     found = [
         {
             "name": name,
@@ -78,7 +80,10 @@ def set_(
     """Save a context: a name for a cluster's endpoints. The first saved context becomes the current one.
 
     Only the paths of credentials and tokens are saved. In an existing context, an omitted option keeps its value, and
-    an empty one, such as --credentials "", removes it.
+    an empty one, such as --credentials "", removes it. If none of its addresses stays, it loses its cluster id.
+
+    Without --cluster-id, the first cluster that answers a command supplies the id. --use fails as `context use` does,
+    and then saves nothing.
 
     Example: raftctl context set prod --endpoint 10.0.0.1:7001 --endpoint 10.0.0.2:7001
     """
@@ -96,9 +101,11 @@ def set_(
                 "none was given",
                 ctx.command_line(endpoint=("HOST:PORT",)),
             )
+        has_moved = bool(addresses) and not share_address(addresses, before.endpoints)
+        kept_id = "" if has_moved else before.cluster_id
         saved = EndpointSource(
             addresses or before.endpoints,
-            before.cluster_id if cluster_id is None else cluster_id,
+            kept_id if cluster_id is None else cluster_id,
             before.credentials if credentials is None else credentials,
             before.token_file if token_file is None else token_file,
         )
@@ -107,11 +114,13 @@ def set_(
         changed = (before, contexts.current) != (saved, current)
         contexts.saved[name] = saved
         contexts.current = current
+        if use_:
+            check_choice(name, contexts)
     is_same_cluster = bool(cluster_id) and cluster_id == before.cluster_id
-    if addresses and set(addresses).isdisjoint(before.endpoints) and not is_same_cluster:
+    if has_moved and not is_same_cluster:
         _say_what_is_kept(ctx, before, saved)
     if is_chosen:
-        _warn_if_overridden(ctx, name, saved)
+        _warn_if_overridden(ctx, contexts)
     _emit(ctx, "context.set", name, changes=changed)
 
 
@@ -119,18 +128,17 @@ def set_(
 def use(ctx: CommandContext, name: Annotated[str, NAME], *, dry_run: Annotated[bool, DRY_RUN] = False) -> None:
     """Make a saved context the current one.
 
-    It warns if a variable such as RAFTCTL_ENDPOINTS overrides the context. Under lock, elect or kv watch, it fails if
-    later commands would still go to another cluster.
+    It fails if a variable such as RAFTCTL_ENDPOINTS would give later commands another cluster or other credentials.
+    lock, elect and kv watch set such variables for their program.
 
     Example: raftctl context use prod
     """
     path = config_path()
     with changing_contexts(path, dry_run=dry_run) as contexts:
-        saved = find_context(contexts, name, path)
-        check_choice(name, saved)
+        find_context(contexts, name, path)
+        check_choice(name, contexts)
         changed = contexts.current != name
         contexts.current = name
-    _warn_if_overridden(ctx, name, saved)
     _emit(ctx, "context.use", name, changes=changed)
 
 
@@ -180,7 +188,7 @@ def show(
         raise NotFound("no context is selected", f"{path} names none", advise("choose one", "context use NAME"))
     saved = find_context(contexts, chosen, path)
     if chosen == contexts.current:
-        _warn_if_overridden(ctx, chosen, saved)
+        _warn_if_overridden(ctx, contexts)
     ctx.output.emit(
         Report(
             "context.show",
@@ -199,14 +207,14 @@ def show(
     )
 
 
-def _warn_if_overridden(ctx: CommandContext, name: str, saved: EndpointSource) -> None:
-    if warning := override_warning(name, saved):
+def _warn_if_overridden(ctx: CommandContext, contexts: Contexts) -> None:
+    if warning := override_warning(contexts):
         ctx.output.warn(warning)
 
 
 def _say_what_is_kept(ctx: CommandContext, before: EndpointSource, saved: EndpointSource) -> None:
     """If a context now names another cluster, say what in it still belongs to the old one."""
-    options = {"cluster_id": "--cluster-id", "credentials": "--credentials", "token_file": "--token-file"}
+    options = {"credentials": "--credentials", "token_file": "--token-file"}
     kept = [name for name in options if getattr(saved, name) and getattr(saved, name) == getattr(before, name)]
     if kept:
         remove = " ".join(f"{options[name]} ''" for name in kept)

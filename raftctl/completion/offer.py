@@ -165,6 +165,7 @@ class _Nodes:
 
         given = {p.name: line.raw[p.name] for p in (*CONNECT_PARAMS, BUNDLE_PARAM) if p.name in line.raw}
         context = CommandContext(line.command, line.command.bind(given) | {"timeout": _time_left()})
+        context.saves_id = False
         self._endpoints = (context.recording or context.target).endpoints
         self.named = context.recording is None and context.trust is not None
         """Whether the nodes know this client by name."""

@@ -101,7 +101,7 @@ def update_contexts(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) 
         if former in before:
             reason = f"warning: the current context is now {file.name}, not {former}; to switch back"
             warnings.append(advise(reason, "context use", former))
-        if overridden := override_warning(file.name, contexts.saved[file.name]):
+        if overridden := override_warning(contexts):
             warnings.append(overridden)
         on_switch(warnings)
     return contexts.saved != before

@@ -16,8 +16,9 @@ import os
 import shutil
 import stat
 import sys
+import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from fnmatch import fnmatchcase
 from typing import Final
 
@@ -154,8 +155,8 @@ def whole_file(
     """Yield a function that writes to a new file. After the block, the file is complete, on the disk and has its name.
 
     If the block fails or is interrupted, nothing is left. `exact_mode` ignores the umask. With `keep_access`, the new
-    file gets the mode of the replaced file and, if this is root, its owner. If root writes a `shared` file, it belongs
-    to the owner of its directory, so that this user's commands can change it. Raises CommandError.
+    file gets the mode of the replaced file and, as far as this user may, its owner and group. If root writes a `shared`
+    file, it belongs to the owner of its directory, so that this user's commands can change it. Raises CommandError.
     """
     check_target(path, replace=replace)
     if is_special(path):
@@ -165,7 +166,8 @@ def whole_file(
     target = os.path.realpath(path)
     directory, name = os.path.split(target)
     part = os.path.join(directory, f"{name[:NAME_MAX]}.{os.urandom(8).hex()}.part")
-    with interruptible():
+    # Only the main thread can handle signals.
+    with interruptible() if threading.current_thread() is threading.main_thread() else nullcontext():
         try:
             with _opened(path, part, os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, mode) as write:
                 yield write
@@ -228,12 +230,12 @@ def rename(path: str, new: str) -> None:
 
 
 @contextmanager
-def locked(path: str) -> Iterator[None]:
+def locked(path: str, wait_s: float | None = None) -> Iterator[None]:
     """Lock the file `path` against other commands that use this block. Its directory is created if it is missing."""
     directory = os.path.dirname(os.path.realpath(path))
     with _errors_of(path):
         os.makedirs(directory, exist_ok=True)
-        with locked_directory(directory):
+        with locked_directory(directory, wait_s):
             yield
 
 
@@ -335,6 +337,8 @@ def _copy_access(source: str, target: str) -> None:
         os.chmod(target, stat.S_IMODE(found.st_mode))
         if os.geteuid() == 0:
             os.chown(target, found.st_uid, found.st_gid)
+        elif found.st_gid in os.getgroups():
+            os.chown(target, -1, found.st_gid)
 
 
 def _publish(part: str, target: str, *, replace: bool) -> None:

@@ -29,6 +29,9 @@ _TEXTS: Final = ("cluster_id", "credentials", "token_file")
 
 _KEYS: Final = ("endpoints", *_TEXTS)
 
+_SAVE_WAIT_S: Final = 1.0
+"""How long a command waits for others before it saves a cluster id. It may hold a lock that needs renewals."""
+
 
 class EndpointSource(NamedTuple):
     """The endpoints and credentials from one place, such as a context."""
@@ -199,10 +202,12 @@ def _unknown(where: str, key: str, known: Sequence[str], hint: str = "") -> str:
 
 
 @contextmanager
-def changing_contexts(path: str, *, dry_run: bool) -> Iterator[Contexts]:
+def changing_contexts(path: str, *, dry_run: bool, wait_s: float | None = None) -> Iterator[Contexts]:
     """Yield the saved contexts, and save them after the block, if they changed and this is not a dry run.
 
-    Other commands cannot change them during the block. Raises CommandError if they cannot be read or written.
+    Other commands cannot change them during the block. `wait_s` limits the wait for those commands.
+
+    Raises CommandError if the contexts cannot be read or written.
     """
     if dry_run:
         yield load_contexts(path)
@@ -211,13 +216,39 @@ def changing_contexts(path: str, *, dry_run: bool) -> Iterator[Contexts]:
     from raftctl.local.atomic_write import locked, whole_file
     from raftctl.local.toml_edit import change_toml
 
-    with locked(path):
+    with locked(path, wait_s):
         contexts = load_contexts(path)
         before = _document(contexts)
         yield contexts
         if (after := _document(contexts)) != before:
             with whole_file(path, replace=True, keep_access=True) as write:
                 write(change_toml(contexts.text, after).encode())
+
+
+def save_cluster_id(name: str, endpoints: tuple[str, ...], cluster_id: str) -> bool:
+    """Give a context the id of the cluster that has answered at its endpoints, and return whether it now has that id.
+
+    A context stays as it is if it has got an id or other endpoints since it was read. Raises CommandError.
+    """
+    path = config_path()
+    real = os.path.realpath(path)
+    for each in real, os.path.dirname(real):
+        if _is_read_only(each):
+            raise UsageError(f"cannot write {path}", f"{each} is read-only", "check its permissions", code="E_FILE")
+    with changing_contexts(path, dry_run=False, wait_s=_SAVE_WAIT_S) as contexts:
+        saved = contexts.saved.get(name)
+        if saved is None or saved.endpoints != endpoints or saved.cluster_id not in ("", cluster_id):
+            return False
+        contexts.saved[name] = saved._replace(cluster_id=cluster_id)
+    return True
+
+
+def _is_read_only(path: str) -> bool:
+    """Return whether this user may not write to a path. Root may, but respects a mode that allows it to nobody."""
+    try:
+        return not (os.stat(path).st_mode & 0o222 and os.access(path, os.W_OK))
+    except OSError:
+        return True
 
 
 def _document(contexts: Contexts) -> dict[str, Any]:

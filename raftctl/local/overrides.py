@@ -3,8 +3,9 @@
 import os
 from typing import Final
 
-from raftctl.local.contexts import EndpointSource, is_same_cluster
+from raftctl.local.contexts import Contexts, EndpointSource, is_same_cluster, share_address
 from raftctl.local.target import Origin, pinned_id, variable_origins
+from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.cli_common.text import printable, quote
 from raftnode.wire.files import expand_home
@@ -13,42 +14,41 @@ _OF_PROGRAMS: Final = ("RAFT_LOCK_KEY", "RAFT_REVISION")
 """`lock` and `elect` give their program the first variable, and `kv watch` gives it the second."""
 
 
-def override_warning(name: str, context: EndpointSource) -> str:
-    """Return the warning that variables override this context if it is current, or "" if none does."""
-    origins = _overriding_origins(name, context)
-    variables = [origin.variable for origin in origins]
-    variables += _overriding_paths(context, is_elsewhere=_lead_elsewhere(origins, context))
+def override_warning(contexts: Contexts) -> str:
+    """Return the warning that variables override the current context, or "" if none does."""
+    name = contexts.current
+    variables = _overriding(name, contexts)
     if not variables:
         return ""
-    advice = _use_option(name, context) if _is_program() else f"to use it: unset {' '.join(variables)}"
-    return f"warning: context {printable(name)} is overridden by {' '.join(map(_assignment, variables))}; {advice}"
+    advice = _use_option(name, contexts.saved[name]) if _is_program() else f"to use it: unset {' '.join(variables)}"
+    return f"warning: context {printable(name)} is overridden by {_assignments(variables)}; {advice}"
 
 
-def check_choice(name: str, context: EndpointSource) -> None:
-    """Raise UsageError in a program that would stay with another cluster. A warning would not stop its next command."""
-    origins = _overriding_origins(name, context)
-    if _is_program() and _lead_elsewhere(origins, context):
-        raise UsageError(
-            f"cannot switch to context {printable(name)} under lock, elect or kv watch",
-            f"later commands still go to the cluster of {_assignment(origins[0].variable)}",
-            _use_option(name, context),
-        )
+def check_choice(name: str, contexts: Contexts) -> None:
+    """Raise UsageError if variables would override this context. A warning would not stop a script's next command."""
+    variables = _overriding(name, contexts)
+    if not variables:
+        return
+    what, why = (
+        f"cannot switch to context {printable(name)}",
+        f"later commands would still use {_assignments(variables)}",
+    )
+    if _is_program():
+        raise UsageError(f"{what} under lock, elect or kv watch", why, _use_option(name, contexts.saved[name]))
+    raise UsageError(what, why, advise_shell("repeat the command after this", f"unset {' '.join(variables)}"))
 
 
-def _overriding_origins(name: str, context: EndpointSource) -> list[Origin]:
-    """Return the variables that must be unset before the endpoints come from this context, or name its cluster."""
-    found = []
+def _overriding(name: str, contexts: Contexts) -> list[str]:
+    """Return the variables that must be unset before commands use this context's cluster and credentials."""
+    origins = []
     for origin in variable_origins():
         # Another context of the same cluster counts too, because it may have other rights.
-        agrees = origin.context == name if origin.context else _names_cluster(origin, context)
+        agrees = origin.context == name if origin.context else _names_cluster(origin, name, contexts)
         if agrees:
             break
-        found.append(origin)
-    return found
-
-
-def _lead_elsewhere(origins: list[Origin], context: EndpointSource) -> bool:
-    return bool(origins) and not _names_cluster(origins[0], context)
+        origins.append(origin)
+    is_elsewhere = bool(origins) and not _names_cluster(origins[0], name, contexts)
+    return [origin.variable for origin in origins] + _overriding_paths(contexts.saved[name], is_elsewhere=is_elsewhere)
 
 
 def _overriding_paths(context: EndpointSource, *, is_elsewhere: bool) -> list[str]:
@@ -66,13 +66,20 @@ def _real_path(path: str) -> str:
     return os.path.realpath(expand_home(path))
 
 
-def _names_cluster(origin: Origin, context: EndpointSource) -> bool:
+def _names_cluster(origin: Origin, name: str, contexts: Contexts) -> bool:
     """Return whether an origin is known to name the context's cluster. A broken origin names none."""
     try:
         source = origin.read()
     except CommandError:
         return False
-    return is_same_cluster(source._replace(cluster_id=source.cluster_id or pinned_id(source.endpoints)), context)
+    context = contexts.saved[name]
+    source = source._replace(cluster_id=source.cluster_id or pinned_id(source.endpoints))
+    if context.cluster_id and not source.cluster_id:
+        # An address proves nothing if another cluster has had it too, as local clusters have the default port.
+        for other in contexts.saved.values():
+            if other.cluster_id not in ("", context.cluster_id) and share_address(other.endpoints, source.endpoints):
+                return False
+    return is_same_cluster(source, context)
 
 
 def _is_program() -> bool:
@@ -86,5 +93,5 @@ def _use_option(name: str, context: EndpointSource) -> str:
     return advice
 
 
-def _assignment(variable: str) -> str:
-    return f"{variable}={quote(os.environ[variable])}"
+def _assignments(variables: list[str]) -> str:
+    return " ".join(f"{variable}={quote(os.environ[variable])}" for variable in variables)

@@ -103,8 +103,6 @@ class MemberChange(NamedTuple):
 
         Raises CommandError, or UnknownOutcomeError if the answer was lost or too late.
         """
-        # After the change, an endpoint may belong to a node of another cluster.
-        self.ctx.save_cluster_id(self.cluster.cluster_id)
         done = self.cluster.call_leader(
             self._request(force=self.checks.force, wait_ms=math.ceil(wait_s * 1000)), wait_s + LEADER_S
         )

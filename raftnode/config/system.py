@@ -14,17 +14,18 @@ LOCK_POLL_S: Final = 0.005
 
 
 @contextmanager
-def locked_directory(path: str) -> Iterator[None]:
-    """Lock a directory during the block. Waits for other processes first. Raises OSError.
+def locked_directory(path: str, wait_s: float | None = None) -> Iterator[None]:
+    """Lock a directory during the block. Waits `wait_s` or LOCK_TIMEOUT_S for other processes. Raises OSError.
 
     The lock is on the directory itself, so it leaves no file behind.
     """
+    wait_s = LOCK_TIMEOUT_S if wait_s is None else wait_s
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
-        until = time.monotonic() + LOCK_TIMEOUT_S
+        until = time.monotonic() + wait_s
         while not _lock(descriptor):
             if time.monotonic() > until:
-                raise TimeoutError(f"another process has locked {path} for {LOCK_TIMEOUT_S:g} s")
+                raise TimeoutError(f"another process has locked {path} for {wait_s:g} s")
             time.sleep(LOCK_POLL_S)
         yield
     finally:

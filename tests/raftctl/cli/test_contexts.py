@@ -70,11 +70,11 @@ def test_a_context_keeps_what_no_option_names(cli: Cli, file: Path) -> None:
 
 
 def test_a_context_for_other_nodes_says_what_it_keeps(cli: Cli) -> None:
-    """They may be another cluster's, whose id and authority are others."""
+    """They may be another cluster's, with another CA."""
     cli("context set prod -e h1:1 --cluster-id abc --credentials /c")
     got = cli("context set prod -e h2:1")
-    assert got.err == "kept: abc, /c; for another cluster, repeat it with --cluster-id '' --credentials ''\n"
-    assert cli("context set prod -e h2:1,h3:1").err == ""
+    assert got.err == "kept: /c; for another cluster, repeat it with --credentials ''\n"
+    assert cli("context set prod -e h2:1,h3:1 --cluster-id abc").err == ""
     assert cli("context set prod -e h4:1 --cluster-id abc").err == ""
     assert "kept: /c" in cli("context set prod -e h5:1 --cluster-id other").err
 
@@ -196,9 +196,8 @@ def test_a_context_of_a_cluster_that_was_made_anew_can_be_corrected(cli: Cli, cl
     assert "see which" in got.err
     cli("context set demo --credentials ''")
     got = cli("member list --context demo")
-    assert "clear the id: raftctl context set demo --cluster-id ''; or" in got.err
-    assert cli("version --context demo").err.endswith("raftctl context set demo --cluster-id ''\n")
-    cli("context set demo --cluster-id ''")
+    assert got.advice == cli("version --context demo").advice == ["context set demo --cluster-id c0ffee"]
+    cli(got.advice[0])
     assert cli("member list --context demo").code == 0
 
 

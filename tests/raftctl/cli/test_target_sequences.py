@@ -14,7 +14,7 @@ from raftctl.cluster.fetch import fetch_view
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.local.target import DEFAULT_ENDPOINT, Flags, find_target
 from raftctl.locks.environment import environment_for
-from tests.raftctl.conftest import Cli
+from tests.raftctl.conftest import Cli, Outcome
 from tests.support.fake_node import CLUSTER_ID, FakeCluster
 
 A, B, TUNNEL, NEW, NEWER = DEFAULT_ENDPOINT, "127.0.0.1:2", "127.0.0.1:3", "127.0.0.1:4", "127.0.0.1:5"
@@ -81,23 +81,49 @@ def target(**flags) -> tuple[tuple[str, ...], str]:
     return found.endpoints, found.cluster_id
 
 
+def to_unset(got: Outcome) -> list[str]:
+    return got.err.partition(" unset ")[2].split()
+
+
 def current() -> str:
     return load_contexts(config_path()).current
 
 
-@pytest.mark.parametrize("choice", ["context use b", "context set b --use"])
+@pytest.mark.parametrize(
+    "choice", ["context use b", "context set b --use", f"context set b --use -e {B} --token-file /t"]
+)
 @pytest.mark.parametrize("shell", SHELLS)
-def test_a_shell_gets_its_choice_or_a_warning_whose_advice_leads_there(cli: Cli, shell: str, choice: str) -> None:
+def test_a_shell_gets_its_choice_or_an_error_whose_advice_leads_there(cli: Cli, shell: str, choice: str) -> None:
     variables, overriding = SHELLS[shell]
     os.environ.update(variables)
-    for line in f"{choice} --dry-run", choice, "context show", "context show b", "context list":
+    before = Path(config_path()).read_text()
+    for line in f"{choice} --dry-run", choice:
+        assert Path(config_path()).read_text() == before
         got = cli(line)
-        assert (got.code, got.err.partition(" unset ")[2].split()) == (0, overriding), line
-        assert len(cli(f"{line} -o json").json.get("warnings", ())) == bool(overriding), line
-    assert (current(), target()[0]) == ("b", (A,) if overriding else (B,))
+        assert (got.code, to_unset(got)) == (2 if overriding else 0, overriding), line
+    assert (Path(config_path()).read_text() == before) == bool(overriding)
     for name in overriding:
         del os.environ[name]
-    assert (target(), find_target(Flags()).credentials, cli("context show").err) == (((B,), "b"), "/b", "")
+    assert (cli(choice).code, target(), find_target(Flags()).credentials) == (0, ((B,), "b"), "/b")
+
+
+@pytest.mark.parametrize("shell", SHELLS)
+def test_a_shell_is_warned_if_its_variables_override_an_earlier_choice(cli: Cli, shell: str) -> None:
+    variables, overriding = SHELLS[shell]
+    cli("context use b")
+    os.environ.update(variables)
+    for line in "context show", "context show b", "context list":
+        got = cli(line)
+        assert (got.code, to_unset(got)) == (0, overriding), line
+        assert len(cli(f"{line} -o json").json.get("warnings", ())) == bool(overriding), line
+
+
+def test_an_address_that_two_clusters_have_had_does_not_name_either(cli: Cli) -> None:
+    """The variable has no id, so the next write would go to the cluster that runs now."""
+    cli(f"context set b -e {A} --cluster-id b")
+    os.environ[ENDPOINTS] = A
+    got = cli("context use b")
+    assert (got.code, to_unset(got)) == (2, [ENDPOINTS])
 
 
 @pytest.mark.parametrize("shell", SHELLS)
@@ -107,10 +133,11 @@ def test_a_shell_gets_no_warning_without_a_choice_of_another_cluster(cli: Cli, s
         assert (cli(line).code, cli(line).err) == (0, ""), line
 
 
-def test_the_first_saved_context_is_a_choice_too(cli: Cli) -> None:
+def test_the_first_context_is_saved_with_a_warning_because_it_was_not_chosen(cli: Cli) -> None:
     os.remove(config_path())
     os.environ[ENDPOINTS] = A
-    assert cli(f"context set b -e {B}").err.endswith(f" unset {ENDPOINTS}\n")
+    got = cli(f"context set b -e {B}")
+    assert (got.code, to_unset(got), current()) == (0, [ENDPOINTS], "b")
 
 
 @pytest.mark.parametrize(
@@ -130,7 +157,7 @@ def test_the_first_saved_context_is_a_choice_too(cli: Cli) -> None:
 def test_only_variables_that_change_the_target_are_named(cli: Cli, variables, overriding) -> None:
     os.environ.update(variables)
     got = cli("context set b --use --token-file /b/token")
-    assert (got.code, got.err.partition(" unset ")[2].split()) == (0, overriding)
+    assert (got.code, to_unset(got)) == (2 if overriding else 0, overriding)
 
 
 def test_a_variable_may_supply_the_credentials_that_a_context_lacks(cli: Cli) -> None:
@@ -167,7 +194,8 @@ def test_a_program_keeps_the_given_id_under_two_locks(cli: Cli, added, options) 
 @pytest.mark.parametrize(
     ("edit", "expected"),
     [
-        (f"-e {NEWER}", (NEWER, A, NEW)),
+        (f"-e {NEWER} --cluster-id a", (NEWER, A, NEW)),
+        (f"-e {B}", (B,)),
         (f"-e {NEWER},{A} --cluster-id ''", (NEWER, A, NEW)),
         (f"-e {B} --cluster-id ''", (B,)),
         (f"-e {A} --cluster-id drill", (A,)),
@@ -224,12 +252,13 @@ def test_context_use_fails_if_the_program_would_stay_with_its_cluster(cli: Cli, 
         assert (got.code, got.err, target()) == (0, "", inherited if option else ((B,), "b"))
     else:
         assert (got.code, got.out, current(), target()) == (2, "", before, inherited)
-        assert all(text in got.err for text in (f"{variable}=", "later commands still go to", "--context b"))
+        assert all(text in got.err for text in (f"{variable}=", "later commands would still use", "--context b"))
 
 
-def test_context_set_saves_in_a_program_and_warns(cli: Cli, variable) -> None:
+def test_context_set_saves_nothing_if_the_program_cannot_use_it(cli: Cli, variable) -> None:
     got = cli(f"context set 'c d' --use -e {B}")
-    assert (got.code, current(), "unset" in got.err) == (0, "c d", False)
+    is_saved = "c d" in load_contexts(config_path()).saved
+    assert (got.code, is_saved, "unset" in got.err) == (2 if variable else 0, variable is None, False)
     assert (f"--context {shlex.quote('c d')}" in got.err) == (target()[0] != (B,)) == (variable is not None)
 
 
@@ -247,10 +276,16 @@ def test_a_program_may_choose_the_context_of_its_own_cluster(cli: Cli, variable)
         (f"-e {A} --cluster-id drill", 2),
     ],
 )
-@pytest.mark.parametrize("options", [{}, {"endpoint": [A], "cluster_id": "a"}])
-def test_ids_tell_clusters_apart_before_addresses_do(cli: Cli, options, values: str, code: int) -> None:
-    """Another context of the same cluster may have other rights, so it gets a warning."""
-    cli(f"context set other --credentials /other {values}")
-    run_program(**options)
+def test_ids_tell_clusters_apart_before_addresses_do(cli: Cli, values: str, code: int) -> None:
+    cli(f"context set other --credentials /a {values}")
+    run_program(endpoint=[A], cluster_id="a")
     got = cli("context use other")
-    assert (got.code, "--context other" in got.err) == (code, True)
+    assert (got.code, "--context other" in got.err) == (code, code != 0)
+
+
+@pytest.mark.parametrize("options", [{}, {"endpoint": [A], "cluster_id": "a"}])
+def test_a_program_cannot_switch_to_other_rights_in_its_own_cluster(cli: Cli, options) -> None:
+    cli(f"context set reader --credentials /reader -e {A} --cluster-id a")
+    run_program(**options)
+    got = cli("context use reader")
+    assert (got.code, "--context reader" in got.err) == (2, True)

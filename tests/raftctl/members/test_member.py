@@ -533,21 +533,17 @@ def test_a_change_that_was_made_is_reported_though_a_stranger_has_the_old_addres
         assert (got.code, got.json["changed"]) == (0, True)
 
 
-def test_a_context_still_means_its_cluster_when_a_stranger_has_a_removed_members_address(cli: Cli) -> None:
-    """The context had no cluster id, and still names that address: every command ended with exit code 2."""
+def test_a_context_without_an_id_is_told_its_cluster_when_a_stranger_has_a_removed_members_address(cli: Cli) -> None:
+    """Its endpoints answer for two clusters, so no command saves an id."""
     with FakeCluster(4) as nodes:
         stranger = nodes.format_wrongly(4)
+        assert cli(f"member remove n4 --yes -e {nodes.endpoints}").code == 0
         assert cli(f"context set demo -e {nodes.endpoints}").code == 0
-        assert cli("member remove n4 --dry-run").code == 0
-        assert cli("context show demo -o json").json["cluster_id"] is None
-        assert cli("member remove n4 --yes").code == 0
-        assert cli("context show demo -o json").json["cluster_id"] == "c0ffee"
+        got = cli("kv get k")
+        assert (got.code, got.advice[0]) == (2, "context set demo --cluster-id c0ffee")
+        assert cli(got.advice[0]).code == 0
         assert cli("kv put k v").code == cli("kv get k").code == cli("status").code == 0
         assert all(isinstance(request, wire.GetStatus) for request in stranger.requests)
-        # As on another machine, whose context has not learned it.
-        cli("context set demo --cluster-id ''")
-        got = cli("kv get k")
-        assert (got.code, "raftctl context set demo --cluster-id c0ffee" in got.err) == (2, True)
 
 
 def test_no_error_after_a_change_says_that_nothing_was_done(
