@@ -17,6 +17,7 @@ from tests.support.processes import ProcessCluster, python_module, running_clust
 RAFTCTL = f"""#!/bin/sh
 case $* in
   "snapshot rehearse "*) exit $REHEARSAL ;;
+  "wait --leader "*) [ -z "$WAIT" ] || exit $WAIT ;;
   *--dry-run*) [ -z "$DRY_RUN" ] || exit $DRY_RUN ;;
 esac
 exec {shlex.join(python_module("raftctl"))} "$@"
@@ -109,6 +110,12 @@ def test_a_backup_is_tested_and_kept_if_the_rotation_fails(cron: Cron) -> None:
     cron.save("1")
     assert "is a good backup, but older ones were not removed" in cron.run("1", 2, DRY_RUN="4").stderr
     assert len(cron.files()) == 2
+
+
+def test_without_a_leader_the_script_fails_and_the_backups_stay(cron: Cron) -> None:
+    good = cron.save("1")
+    cron.run("1", 5, WAIT="5")
+    assert cron.files() == {good}
 
 
 def test_a_wrong_number_saves_nothing(cron: Cron) -> None:

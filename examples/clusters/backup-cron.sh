@@ -15,7 +15,7 @@
 #   raftctl tls client backup --role backup --role reader -f cluster.toml
 #
 # If the leader hangs or ends during the backup, another member gives it, and a line on standard error says so. If the
-# cluster has no leader for 20 s, a member's copy is saved with a warning: it may lack the last writes, and is not compared.
+# cluster has no leader for 20 s, the script fails, and the older backups stay.
 #
 # The exit code is 0 only if there is a new backup that has passed, and was copied if you asked for that.
 #
@@ -55,16 +55,16 @@ keep=${BASH_REMATCH[1]}
 [ -n "$directory" ] || fail "where are the backups to go?" "name a directory: $script /srv/backups"
 [ -d "$directory" ] || fail "there is no directory $directory" "mount its disk, or make it if it is on none"
 [ -w "$directory" ] || fail "$(id -un) cannot write to $directory" "run this as its owner"
+[[ -z $remote || $remote == *:* || $remote == /* || $remote == ./* ]] ||
+  fail "--copy-to $remote has no colon, so the copies would stay on this machine" \
+    "for a remote of rclone, write NAME:PATH; for a directory, write $(quoted "./$remote")"
 require flock ${remote:+rclone}
 
 exec 9>"$directory/.lock"
 flock --nonblock 9 || fail "another backup to $directory is under way" "if it hangs, find it: fuser $(quoted "$directory/.lock")"
 
 # An election may be under way.
-if ! raftctl wait --leader --timeout 20s >/dev/null; then
-  say "warning: found no leader; trying to save a member's copy, which may lack the last writes"
-  compare=--no-compare
-fi
+raftctl wait --leader --timeout 20s >/dev/null
 file=$(raftctl snapshot save --to "$directory" -o name)
 
 # Ask what saving the same snapshot again would remove. That copy would take one more place.
@@ -93,8 +93,6 @@ done
 if [[ $plan =~ \"warnings\":\[(.*)\] ]]; then say "warning: ${BASH_REMATCH[1]}"; fi
 
 if [ -n "$remote" ]; then
-  [[ $remote == *:* || $remote == /* || $remote == ./* ]] ||
-    say "warning: $remote has no colon, so the copies go to $PWD/$remote on this machine; a remote is NAME:PATH"
   # This also copies the backups that an earlier run could not. In a relative path, a colon would mean a remote.
   absolute=$(realpath "$directory")
   rclone copy --quiet --immutable --include '/*.snap' -- "$absolute" "$remote" ||

@@ -12,7 +12,7 @@
 # Where the nodes speak TLS, the role reader is enough. Copy common.bash along with this script.
 #
 # The exit code is 0 only if there is a new file that `raftctl kv import` accepts. An export without keys causes a warning,
-# and displaces only other empty exports, because the prefix may be mistyped.
+# because the prefix may be mistyped. It displaces only other empty exports, and is removed before any export with keys.
 #
 # usage: export-cron.sh DIR [--prefix PREFIX] [--keep N]
 #
@@ -72,12 +72,15 @@ earlier=() later=()
 for each in "$directory"/keys-*Z.jsonl.gz; do
   if [[ $each < $file ]]; then earlier+=("$each"); elif [[ $each > $file ]]; then later+=("$each"); fi
 done
-others=("${later[@]}" "${earlier[@]}")
-excess=$((${#others[@]} + 1 - keep))
-for each in "${others[@]}"; do
+# Empty exports go first. A file that cannot be read may have keys.
+empty=() filled=()
+for each in "${later[@]}" "${earlier[@]}"; do
+  if [ "$(count_keys "$each" 2>/dev/null)" = 0 ]; then empty+=("$each"); else filled+=("$each"); fi
+done
+excess=$((${#empty[@]} + ${#filled[@]} + 1 - keep))
+if [ "$keys" = 0 ]; then filled=(); fi
+for each in "${empty[@]}" "${filled[@]}"; do
   [ "$excess" -gt 0 ] || break
-  # A file that cannot be read may have keys.
-  if [ "$keys" = 0 ] && [ "$(count_keys "$each")" != 0 ]; then continue; fi
   rm "$each"
   excess=$((excess - 1))
 done
