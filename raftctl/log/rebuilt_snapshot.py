@@ -17,6 +17,7 @@ from raftctl.output.text import escape_text, format_bytes
 from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.storage.snapshot_file import BlockWriter
+from raftnode.wire.counted import counted
 
 COMMITTED: Final = "committed"
 ALL: Final = "all"
@@ -66,11 +67,15 @@ def save_past(
     *,
     member: str | None,
     data_dir: str | None,
+    entries: str,
     replace: bool,
     mode: str | None,
     dry_run: bool,
 ) -> None:
-    """Write the state of a time or a revision into `file`, completely or not at all. Raises CommandError."""
+    """Write the state of a time or a revision into `file`, completely or not at all. Raises CommandError.
+
+    `entries` applies only to a data directory.
+    """
     time_ = 0.0 if at is None else chosen_moment(ctx, at)
 
     def build(past: Past) -> tuple[Rebuilt, Moment]:
@@ -95,6 +100,7 @@ def save_past(
             committed_index=source.committed_to,
             last_index=source.last_index,
             damage=(),
+            written_at=moment.ts,
         )
         return state, moment
 
@@ -104,7 +110,12 @@ def save_past(
     else:
         _check_outside(file, data_dir)
         with past_in(data_dir) as found:
+            committed = found.source.committed_to
+            if entries == ALL:
+                found.source.committed_to = found.source.last_index
             state, moment = build(found)
+        if state.index > committed:
+            ctx.output.warn(_unconfirmed(state.index - committed))
     origin = f"{moment}, from {escape_text(state.node)}"
     facts = {"index": state.index, "term": state.term, "entries_missing": state.last_index - state.index}
     _save(ctx, state, file, origin, facts | moment._asdict(), replace=replace, mode=mode, dry_run=dry_run)
@@ -136,8 +147,8 @@ def _save(
     what = f"{escape_text(file)}: index {state.index}, term {state.term}"
     saved = ""
     if not dry_run:
-        # A restore shows this as the age of the data.
-        created_at = facts.get("ts") or rfc3339(time.time())
+        # A restore shows this as the age of the data, and needs an id with a later time.
+        created_at = state.written_at or rfc3339(time.time())
         with destination(ctx.output, file, replace=replace, mode=mode) as write:
             size = _write(state, created_at, write)
         facts |= {"size_bytes": size, "sha256": write.sha256, "created_at": created_at}
@@ -153,16 +164,19 @@ def _remarks(state: Rebuilt) -> list[str]:
     missing = state.last_index - state.index
     if missing:
         remarks.append(
-            f"the copy ends at entry {state.index}, and the log at entry {state.last_index}: {missing} "
-            f"{'entry is' if missing == 1 else 'entries are'} not in the copy, and not known to be committed"
+            f"the copy ends at entry {state.index}, and the log at entry {state.last_index}: --entries committed "
+            f"leaves out {counted(missing, 'entry')}, which may contain acknowledged writes"
         )
-        remarks.append("--entries all includes them: they may contain both acknowledged and unacknowledged writes")
     elif state.index > state.committed_index:
-        remarks.append(
-            f"the entries after {state.committed_index} are in the copy, but not known to be committed: they may "
-            "contain unacknowledged writes"
-        )
+        remarks.append(_unconfirmed(state.index - state.committed_index))
     return remarks
+
+
+def _unconfirmed(count: int) -> str:
+    return (
+        f"the copy ends with {counted(count, 'entry')} not known to be committed, so it may contain writes that were "
+        "never acknowledged"
+    )
 
 
 def _write(state: Rebuilt, created_at: str, write: Writer) -> int:

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
-from raftctl.offline.log_entries import call_of
+from raftctl.offline.log_entries import call_of, timestamp
 from raftctl.output.output import note
 from raftctl.output.progress import reading_reporter
 from raftctl.output.text import format_bytes
@@ -40,6 +40,7 @@ from raftnode.storage.replay import find_extent, replay
 from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
 from raftnode.wire.client import LogEntryView
 from raftnode.wire.describe import describe_entries
+from raftnode.wire.entries import stamp_of
 from raftnode.wire.frame import FrameError
 from raftnode.wire.peer import MemberContext, decode_member_context
 
@@ -301,6 +302,8 @@ class Rebuilt:
     last_index: int
     """The last entry that could be applied."""
     damage: tuple[str, ...]
+    written_at: str | None
+    """The time of the last command in the state, or of its snapshot, as RFC 3339; None if it is unknown."""
 
 
 def read_again(read: Callable[[], T], holds: Callable[[T], bool] = lambda found: True) -> T:
@@ -363,7 +366,7 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
             raise NotFound(
                 f"no entry in {data_dir} is known to be committed",
                 f"its log has the entries 1 to {extent.last.index}",
-                "include them: --entries all",
+                "include them: omit --entries committed",
                 code="E_EMPTY",
             )
         _check_has_keys(reader, found.identity, extent.base, to)
@@ -380,7 +383,16 @@ def _rebuild(data_dir: str, uncommitted: bool, damaged: bool, progress: Callable
             committed_index=extent.committed_index,
             last_index=extent.last.index,
             damage=damage,
+            written_at=_written_at(reader, extent.base, to),
         )
+
+
+def _written_at(reader: DataDirReader, base: StoredSnapshot | None, to: int) -> str | None:
+    for index in range(to, base.index if base else 0, -1):
+        for entry in reader.entries(index, index):
+            if entry.is_command:
+                return timestamp(stamp_of(entry.data).time_ms)
+    return base.created_at if base else None
 
 
 def _check_has_keys(reader: DataDirReader, identity: NodeIdentity | None, base: StoredSnapshot | None, to: int) -> None:
@@ -391,10 +403,11 @@ def _check_has_keys(reader: DataDirReader, identity: NodeIdentity | None, base: 
         # The key-value store refuses the snapshot of a machine, so only a log without a snapshot needs a look.
         is_embedded = base is None and any(entry.is_command and call_of(entry.data) for entry in reader.entries(1, to))
     if is_embedded:
+        name = identity.node_name if identity else "NAME"
         newest = f", or copy its newest snapshot, which ends at entry {base.index}: {base.path}" if base else ""
         raise RefusedError(
             f"cannot build a snapshot from {reader.path}",
             "it belongs to an embedded machine, and only its own program can run the commands in the log",
-            f"start the program and omit --data-dir{newest}",
+            f"start the program, and pass --from {name} instead of --data-dir{newest}",
             code="E_MACHINE",
         )

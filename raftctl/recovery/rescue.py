@@ -144,8 +144,6 @@ def rescue_steps(
     """
     snapshot, cluster_file = f"{folder}/rescue.snap", f"{folder}/cluster.toml"
     save = f"raftctl snapshot save {quote(snapshot)} --data-dir {quote(best.data_dir)}"
-    if best.committed_index < best.last_index:
-        save += " --entries all"
     if best.state == DAMAGED:
         save += " --accept-damage"
     nodes = [

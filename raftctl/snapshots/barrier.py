@@ -10,7 +10,7 @@ A node's snapshot can be older than the barrier, because a follower may lag. The
 from typing import Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.fetch import LEADER_S, ROUND_S, fetch_view
+from raftctl.cluster.fetch import LEADER_S, POLL_S, ROUND_S, fetch_view
 from raftctl.cluster.patience import Patience
 from raftctl.cluster.view import REJECTED, Member, View
 from raftctl.output.progress import reported
@@ -70,6 +70,15 @@ def view_after_election(cluster: Cluster) -> View:
     """Return the view. Without a leader, wait for one only if enough voters answer to elect it."""
     view = fetch_view(cluster, ROUND_S)
     return view_with_time_left(cluster) if view.leader is None and _majority_answers(view) else view
+
+
+def view_with_barrier(cluster: Cluster) -> View:
+    """Return the view. If it proves no barrier, first wait for an election: a deposed leader may still answer."""
+    wait_limit = cluster.deadline.for_one_try(LEADER_S)
+    view = view_with_time_left(cluster)
+    while barrier_of(view) is None and wait_limit.pause(POLL_S):
+        view = fetch_view(cluster, ROUND_S, at_least=ROUND_S)
+    return view
 
 
 def take_snapshot(cluster: Cluster, member: Member, barrier: Barrier | None) -> SnapshotTaken:

@@ -11,7 +11,7 @@ import os
 import re
 import time
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
 from raftctl.cluster.view import View
@@ -56,6 +56,10 @@ class Backups:
                 f"a name {error}",
                 "pass FILE instead of --to",
             ) from error
+
+    def keeping_all(self) -> "Backups":
+        """Return the same backups, of which none is removed."""
+        return replace(self, keep=None)
 
     def new_file(self, now: float) -> str:
         """Return the path of a backup that is made at `now`, in seconds since 1970."""

@@ -337,6 +337,20 @@ def test_a_status_that_cannot_be_written_is_a_failure(backups: Path, monkeypatch
     assert "disk" in outcome(backups).failure
 
 
+@pytest.mark.parametrize("report", [{"complete": False}, {"complete": True}, {}], ids=["stale", "complete", "0.13.0"])
+def test_a_backup_fails_if_the_leader_is_lost_after_the_wait(
+    backups: Path, monkeypatch: pytest.MonkeyPatch, report: dict[str, bool]
+) -> None:
+    file = backups / "new.snap"
+    file.touch()
+    Path("identity.json").write_text('{"content": {"cluster_id": "c"}}')
+    monkeypatch.setattr(backup, "run", lambda *_: json.dumps({"file": str(file), "index": 1, "sha256": ""} | report))
+    monkeypatch.setattr(backup, "room_for_backup", lambda *_: 2**40)
+    failure = backup.main(JOB | {"address": "127.0.0.1:1", "keep": 1}, Path(), backups)
+    is_kept = report.get("complete", True)
+    assert ("lost its leader" in failure, file.exists(), outcome(backups).failure) == (not is_kept, is_kept, failure)
+
+
 def test_an_unexpected_error_is_recorded(backups: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backup, "save", fail_with(KeyError("content")))
     assert backup.main(JOB, Path(), backups) == outcome(backups).failure == "KeyError('content')"

@@ -98,9 +98,9 @@ def trigger(
 ) -> None:
     """Take a snapshot now, and return when it is durable. If the last one is up to date, it reports `changed: false`.
 
-    As in `snapshot save`, the snapshot has every acknowledged write, or a warning says what may be missing. If the
-    leader cannot take one, the most up-to-date other member does. With --all or --node, the exit code is 7 if a member
-    that failed may still take a snapshot.
+    The snapshot has every acknowledged write, or a warning says what may be missing. If the leader cannot take one, the
+    most up-to-date other member does. With --all or --node, the exit code is 7 if a member that failed may still take a
+    snapshot.
 
     Example: raftctl snapshot trigger --node n2
     """

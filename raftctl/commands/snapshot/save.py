@@ -1,7 +1,7 @@
 """raftctl snapshot save: copy a node's snapshot into a file, completely or not at all.
 
-If the member no longer leads, `entries_missing` is from the longest log that answers, and may include uncommitted
-entries. The command warns if more may be missing.
+A backup is complete if it covers the barrier of `raftctl.snapshots.barrier`. Only --from and --existing allow another
+one. Its `entries_missing` is from the longest log that answers, and may include uncommitted entries.
 """
 
 import os
@@ -29,6 +29,7 @@ from raftctl.snapshots.barrier import (
     may_miss,
     take_snapshot,
     view_after_election,
+    view_with_barrier,
     why_not_led,
 )
 from raftctl.snapshots.download import checked, read_pieces
@@ -42,9 +43,10 @@ from raftctl.snapshots.nodes import (
 )
 from raftctl.snapshots.rotation import Backups, Rotation
 from raftctl.store.revisions import REVISION
-from raftnode.cli_common.advice import advise
+from raftnode.cli_common.advice import advise, join
 from raftnode.cli_common.errors import (
     CommandError,
+    NoLeaderError,
     NotFound,
     Unreachable,
     UsageError,
@@ -74,8 +76,9 @@ class _Saved(NamedTuple):
     member: str
     snapshot: SnapshotInfo
     sha256: str
-    entries_missing: int
-    warning: str
+    is_complete: bool
+    entries_missing: int = 0
+    warning: str = ""
 
 
 @command("snapshot save", connects=True, timeout=60.0)
@@ -89,7 +92,7 @@ def save(
         Opt("--keep", "With --to: keep the newest N backups there, remove older ones.", "N", bounds=KEEP),
     ] = None,
     from_: Annotated[
-        str | None, Opt("--from", "Take it from this member.", "MEMBER", default_text="the leader if there is one")
+        str | None, Opt("--from", "Take it from this member.", "MEMBER", default_text="the leader")
     ] = None,
     existing: Annotated[
         bool, Opt("--existing", "Save the newest existing snapshot instead of taking a new one.")
@@ -102,7 +105,7 @@ def save(
     ] = None,
     entries: Annotated[
         str | None,
-        Opt("--entries", "With --data-dir: which entries.", "WHICH", (COMMITTED, ALL), default_text="committed"),
+        Opt("--entries", "With --data-dir: which entries.", "WHICH", (COMMITTED, ALL), default_text=ALL),
     ] = None,
     accept_damage: Annotated[
         bool, Opt("--accept-damage", "With --data-dir: save the part that is not damaged.", minor=True)
@@ -113,17 +116,21 @@ def save(
 ) -> None:
     """Save a backup of the cluster's state, for snapshot restore.
 
-    The backup has every write that was acknowledged before the command began. If the member named by --from does not
-    catch up, the exit code is 4. Without a leader, the backup has what one member has applied, and a warning says what
-    may be missing. With --existing, the member with the newest snapshot serves it.
+    The backup has every write that was acknowledged before the command began. Without a leader, the command fails. If
+    the member named by --from does not catch up with the leader, the exit code is 4.
+
+    Two options accept a backup that may lack such writes. Its report then has `complete: false`, and `entries_missing`
+    counts the later entries of the members that answer:
+
+    - --from: Without a leader, save what this member has applied. --keep then removes nothing.
+    - --existing: Save an earlier snapshot, by default from the member that has the newest.
 
     With --timeout, each member has that long to take the snapshot, and then to send each piece. Without --from, another
     member takes over if one fails or runs out of time. The copy resumes after a broken connection, but a copy into a
     pipe cannot switch members.
 
     FILE appears only when it is on disk and verified. The report, with the index, term, size and SHA-256, goes to
-    standard error if FILE is -. `entries_missing` counts the later entries, which may be uncommitted. It can be 0
-    although writes are missing, so a script should also check `warnings`.
+    standard error if FILE is -.
 
     With - and >FILE, run `umask 077` first, so that other users cannot read the backup.
 
@@ -142,12 +149,12 @@ def save(
     With --data-dir, the backup is built from the directory's snapshot and log, which stay unchanged. The files do not
     always show whether an entry is committed, so --entries chooses:
 
-    - committed: Only entries that are certainly committed. Acknowledged writes from the last second may be missing.
     - all: The whole log: every acknowledged write in it, but perhaps also writes that were never acknowledged.
+    - committed: Only entries that are certainly committed. Acknowledged writes from the last second may be missing.
 
     Example: raftctl snapshot save backup.snap
       raftctl snapshot save --to /srv/backups --keep 14
-      raftctl snapshot save n1.snap --data-dir demo/data/n1 --entries all
+      raftctl snapshot save n1.snap --data-dir demo/data/n1
     """
     _check_words(file, to, keep, data_dir, force=force)
     if file is not None:
@@ -157,31 +164,36 @@ def save(
         "--data-dir cannot be used with --from or --existing",
         "the snapshot is read from the directory, not from a node",
     )
+    _refuse(
+        data_dir is None and (entries is not None or accept_damage),
+        "--entries and --accept-damage need --data-dir",
+        "a running node chooses the entries",
+    )
+    entries = entries or ALL
     if at is not None or revision is not None:
-        require_one(at=at, revision=revision, existing=existing or None, entries=entries)
+        require_one(at=at, revision=revision, existing=existing or None)
         what = "an earlier state cannot be saved with --to or --accept-damage"
         _refuse(to is not None or accept_damage, what, "these options save the newest state")
         assert file is not None, "without --to there is a FILE"
-        save_past(ctx, file, at, revision, member=from_, data_dir=data_dir, replace=force, mode=mode, dry_run=dry_run)
-        return
-    if data_dir is not None:
-        assert file is not None, "--to was refused with --data-dir"
-        save_offline(
+        save_past(
             ctx,
             file,
-            data_dir,
-            entries or COMMITTED,
-            accept_damage=accept_damage,
+            at,
+            revision,
+            member=from_,
+            data_dir=data_dir,
+            entries=entries,
             replace=force,
             mode=mode,
             dry_run=dry_run,
         )
         return
-    _refuse(
-        entries is not None or accept_damage,
-        "--entries and --accept-damage need --data-dir",
-        "a running node chooses the entries",
-    )
+    if data_dir is not None:
+        assert file is not None, "--to was refused with --data-dir"
+        save_offline(
+            ctx, file, data_dir, entries, accept_damage=accept_damage, replace=force, mode=mode, dry_run=dry_run
+        )
+        return
     _save_present(ctx, file, to, keep, from_, existing=existing, force=force, mode=mode, dry_run=dry_run)
 
 
@@ -199,9 +211,14 @@ def _save_present(
 ) -> None:
     """Copy a member's snapshot. The arguments are those of the command."""
     with ctx.cluster() as cluster:
-        view = view_with_time_left(cluster) if from_ is None else view_after_election(cluster)
+        if from_ is not None:
+            view = view_after_election(cluster)
+        else:
+            view = view_with_time_left(cluster) if existing else view_with_barrier(cluster)
         barrier = barrier_of(view)
         member = first_member(view, existing=existing) if from_ is None else find_one_member(view, from_)
+        if barrier is None and from_ is None and not existing:
+            raise _no_leader(ctx, view, member)
         backups = None if to is None else Backups.of(view, to, keep)
         if backups is not None:
             file = backups.new_file(time.time())
@@ -209,6 +226,8 @@ def _save_present(
         assert file is not None, "without --to there is a FILE"
         target = _Target(file, replace=force, mode=mode, shared=backups is not None)
         if dry_run:
+            if backups is not None and barrier is None and not existing:
+                backups = backups.keeping_all()
             would_save = partial(_would_save, ctx, cluster, file=file, backups=backups, existing=existing)
             _from_any_member(ctx, cluster, member, would_save, existing=existing, only=from_ is not None)
             return
@@ -220,9 +239,32 @@ def _save_present(
         )
         if target.is_file:
             _confirm(ctx, cluster, member, snapshot)
-        after = _view_after(ctx, cluster)
-    missing, warning = _missing_entries(member, snapshot.index, view, after, is_named=from_ is not None)
-    _finish(ctx, _Saved(file, member.name, snapshot, sha256, missing, warning), backups)
+        if barrier is not None and barrier.is_covered_by(snapshot):
+            saved = _Saved(file, member.name, snapshot, sha256, True)
+        else:
+            missing, warning = _missing_entries(member, snapshot.index, view, _view_after(ctx, cluster))
+            saved = _Saved(file, member.name, snapshot, sha256, False, missing, warning)
+    if backups is not None and not saved.is_complete and not existing:
+        # During an outage, copies of a stale state would displace the good backups.
+        backups = backups.keeping_all()
+    _finish(ctx, saved, backups)
+
+
+def _no_leader(ctx: CommandContext, view: View, best: Member) -> NoLeaderError:
+    """Return the error for a backup that no leader confirms. `best` has the most entries of the members that answer."""
+    step: str = advise("check which nodes are up", "status")
+    for member in view.members:
+        if member.role == "leader" and member.is_unforwarded and member.up:
+            step = forwarding_advice(member.address)
+    return NoLeaderError(
+        f"{why_not_led(view)}a backup may lack acknowledged writes",
+        join("; ", ["nothing was saved", *view.reasons]),
+        step + _rescue_advice(ctx, best),
+    )
+
+
+def _rescue_advice(ctx: CommandContext, member: Member) -> str:
+    return f"; or save what {member.name} has: " + ctx.command_line(from_=member.name, keep=None)
 
 
 def _check_file(ctx: CommandContext, file: str, *, is_offline: bool, force: bool, dry_run: bool) -> None:
@@ -239,7 +281,7 @@ def _check_file(ctx: CommandContext, file: str, *, is_offline: bool, force: bool
 
 def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None:
     """Remove old backups, and print the result. Raises CommandError after that if one could not be removed."""
-    file, name, snapshot, sha256, missing, warning = saved
+    file, name, snapshot, sha256, is_complete, missing, warning = saved
     (removed, exception), failure = (
         (Rotation([]), None) if backups is None else backups.remove_old(file, snapshot.index)
     )
@@ -256,6 +298,7 @@ def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None
         size_bytes=snapshot.size_bytes,
         sha256=sha256,
         created_at=snapshot.created_at,
+        complete=is_complete,
         entries_missing=missing,
     )
     if backups is not None:
@@ -271,44 +314,22 @@ def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None
         raise failure
 
 
-def _missing_entries(
-    source: Member, index: int, before: View, after: View | None, *, is_named: bool
-) -> tuple[int, str]:
-    """Return how many entries a copy that ends at `index` lacks, and the warning about them, if there is one."""
-    name, barrier = source.name, barrier_of(before)
-    # Otherwise the member's own log does not show what the copy lacks.
-    had_all = barrier is not None and max(index, longest_log(source)) >= barrier.commit_index
-    is_chosen = had_all and after is not None and _is_current(after, source, is_named=is_named)
-    log_end = longest_log(source, *(() if is_chosen else (after or before).members))
-    missing = max(log_end - index, 0)
-    if is_chosen and missing:
-        ends = f"the copy ends at entry {index}, and the log of {name} ended at entry {log_end}"
-        return missing, f"{ends}: {missing} {'entry is' if missing == 1 else 'entries are'} not in the copy"
+def _missing_entries(source: Member, index: int, before: View, after: View | None) -> tuple[int, str]:
+    """Return how many entries an incomplete copy that ends at `index` lacks, and the warning about them."""
+    missing = max(longest_log(source, *(after or before).members) - index, 0)
     if after is None:
-        return missing, f"{name} provided the snapshot, and entries may be missing: no member answers anymore"
-    if not is_chosen and ((why := why_not_led(after)) or missing):
-        return missing, f"{why}{name} provided the snapshot, and {may_miss(after, missing)}"
-    return missing, ""
+        return missing, f"{source.name} provided the snapshot, and entries may be missing: no member answers anymore"
+    why = why_not_led(after) or why_not_led(before)
+    return missing, f"{why}{source.name} provided the snapshot, and {may_miss(after, missing)}"
 
 
 def _view_after(ctx: CommandContext, cluster: Cluster) -> View | None:
-    """Return the cluster's view after the copy; None if no node gives its status. The backup is whole in any case.
-
-    The view from before is not enough, because a leader that has just been cut off still looks healthy.
-    """
+    """Return the cluster's view after the copy; None if no node gives its status."""
     cluster.deadline = Deadline(min(ctx.timeout, CONFIRM_S))
     try:
         return fetch_view(cluster, ROUND_S)
     except CommandError:
         return None
-
-
-def _is_current(view: View, source: Member, *, is_named: bool) -> bool:
-    """Return whether the member that gave the snapshot still leads, or was named and is in contact with the leader."""
-    now = next((member for member in view.members if member.id == source.id), None)
-    if now is None or why_not_led(view):
-        return False
-    return now.up if is_named else now.role == source.role == "leader" and now.term == source.term
 
 
 def _check_words(file: str | None, to: str | None, keep: int | None, data_dir: str | None, *, force: bool) -> None:
@@ -382,6 +403,11 @@ def _save_from(
         cluster.deadline = ctx.patience()
         taken = take_snapshot(cluster, member, barrier)
         index, term = taken.snapshot.index, taken.snapshot.term
+        if not only and barrier is not None and not barrier.is_covered_by(taken.snapshot):
+            what = f"{member.name} may lack acknowledged writes"
+            why = "the cluster lost its leader before this member had caught up; nothing was saved"
+            step = advise("check which nodes are up", "status") + _rescue_advice(ctx, member)
+            raise SnapshotUnavailable(what, NoLeaderError(what, why, step))
     pieces = read_pieces(ctx, cluster, member, index, term, can_restart=target.is_file, only=only)
     # Do not open a pipe before there is something to write: until then, another member can give the snapshot.
     first = next(pieces)

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -17,10 +18,13 @@ from raftctl.recovery.rescue import read_protection
 from raftctl.recovery.survivors import Survivor, rank, read_survivor
 from raftnode.core.membership import make_configuration
 from raftnode.core.types import EntryKind, LogEntry
+from raftnode.machine.sessions.machine import encode_write
 from raftnode.storage.data_dir import DataDir, read_identity
 from raftnode.storage.filesystem import MissingFileError, RealFilesystem
 from raftnode.storage.replay import find_extent
 from raftnode.storage.snapshot_file import read_chunks, read_head
+from raftnode.storage.wal import Wal
+from raftnode.wire.kv import Put, encode
 from raftnode.wire.peer import encode_member_context
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import OLD_CLUSTER, configuration, flip, log_entries, make_data_dir, make_snapshot, tree
@@ -53,7 +57,7 @@ def save(cli: Cli, file: Path, data_dir: Path, *options: str) -> Any:
 # snapshot save --data-dir
 
 
-@pytest.mark.parametrize(("options", "index"), [([], 45), (["--entries", "all"], 60)])
+@pytest.mark.parametrize(("options", "index"), [([], 60), (["--entries", "committed"], 45), (["--entries", "all"], 60)])
 def test_a_snapshot_from_a_directory_is_the_one_that_the_node_would_take(
     data_dir: Path, tmp_path: Path, cli: Cli, options: list[str], index: int
 ) -> None:
@@ -90,13 +94,29 @@ def test_a_snapshot_from_a_directory_is_the_one_that_the_node_would_take(
 
 def test_what_is_left_out_and_what_all_would_mean_is_said(data_dir: Path, tmp_path: Path, cli: Cli) -> None:
     """snapshot save --data-dir: for people."""
-    got = cli("snapshot save", str(tmp_path / "a"), "--data-dir", str(data_dir))
-    assert "the copy ends at entry 45, and the log at entry 60: 15 entries are not in the copy" in got.err
-    assert "--entries all includes them" in got.err
-    got = cli("snapshot save", str(tmp_path / "b"), "--data-dir", str(data_dir), "--entries=all", "--dry-run")
+    got = cli("snapshot save", str(tmp_path / "a"), "--data-dir", str(data_dir), "--entries=committed")
+    assert "the copy ends at entry 45, and the log at entry 60: --entries committed leaves out 15 entries" in got.err
+    got = cli("snapshot save", str(tmp_path / "b"), "--data-dir", str(data_dir), "--dry-run")
     assert got.out.startswith("changed: false  would save")
-    assert "the entries after 45 are in the copy, but not known to be committed" in got.err
+    assert "the copy ends with 15 entries not known to be committed" in got.err
     assert not (tmp_path / "b").exists()
+
+
+@pytest.mark.parametrize("moment", ["--revision=47", "--at=2020-01-01T00:00:47Z", "--at=1s"])
+def test_an_earlier_state_of_a_killed_node_has_its_last_writes(tmp_path: Path, cli: Cli, moment: str) -> None:
+    """Entry N is written at second N. The file has the time of its data, not that of the command."""
+    data_dir = make_data_dir(tmp_path / "n1", entries=45, snapshot=0, commit=45)
+    with closing(Wal.open(data_dir / "wal")) as wal:
+        for index in (46, 47):
+            command = encode_write(0, 1, 0, encode(Put(b"last", b"")), "", (1_577_836_800 + index) * 1000)
+            wal.append([LogEntry(2, index, command)])
+        wal.sync()
+    for name, options in (("earlier", [moment]), ("newest", [])):
+        record = save(cli, tmp_path / name, data_dir, *options)
+        assert (record["index"], record["created_at"]) == (47, "2020-01-01T00:00:47.000Z")
+        assert "2 entries not known to be committed" in record["warnings"][0]
+    refused = cli(f"snapshot save {tmp_path}/b --data-dir {data_dir} --revision 47 --entries committed")
+    assert refused.error == "E_NOT_FOUND"
 
 
 def test_a_damaged_directory_is_never_saved_as_if_it_were_whole(data_dir: Path, tmp_path: Path, cli: Cli) -> None:
@@ -130,8 +150,9 @@ def test_what_cannot_be_saved_from_a_directory_leaves_nothing_behind(
         assert code("a", data_dir) == 6
     assert tree(tmp_path) == before
     assert code("a", make_data_dir(tmp_path / "new", entries=0, snapshot=0)) == 3
-    got = cli("snapshot save", str(tmp_path / "a"), "--data-dir", str(make_data_dir(tmp_path / "n", snapshot=0)))
-    assert (got.code, "--entries all" in got.err) == (3, True)
+    uncommitted = make_data_dir(tmp_path / "n", snapshot=0)
+    got = cli(f"snapshot save {tmp_path}/a --data-dir {uncommitted} --entries committed")
+    assert (got.code, "omit --entries committed" in got.err, code("a", uncommitted)) == (3, True, 0)
 
 
 def test_a_snapshot_that_the_node_removes_meanwhile_is_no_failure(
@@ -273,7 +294,7 @@ def test_every_kind_of_directory_is_coped_with(tmp_path: Path, cli: Cli) -> None
         ("file", None, "unusable"),
     ]
     assert (record["voters_here"], record["quorum_here"]) == (["n1"], False)
-    assert record["commands"][1].endswith("--entries all --accept-damage")
+    assert record["commands"][1].endswith("damaged --accept-damage")
     assert recover(cli, nameless)["best"] == str(nameless)
     nothing = recover(cli, wiped, tmp_path / "file", code=3)
     assert (nothing["best"], nothing["commands"]) == (None, [])
