@@ -6,6 +6,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import time
 import tomllib
 from pathlib import Path
 
@@ -13,6 +14,7 @@ import pytest
 import tomli_w
 
 from raftctl import main as raftctl_main
+from raftctl.recovery.dated_id import dated_id
 from raftnode.wire.versions import OLDEST_VERSION
 from tests.support.paths import ROOT
 from tests.support.processes import READY_SECONDS, free_ports, python_module
@@ -190,7 +192,7 @@ def test_restore_moves_nothing_if_it_cannot_create_the_new_directory(tmp_path: P
     finally:
         raftctl_main.run(["cluster", "down", "-f", str(prefix / "cluster.toml")])
     (tmp_path / "lib").mkdir(0o500)
-    document["cluster"]["id"] = "restored"
+    document["cluster"]["id"] = dated_id(time.time())
     document["node"][0]["data_dir"] = str(tmp_path / "lib/raftnode")
     cluster_file.write_text(tomli_w.dumps(document))
     done = without_root("restore.sh", backup, *options)

@@ -10,7 +10,6 @@ import sys
 import threading
 import time
 import tomllib
-import uuid
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -19,6 +18,7 @@ import pytest
 import tomli_w
 
 from raftctl import main as raftctl_main
+from raftctl.recovery.dated_id import dated_id, index_of
 from raftnode.client import Client
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
@@ -279,7 +279,7 @@ def test_the_operators_scripts_run_a_cluster_from_its_first_day_to_its_restorati
         assert f"changed: {changed}  n6 at {dead['address']} is a voter" in said
 
     backup = max(backups.glob("*.snap"))
-    machines.document["cluster"]["id"] = str(uuid.uuid4())
+    machines.document["cluster"]["id"] = dated_id(time.time())
     machines.document["node"] = [node for node in machines.document["node"] if node["name"] in ("n1", "n4")]
     machines.write()
     said = machines.start("restore.sh", str(backup), "n1").finish(2)
@@ -351,7 +351,7 @@ def test_a_voter_is_restored_while_a_restored_one_runs(machines: Machines) -> No
     admin = machines.environment["RAFTCTL_CREDENTIALS"]
     assert raftctl_main.run(["snapshot", "save", backup, "-e", address, "--credentials", admin]) == 0
     machines.stop(machines.names)
-    machines.document["cluster"]["id"] = "new@20200101T000000Z"
+    machines.document["cluster"]["id"] = dated_id(time.time())
     machines.write()
     first = machines.start("restore.sh", backup, "n1")
     while not ask_all([address], GetStatus(0), Deadline(1.0)).denied:
@@ -385,11 +385,11 @@ def test_the_scripts_keep_the_data_where_the_cluster_file_says(machines: Machine
     machines.document["cluster"]["id"] = json.loads((data / "identity.json").read_text())["content"]["cluster_id"]
     machines.write()
     assert "E_SAME_CLUSTER" in machines.start("restore.sh", backup, "n1").finish(6)
-    machines.document["cluster"]["id"] = "new@20200101T000000Z"
+    machines.document["cluster"]["id"] = dated_id(time.time())
     machines.write()
     said = machines.start("restore.sh", backup, "n1").finish()
     assert "moving the old data" in said
-    assert " 15778368000000" in said, "the log begins at the time in the id"
+    assert f" {index_of(machines.document['cluster']['id']) // 100}" in said, "the log begins at the time in the id"
     assert len(list(data.parent.glob("raftnode.old-*"))) == 1
     assert not (machines.prefix("n1") / "data").exists()
 
@@ -410,7 +410,7 @@ def test_a_node_with_credentials_outside_its_data_directory_is_restored(machines
     (data / "node.toml").unlink()
     TlsFiles(data, "", "n1", directory=secrets).record_directory(in_use=True)
     shutil.rmtree(machines.path / "pki" / "n1")
-    machines.document["cluster"]["id"] = "new@20200101T000000Z"
+    machines.document["cluster"]["id"] = dated_id(time.time())
     machines.write()
     options = []
     if place == "given":
@@ -429,7 +429,7 @@ def test_a_restore_finds_the_old_data_in_a_relative_directory(machines: Machines
     machines.document["node"] = [machines.document["node"][0] | {"data_dir": "state"}]
     machines.write()
     machines.start("scripted-bootstrap.sh", "n1").finish()
-    machines.document["cluster"]["id"] = "new@20200101T000000Z"
+    machines.document["cluster"]["id"] = dated_id(time.time())
     machines.document["node"][0]["data_dir"] = "other" if case == "new data_dir" else "state"
     machines.write()
     prefix = str(machines.prefix("n1"))

@@ -16,8 +16,7 @@
 # fails if a voter has the new id, but its data did not begin from this backup. For a voter that joined later, it only warns.
 #
 # Writes that came after the backup are missing. The time in the id says where the new log begins, so that no revision or lock
-# token is used again: see THE NEW ID in raft-operations(7). With an id that has no time, the log begins 2^40 indexes
-# after the backup. That repeats the revisions and tokens of an earlier restore or recovery, so the script warns.
+# token is used again: see THE NEW ID in raft-operations(7). If the id cannot do that, the script prints one that can.
 #
 # usage: restore.sh FILE NAME [OPTION...]
 #
@@ -115,12 +114,15 @@ id_of_backup() {
 }
 check_backup() {
   say "checking $backup"
+  local said code=0 dry_run=(raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data.new" --dry-run)
   if [ "$kind" = voter ]; then
     # The nodes that are restored already answer only a caller with a certificate.
-    RAFTCTL_CREDENTIALS=$tls restore_node "$backup" "$cluster_file" "$name" "$data.new" --dry-run >/dev/null
+    RAFTCTL_CREDENTIALS=$tls "${dry_run[@]}" >/dev/null
   else
-    # It joins the others, and gets its data from them.
+    # It joins the others, and gets its data from them. E_KIND says so, after the id has passed.
     raftctl snapshot verify "$backup" >/dev/null
+    said=$("${dry_run[@]}" 2>&1) || code=$?
+    [[ $said == *E_KIND* ]] || { printf '%s\n' "$said" >&2; exit "$code"; }
   fi
 }
 

@@ -190,6 +190,11 @@ trap 'rm -rf "$work"' EXIT
 install_programs
 check_programs "$python"
 if [ "$goal" = install-only ]; then exit 0; fi
+if [ -n "$backup" ] && [ "$kind" = voter ] && [ $join = no ] && [ ! -e "$data/identity.json" ]; then
+  # A refusal must name the operator's file, and come before that replaces the machine's copy.
+  said=$(raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data" --dry-run 2>&1) ||
+    { code=$?; printf '%s\n' "$said" >&2; exit $code; }
+fi
 cat "$cluster_file" >"$work/cluster.toml"
 if [ $background = yes ]; then
   # `raftctl cluster up` and `down` need a data_dir for each node, so the machine's copy states this script's default.
@@ -245,7 +250,8 @@ elif [ "$kind" != voter ] || [ $join = yes ]; then
   "$python" -P -m raftnode join --cluster "$voters" --name "$name" --address "$address" --data-dir "$data" "${options[@]}" 2>&1 |
     sed '/^start it: /d; /^if it replaces /d; /^otherwise, /d' >&2
 elif [ -n "$backup" ]; then
-  restore_node "$backup" "$prefix/cluster.toml" "$name" "$data" 2>&1 | sed '/^when every node is restored /d' >&2
+  raftctl snapshot restore "$backup" -f "$prefix/cluster.toml" --name "$name" --data-dir "$data" 2>&1 |
+    sed '/^when every node is restored /d' >&2
 else
   "$python" -P -m raftnode format --cluster-file "$prefix/cluster.toml" --name "$name" --data-dir "$data"
 fi
@@ -268,7 +274,7 @@ elif f"-{backup.term}-{backup.checksum:08x}" not in origin:
   [ -z "$other" ] ||
     fail "$backup is not restored: the data in $data began from $other" \
       "if the other nodes have the right data, stop this one and replace it: see replace-dead-node.sh --help
-  to discard the data and the writes of all nodes: stop them, write a new id into $cluster_file, and run restore.sh on each"
+  to discard the data and the writes of all nodes: stop them, write a new id with the current time into $cluster_file, and run restore.sh on each"
 fi
 
 # 5. The service.

@@ -24,7 +24,7 @@ resources:
 nodeToml: ""
 
 # Empty: the pods form a cluster if none of them has data. With the id of your cluster, they wait instead.
-# A restore needs a new id.
+# A restore needs a new id that ends with the current time: date -u +raft@%Y%m%dT%H%M%SZ
 clusterId: ""
 
 # The DNS domain of this Kubernetes. It is part of the members' addresses, so choose it before you install.

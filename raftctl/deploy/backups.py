@@ -21,7 +21,7 @@ from raftctl.deploy.state import Deployment, Placement, decode_deployment
 from raftctl.offline.data_dir import chunks_of, members_record, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import read_ttls
 from raftctl.output.text import human_duration
-from raftctl.recovery.dated_id import index_of, scale_of
+from raftctl.recovery.dated_id import index_of
 from raftctl.recovery.survivors import DAMAGED, Survivor, count_voters, mark_reformatted, rank, read_survivor, remarks
 from raftctl.snapshots.files import level_of, machine_of, opened, sha256_of
 from raftnode.cli_common.advice import advise
@@ -107,8 +107,6 @@ def examine(site: Site, facts: Facts, backup: Backup) -> tuple[Evidence, int]:
 
 def restore_options(cluster_id: str, backup: Path) -> list[str]:
     """Return the options of `snapshot restore`. Without them, a machine would refuse an id ahead of its clock."""
-    if scale_of(cluster_id) is None:
-        return []
     with opened(str(backup)) as (stored, _):
         return [f"--skip-indexes={(index_of(cluster_id) or 0) - stored.index}"]
 
@@ -197,7 +195,7 @@ def rescue(site: Site, facts: Facts, target: Path) -> None:
     with survivors(site, facts) as (best, *_):
         if target != site.rescue_file and target.exists() and read_backup(target).last_index >= best.last_index:
             return
-        options = ["--entries", "all", "--force", *(["--accept-damage"] if best.state == DAMAGED else [])]
+        options = ["--force", *(["--accept-damage"] if best.state == DAMAGED else [])]
         run_quietly("snapshot save", str(target), "--data-dir", best.data_dir, *options)
 
 

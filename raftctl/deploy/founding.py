@@ -14,7 +14,7 @@ from raftctl.deploy.catalog import restore_advice
 from raftctl.deploy.facts import Facts, Wishes, place_of
 from raftctl.deploy.lost_keys import is_listed, missing_keys, reuse_warning, silence_warning
 from raftctl.deploy.read_only import check_writable, may_stay_enabled, reboot_warning
-from raftctl.deploy.revisions import is_premature
+from raftctl.deploy.revisions import is_refused
 from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Founding, Placement, State
 from raftctl.deploy.steps import Do, Plan, Planner
@@ -77,7 +77,7 @@ class FoundingPlanner(Planner):
             # The best directory of a quorum has every acknowledged write, so begin again with it.
             begun = None
         kept_id = begun.cluster_id if begun and begun.voters == voters_digest(facts.file) else None
-        if kept_id != facts.file.given_id or is_premature(facts.file.given_id, facts.now):
+        if kept_id != facts.file.given_id or is_refused(facts.file.given_id, facts.now):
             kept_id = None
         missing = [place for place in self.founders if self.report(place).cluster_id != kept_id]
         needs_rescue = recovers and not begun

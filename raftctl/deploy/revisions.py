@@ -50,9 +50,13 @@ def choose_id(facts: Facts, wishes: Wishes, evidence: Evidence, now: float) -> t
     return dated_id(later, LONG), warnings
 
 
-def is_premature(cluster_id: str, now: float) -> bool:
-    """Return whether the machines would refuse this id, which version 0.5.0 has taken from a fast clock."""
-    return scale_of(cluster_id) is SHORT and _start_of(cluster_id) > SHORT.index_at(now + AHEAD_S_MAX)
+def is_refused(cluster_id: str, now: float) -> bool:
+    """Return whether the machines would refuse the id of a restore that an earlier version has begun.
+
+    The first versions chose ids without a time, and 0.5.0 took the time from a clock that might be fast.
+    """
+    scale = scale_of(cluster_id)
+    return scale is None or (scale is SHORT and _start_of(cluster_id) > SHORT.index_at(now + AHEAD_S_MAX))
 
 
 def choose_scale(facts: Facts, wishes: Wishes, evidence: Evidence, now: float) -> tuple[Scale, list[str]]:

@@ -55,4 +55,9 @@ def index_of(cluster_id: str) -> int | None:
     """
     if (scale := scale_of(cluster_id)) is None:
         return None
-    return scale.index_at(calendar.timegm(time.strptime(cluster_id.rpartition("@")[2], _FORMAT + scale.suffix)))
+    return scale.index_at(time_of(cluster_id, scale))
+
+
+def time_of(cluster_id: str, scale: Scale) -> int:
+    """Return the time in an id of this scale, in seconds since 1970. Raises ValueError if it does not exist."""
+    return calendar.timegm(time.strptime(cluster_id.rpartition("@")[2], _FORMAT + scale.suffix))

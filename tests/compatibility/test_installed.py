@@ -98,6 +98,7 @@ snapshot verify missing
 snapshot inspect {own}.snap
 snapshot inspect old.snap
 snapshot restore old.snap -f old/cluster.toml --name n1 --data-dir {own}/restored
+snapshot restore old.snap -f old/cluster.toml --name n1 --data-dir {own}/skipped --skip-indexes 7
 events list -n 2
 events list --type member.* --since 1h
 events list --since nope

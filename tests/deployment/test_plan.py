@@ -450,6 +450,14 @@ def test_a_restore_names_the_odd_clock(world: World, ahead: tuple[int, ...], odd
         world.deploy(restore_sha256="backup")
 
 
+def test_a_restore_replaces_an_id_without_a_time(world: World) -> None:
+    """One of the first versions has begun the restore."""
+    kill_after(world, Do.NEW_ID, restore_sha256="backup")
+    world.given_id = "undated"
+    world.state = replace(world.state, founding=replace(world.state.founding, cluster_id=world.given_id))
+    assert make_plan(world.facts(), Wishes(restore_sha256="backup")).has(Do.NEW_ID)
+
+
 def test_a_restore_replaces_a_short_id_that_the_machines_would_refuse(world: World) -> None:
     """Version 0.5.0 has taken it from a clock that was ahead."""
     kill_after(world, Do.NEW_ID, restore_sha256="backup")

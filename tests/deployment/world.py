@@ -144,7 +144,7 @@ class World:
             case Do.NEW_ID:
                 assert (self.view(self.state.cluster_id), self.running_old()) == (None, set())
                 self.last_id += 1
-                self.given_id = f"new{self.last_id}"
+                self.given_id = f"new{self.last_id}@20260101T000000Z"
                 founding = Founding(self.given_id, wishes.recorded_source, voters_digest(self.file))
                 self.state = self.state.with_founding(founding)
             case Do.COMMIT:

@@ -2,12 +2,14 @@
 
 import json
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from raftctl.recovery.dated_id import dated_id
 from raftnode.cli_common.errors import EXIT_CONFLICT
 from raftnode.client.connections.tls import TlsConfig
 from tests.embedded.nodes import address
@@ -59,7 +61,8 @@ def test_a_saved_snapshot_is_restored_for_the_program_only(cluster: Programs, tm
     cluster.raftctl("snapshot", "save", str(tmp_path / "backup.snap"))
     restored = Programs(tmp_path, size=1)
     restored.data_dir("n1").rename(tmp_path / "unused")
-    restored.cluster_file.write_text(restored.cluster_file.read_text().replace("[cluster]", '[cluster]\nid = "new"'))
+    new_id = f'[cluster]\nid = "{dated_id(time.time())}"'
+    restored.cluster_file.write_text(restored.cluster_file.read_text().replace("[cluster]", new_id))
     restore = ["snapshot", "restore", str(tmp_path / "backup.snap"), "-f", str(restored.cluster_file), "--name=n1"]
     assert "start the program of Registers" in cluster.raftctl(*restore).stderr
     run = python_module("raftnode", "run", "--data-dir", str(restored.data_dir("n1")))

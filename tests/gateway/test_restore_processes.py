@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from raftctl.recovery.dated_id import dated_id
 from raftnode.gateway import messages as etcd
 from tests.gateway.faults import NODES, deployed, freeze_gateway
 from tests.gateway.links import LINKS, UNAVAILABLE, Failed, Json, JsonLink, Link, text
@@ -37,7 +38,7 @@ QUESTIONS = [
     etcd.LeaseKeepAliveRequest(SAVED_LEASE),
     etcd.LeaseKeepAliveRequest(LOST_LEASE),
 ]
-CLUSTER_IDS = {"revisions repeat": "restored", "revisions jump": "test@20260101T000000Z"}
+SKIPPED_INDEXES = {"revisions repeat": 1, "revisions jump": 0}
 
 
 def _answer(link: Link, request: etcd.Message) -> Json:
@@ -53,18 +54,20 @@ def _answer(link: Link, request: etcd.Message) -> Json:
                 time.sleep(0.05)
 
 
-def _restore(cluster: ProcessCluster, backup: Path, cluster_id: str) -> None:
-    file = cluster.cluster_file
+def _restore(cluster: ProcessCluster, backup: Path, skipped: int) -> None:
+    file, cluster_id = cluster.cluster_file, dated_id(time.time())
     file.write_text(file.read_text().replace("[cluster]", f'[cluster]\nid = "{cluster_id}"'))
     for name in cluster.names:
         old = cluster.data_dir(name).rename(cluster.path / f"{name}.old")
-        cluster.raftctl("snapshot", "restore", str(backup), "-f", str(file), "--name", name)
+        cluster.raftctl(
+            "snapshot", "restore", str(backup), "-f", str(file), "--name", name, f"--skip-indexes={skipped}"
+        )
         shutil.copy(old / "node.toml", cluster.data_dir(name))
     cluster.start()
     cluster.wait_leader()
 
 
-@pytest.mark.parametrize("variant", list(CLUSTER_IDS)[: None if DEEP else 1])
+@pytest.mark.parametrize("variant", list(SKIPPED_INDEXES)[: None if DEEP else 1])
 def test_no_gateway_serves_its_old_copy_after_a_restore(tmp_path: Path, variant: str) -> None:
     """The third gateway is frozen throughout, and finds the questions waiting when it resumes."""
     with ThreadPoolExecutor(64) as pool, deployed(tmp_path) as deployment, ExitStack() as stack:
@@ -89,7 +92,7 @@ def test_no_gateway_serves_its_old_copy_after_a_restore(tmp_path: Path, variant:
             for name in cluster.names:
                 cluster.stop(name)
             asked = [[pool.submit(_answer, link(port), question) for question in QUESTIONS] for link, port in ways]
-            _restore(cluster, backup, CLUSTER_IDS[variant])
+            _restore(cluster, backup, SKIPPED_INDEXES[variant])
 
         for (link, port), answers, responses in zip(ways, asked, watches, strict=True):
             assert [answer.result() for answer in answers] == saved

@@ -2,12 +2,14 @@
 
 import json
 import shutil
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
+from raftctl.recovery.dated_id import dated_id
 from raftnode.client import Client
 from raftnode.wire.gateway import member_key
 from raftnode.wire.kv import RANGE_LEVEL
@@ -26,10 +28,10 @@ def save_with_urls(cluster: ProcessCluster, level: int = LEASE_LEVEL) -> Path:
 
 
 @contextmanager
-def restored(path: Path, backup: Path, size: int, cluster_id: str) -> Iterator[ProcessCluster]:
+def restored(path: Path, backup: Path, size: int) -> Iterator[ProcessCluster]:
     path.mkdir()
     cluster = ProcessCluster(path, size)
-    file = cluster.cluster_file
+    file, cluster_id = cluster.cluster_file, dated_id(time.time())
     file.write_text(file.read_text().replace("[cluster]", f'[cluster]\nid = "{cluster_id}"'))
     for name in cluster.names:
         formatted = cluster.data_dir(name).rename(path / f"{name}.formatted")
@@ -60,7 +62,7 @@ def test_a_copy_has_only_the_urls_of_its_own_gateways(tmp_path: Path, level: int
                 assert len(probed(old)) == 1
         backup = save_with_urls(old, level)
         assert len(probed(old)) == 1
-    with restored(tmp_path / "copy", backup, 2, "copy") as copy:
+    with restored(tmp_path / "copy", backup, 2) as copy:
         assert probed(copy) == []
         with running_gateway(tmp_path, copy.endpoints[0]) as gateway:
             url = f"http://127.0.0.1:{gateway.port}"
@@ -71,7 +73,7 @@ def test_a_member_that_never_met_a_restored_node_has_no_former_url(tmp_path: Pat
     """The new members get the ids 2 and 3, which the former cluster had too."""
     with running_cluster(tmp_path, 1) as old, running_gateway(tmp_path, old.endpoints[0]):
         backup = save_with_urls(old)
-    with restored(tmp_path / "copy", backup, 1, "copy@20260101T000000Z") as copy:
+    with restored(tmp_path / "copy", backup, 1) as copy:
         copy.add_voter("n2")
         copy.raftctl("member", "transfer", "n2")
         copy.raftctl("member", "remove", "n1", "--yes")

@@ -1,6 +1,7 @@
 """`raftnode format` and `join` run before every start, through random histories of a cluster's members."""
 
 import random
+import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -9,6 +10,7 @@ import pytest
 import tomli_w
 
 from raftctl import main as raftctl_main
+from raftctl.recovery.dated_id import dated_id
 from raftnode import commands
 from raftnode.cli_common.errors import CommandError
 from raftnode.client import Client
@@ -161,7 +163,7 @@ class History:
         backup = str(self.cluster.path / f"{self.steps}.snap")
         self.raftctl("snapshot", "save", backup)
         self.stop()
-        former, self.cluster_id, self.files = self.cluster_id, f"restored-{self.steps}", []
+        former, self.cluster_id, self.files = self.cluster_id, dated_id(time.time()), []
         for node in self.nodes.values():
             node.kind, node.ports = "voter", node.ports[-1:]
         self.write_file(is_plain=True)

@@ -7,6 +7,7 @@ import shlex
 import signal
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +17,7 @@ import pytest
 
 from raftctl.local import processes
 from raftctl.main import run
+from raftctl.recovery.dated_id import dated_id
 from raftnode.testing.nodes import reserved_ports
 from tests.raftctl.data_dirs import NEW_CLUSTER
 from tests.raftctl.past import LoggedCluster
@@ -162,7 +164,7 @@ def cluster_file(tmp_path: Path) -> Iterator[Path]:
     """A new cluster's file. Nobody listens at its addresses."""
     path = tmp_path / "cluster.toml"
     with reserved_ports(2) as ports:
-        path.write_text(NEW_CLUSTER.format(id="new-cluster", ports=ports))
+        path.write_text(NEW_CLUSTER.format(id=dated_id(time.time()), ports=ports))
         yield path
 
 

@@ -7,11 +7,13 @@ import re
 import shutil
 import sys
 import tarfile
+import time
 from pathlib import Path
 
 import pytest
 import yaml
 
+from raftctl.recovery.dated_id import dated_id, index_of
 from raftnode.storage.data_dir import origin_of
 from tests.scripts.cases import Run, case
 from tests.scripts.cluster_cases import members, start_cluster
@@ -20,13 +22,19 @@ from tests.support.paths import ROOT
 from tests.support.processes import free_ports
 
 BOOTSTRAP, RESTORE = CLUSTERS / "scripted-bootstrap.sh", CLUSTERS / "restore.sh"
-NEW_ID = "prod@20270101T000000Z"
 
 
 def write_cluster_file(path: Path, *, name: str = "n1", cluster_id: str = "old", data_dir: str = "") -> Path:
     node = f'id = 1\nname = "{name}"\naddress = "127.0.0.1:{free_ports(1)[0]}"\n'
     directory = f'data_dir = "{data_dir}"\n' if data_dir else ""
     return write(path, f'[cluster]\nname = "prod"\nid = "{cluster_id}"\n[[node]]\n{node}{directory}')
+
+
+def write_new_id(machine: Machine, data_dir: str = "") -> str:
+    """Write the cluster file for a restore, and return its id."""
+    new_id = dated_id(time.time())
+    write_cluster_file(machine.home / "cluster.toml", cluster_id=new_id, data_dir=data_dir)
+    return new_id
 
 
 def new_node(machine: Machine, data_dir: str = "") -> list[str]:
@@ -164,7 +172,7 @@ def restore(machine: Machine, state: str) -> Run:
     if state.startswith("old data"):
         write_cluster_file(machine.home / "cluster.toml", data_dir="other" if "elsewhere" in state else "")
         machine.must_run(BOOTSTRAP, *options)
-    write_cluster_file(machine.home / "cluster.toml", cluster_id=NEW_ID)
+    new_id = write_new_id(machine)
     if state == "again":
         machine.must_run(RESTORE, "a.snap", *options)
     before = identities(prefix)
@@ -178,10 +186,10 @@ def restore(machine: Machine, state: str) -> Run:
         now = identities(prefix)
         if state == "again":
             return now == before
-        is_empty = any(each["cluster_id"] == NEW_ID and not origin_of(each["instance_id"]) for each in now.values())
+        is_empty = any(each["cluster_id"] == new_id and not origin_of(each["instance_id"]) for each in now.values())
         return all(each in now.values() for each in before.values()) and not is_empty
 
-    expected = [(False, "1798761600000000"), *[(True, "")] * state.startswith("old data")]
+    expected = [(False, str(index_of(new_id))), *[(True, "")] * state.startswith("old data")]
     return Run([RESTORE, "a.snap", *options], result, is_unharmed, expected)
 
 
@@ -190,7 +198,7 @@ def restore_over_the_same_id(machine: Machine, data: str) -> Run:
     save_backups(machine, "a.snap", "b.snap")
     options = restore_words(machine)
     (of_backup,) = identities(machine.home / "prod").values()
-    cluster_id = of_backup["cluster_id"] if data == "id of the backup" else NEW_ID
+    cluster_id = of_backup["cluster_id"] if data == "id of the backup" else dated_id(time.time())
     write_cluster_file(machine.home / "cluster.toml", cluster_id=cluster_id)
     machine.must_run(*([RESTORE, "b.snap"] if data == "other backup" else [BOOTSTRAP]), *options)
     before = identities(machine.home)
@@ -202,7 +210,7 @@ def unmounted_disk(machine: Machine, script: str) -> Run:
     """The service would mount it over the new directory, and start the old data."""
     machine.boot_systemd()
     save_backups(machine, "a.snap")
-    write_cluster_file(machine.home / "cluster.toml", cluster_id=NEW_ID, data_dir="/var/lib/the disk/n1")
+    write_new_id(machine, data_dir="/var/lib/the disk/n1")
     write(machine.root / "etc/fstab", "/dev/vda / ext4\n/dev/vdb\t/var//lib/the\\040disk/ ext4 defaults 0 2")
     words = [CLUSTERS / script, *["a.snap"] * (script == "restore.sh"), *restore_words(machine)]
     return Run(words, None, lambda: not identities(machine.root))

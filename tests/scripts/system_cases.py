@@ -14,7 +14,7 @@ from raftctl.deploy.machines import SCRIPTS
 from raftctl.deploy.tls_files import extract
 from tests.scripts.cases import Run, case
 from tests.scripts.machine import HERE, Machine, write
-from tests.scripts.node_cases import NEW_ID, identities, new_node, save_backups, wheels, write_cluster_file
+from tests.scripts.node_cases import identities, new_node, save_backups, wheels, write_new_id
 from tests.support.paths import ROOT
 
 PACKAGING = ROOT / "packaging"
@@ -96,7 +96,7 @@ def step_without_a_cluster_file(machine: Machine, words: str) -> Run:
 def step_of_a_restore(machine: Machine, name: str) -> Run:
     deployed(machine, "certificate")
     save_backups(machine, "backup.snap")
-    write_cluster_file(machine.home / "cluster.toml", cluster_id=NEW_ID, data_dir=DATA)
+    write_new_id(machine, data_dir=DATA)
     if name == "restore":
         machine.must_run(*step("backup"))
     return Run(step(name), lambda _: {name for name in machine.system() if "cluster.toml" not in name})

@@ -13,7 +13,6 @@ from tests.scripts.cluster_cases import keys_in, start_cluster
 from tests.scripts.machine import CLUSTERS, Machine, write
 from tests.scripts.node_cases import (
     BOOTSTRAP,
-    NEW_ID,
     RESTORE,
     identities,
     new_node,
@@ -21,9 +20,11 @@ from tests.scripts.node_cases import (
     save_backups,
     without_root,
     write_cluster_file,
+    write_new_id,
 )
 from tests.support.checkout import copy_checkout
 from tests.support.paths import ROOT
+from tests.support.processes import free_ports
 
 TOURS = ("quickstart.sh", "move-to-tls.sh")
 EXAMPLES = sorted(str(path.relative_to(ROOT)) for path in CLUSTERS.rglob("*.sh") if path.name not in TOURS)
@@ -113,9 +114,9 @@ def test_an_empty_value_may_mean_the_default(machine: Machine) -> None:
     python = ["--python", sys.executable]
     machine.must_run(BOOTSTRAP, "n1", *empty, *python, "--cluster-file", "cluster.toml")
     machine.must_run(BOOTSTRAP, "n1", *empty, *python, "--cluster-file", "")
-    write_cluster_file(machine.home / "cluster.toml", cluster_id=NEW_ID)
+    new_id = write_new_id(machine)
     machine.must_run(RESTORE, "a.snap", "n1", *empty, *python, "--cluster-file", "cluster.toml")
-    assert identities(machine.home)[machine.home / "prefix/data/n1"]["cluster_id"] == NEW_ID
+    assert identities(machine.home)[machine.home / "prefix/data/n1"]["cluster_id"] == new_id
 
 
 def test_a_restore_that_is_only_asked_about_or_lacks_a_part_moves_nothing(machine: Machine) -> None:
@@ -123,7 +124,7 @@ def test_a_restore_that_is_only_asked_about_or_lacks_a_part_moves_nothing(machin
     options = restore_words(machine)
     write_cluster_file(machine.home / "cluster.toml")
     machine.must_run(BOOTSTRAP, *options)
-    write_cluster_file(machine.home / "cluster.toml", cluster_id=NEW_ID)
+    write_new_id(machine)
     before = identities(machine.home)
     for option in ("--help", "--check", "--print-unit", "--install-only"):
         machine.run(RESTORE, "a.snap", *options, option)
@@ -135,10 +136,33 @@ def test_a_restore_that_is_only_asked_about_or_lacks_a_part_moves_nothing(machin
         assert identities(machine.home) == before, missing
 
 
+@pytest.mark.parametrize("case", ["voter", "observer", "new machine"])
+def test_an_id_that_may_repeat_tokens_is_refused_before_any_change(machine: Machine, case: str) -> None:
+    """The advice names the operator's file, and its id works there."""
+    save_backups(machine, "a.snap")
+    options, file = restore_words(machine), write_cluster_file(machine.home / "cluster.toml")
+    if case != "new machine":
+        machine.must_run(BOOTSTRAP, *options)
+    before = identities(machine.home), [copy.read_text() for copy in machine.home.glob("prefix/cluster.toml")]
+    text = file.read_text()
+    if case == "observer":
+        text += f'kind = "observer"\n[[node]]\nid = 2\nname = "n2"\naddress = "127.0.0.1:{free_ports(1)[0]}"\n'
+    for cluster_id in ("prod-2", "prod@20200101T000000Z"):
+        file.write_text(text.replace('"old"', f'"{cluster_id}"'))
+        done = machine.run(RESTORE, "a.snap", *options)
+        assert (done.returncode, " in cluster.toml, " in done.stderr.replace(f"{machine.home}/", "")) == (6, True)
+        copies = [copy.read_text() for copy in machine.home.glob("prefix/cluster.toml")]
+        assert (identities(machine.home), copies) == before
+    file.write_text(text.replace('id = "old"', re.findall('id = ".*?"', done.stderr)[0]))
+    done = machine.run(RESTORE, "a.snap", *options, "--timeout", "1")
+    assert ("moving the old data" in done.stderr) == (case != "new machine")
+    assert (done.returncode == 0) == (case != "observer"), "an observer finds no voter to join"
+
+
 def test_a_restore_moves_a_damaged_identity_aside(machine: Machine) -> None:
     save_backups(machine, "a.snap")
     write(machine.home / "prefix/data/n1/identity.json", "\0\0")
-    write_cluster_file(machine.home / "cluster.toml", cluster_id=NEW_ID)
+    write_new_id(machine)
     machine.must_run(RESTORE, "a.snap", *restore_words(machine))
     assert [file.read_text() for file in machine.home.glob("prefix/data/n1.old-*/identity.json")] == ["\0\0"]
 
@@ -153,31 +177,38 @@ def test_a_damaged_copy_of_the_cluster_file_may_hide_a_data_directory(machine: M
     machine.must_run(*words)
 
 
-def test_empty_exports_displace_only_each_other(machine: Machine) -> None:
+def test_empty_exports_displace_only_each_other_and_go_first(machine: Machine) -> None:
     start_cluster(machine).put("users/17", "x")
     damaged = write(machine.home / "keys-20000101T000000.000Z.jsonl.gz", "no gzip")
     history = []
     for prefix in ("users/", "usres/", "usres/", "usres/", "", "users/"):
         machine.must_run(CLUSTERS / "export-cron.sh", ".", "--keep", "3", "--prefix", prefix)
         history.append([None if file == damaged else keys_in(file) for file in sorted(machine.home.glob("keys-*"))])
-    assert history == [[None, 1], [None, 1, 0], [None, 1, 0], [None, 1, 0], [1, 0, 1], [0, 1, 1]]
+    assert history == [[None, 1], [None, 1, 0], [None, 1, 0], [None, 1, 0], [None, 1, 1], [1, 1, 1]]
 
 
-def test_a_mistyped_prefix_or_remote_causes_a_warning(machine: Machine) -> None:
+def test_a_mistyped_prefix_causes_a_warning(machine: Machine) -> None:
     start_cluster(machine, "new")
     start_cluster(machine, "old").put("users/17", "x")
-    for prefix, remote in (("usres/", "offsite"), ("users/", "offsite:raft")):
-        moved = machine.run(CLUSTERS / "move-prefix.sh", "old", "new", prefix, f"move-{prefix}")
-        copied = machine.run(CLUSTERS / "backup-cron.sh", ".", "--copy-to", remote)
-        for done in (moved, copied):
-            assert (done.returncode, "warning" in done.stderr) == (0, prefix == "usres/"), done.stderr
+    for prefix in ("usres/", "users/"):
+        done = machine.run(CLUSTERS / "move-prefix.sh", "old", "new", prefix, f"move-{prefix}")
+        assert (done.returncode, "warning" in done.stderr) == (0, prefix == "usres/"), done.stderr
+
+
+def test_a_remote_without_a_colon_is_refused(machine: Machine) -> None:
+    """The copies stayed on the machine."""
+    start_cluster(machine)
+    done = machine.run(CLUSTERS / "backup-cron.sh", ".", "--copy-to", "offsite")
+    assert (done.returncode, list(machine.home.glob("*.snap"))) == (2, [])
+    for remote in (done.stderr.split()[-1], "offsite:raft"):
+        machine.must_run(CLUSTERS / "backup-cron.sh", ".", "--copy-to", remote)
 
 
 def test_a_restore_says_what_it_knows_of_data_with_the_new_id(machine: Machine) -> None:
     """A node that has joined knows only the index. The advice first offers the way that loses nothing."""
     save_backups(machine, "a.snap", "b.snap")
     options = restore_words(machine)
-    write_cluster_file(machine.home / "cluster.toml", cluster_id=NEW_ID)
+    write_new_id(machine)
     machine.must_run(RESTORE, "a.snap", *options)
     refused = machine.run(RESTORE, "b.snap", *options)
     assert refused.returncode == 2

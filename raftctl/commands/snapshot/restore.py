@@ -1,7 +1,6 @@
 """raftctl snapshot restore: a new cluster from a backup."""
 
 import os
-import time
 from pathlib import Path
 from typing import Annotated
 
@@ -13,12 +12,11 @@ from raftctl.local.cluster_files import caller_here, is_surely_here, load_cluste
 from raftctl.offline.data_dir import storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
-from raftctl.recovery.dated_id import AHEAD_S_MAX, LONG, SHORT, Scale, dated_id, index_of, scale_of
-from raftctl.recovery.rescue import SKIP_TOKENS
+from raftctl.recovery.new_id import indexes_to_skip
 from raftctl.snapshots.files import head_record, is_stream, level_of, machine_of, name_of, opened, sha256_of
 from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.advice import advise, advise_shell
-from raftnode.cli_common.errors import InternalError, RefusedError, UsageError
+from raftnode.cli_common.errors import InternalError, RefusedError
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.provisioning.format import leave_template
@@ -39,7 +37,7 @@ def restore(
         str | None, Opt("--data-dir", "The directory to create.", "DIR", default_text="the one in the cluster file")
     ] = None,
     skip_indexes: Annotated[
-        int, Opt("--skip-indexes", "Start the new log this many indexes after the snapshot.", "N")
+        int, Opt("--skip-indexes", "Start the new log this many indexes after the snapshot; 0 lets the id decide.", "N")
     ] = 0,
     dry_run: Annotated[bool, Opt("--dry-run", "Check everything, and create nothing.")] = False,
 ) -> None:
@@ -52,19 +50,24 @@ def restore(
 
     Standard input or a pipe is first checked and copied to TMPDIR or /tmp, which needs as much space as SNAPSHOT.
 
-    The new cluster's id decides where its log begins: see THE NEW ID in raft-operations(7).
+    The new cluster's id must end with the current time, which decides where its log begins. A refusal prints such an
+    id. See THE NEW ID in raft-operations(7).
 
     Example: raftctl snapshot restore backup.snap -f new/cluster.toml --name n1
     """
     cluster = load_cluster_file(cluster_file, data_dirs=data_dir is None)
     (node,) = cluster.pick([name])
-    cluster.check_founder(node)
     path = os.path.normpath(data_dir or node.data_path)
     if is_stream(file):
         # Refuse before the stream is used up.
+        cluster.check_founder(node)
         _check_unused(path)
     with snapshot_file(file) as source, opened(source) as (stored, chunks):
-        _check_cluster(ctx, cluster, stored.cluster_id)
+        # The id comes first: on a machine that will only join, restore.sh learns from a dry run whether it is usable.
+        skipped = indexes_to_skip(cluster, stored, skip_indexes)
+        cluster.check_founder(node)
+        if skip_indexes and not stored.cluster_id:
+            ctx.output.warn("the snapshot does not name its cluster: make sure that the new id is not the old one")
         _check_unused(path)
         findings = ask_nodes(cluster, node, Path(path), caller_here(cluster, Path(path)), own_address=True)
         if dry_run and findings.refusals:
@@ -76,14 +79,11 @@ def restore(
         sha256 = sha256_of(source)
         level = level_of(stored, name_of(file))
         machine = machine_of(stored)
-        # `deploy` passes --skip-indexes with a short id, and this machine's clock must still agree.
-        if not skip_indexes or scale_of(cluster.id) is SHORT:
-            skip_indexes = max(skip_indexes, _default_skip(ctx, cluster, stored.index, level))
         if dry_run:
             for _ in chunks:
                 pass
         else:
-            restore_node(ctx, stored, cluster, node, path, skip_indexes)
+            restore_node(ctx, stored, cluster, node, path, skipped)
             _leave_settings(path)
     restored = (
         f"{escape_text(node.name)} of cluster {escape_text(cluster.name)} in {escape_text(path)}: "
@@ -97,7 +97,7 @@ def restore(
         node=node.name,
         id=node.id,
         cluster={"id": cluster.given_id, "name": cluster.name},
-        first_log_index=stored.index + skip_indexes + 1,
+        first_log_index=stored.index + skipped + 1,
         sha256=sha256,
         snapshot=head_record(stored) | {"file": file},
     )
@@ -124,66 +124,6 @@ def _how_to_start(cluster: ClusterFile, cluster_file: str, data_dir: str) -> str
     if cluster.is_on_one_machine:
         return advise("start them", "cluster up -f", cluster_file) + ", or on each machine" + run
     return "and has its node.toml and the directory tls, start each on its machine" + run
-
-
-def _default_skip(ctx: CommandContext, cluster: ClusterFile, index: int, level: int) -> int:
-    """Return how many indexes to skip after a snapshot's `index`. It is the same on every machine."""
-    now, scale = time.time(), scale_of(cluster.id) or LONG
-    new_id = _new_id(scale if index < scale.index_at(now) else LONG)
-    advice = f"write {new_id} into {cluster.path}, the same on every machine"
-    try:
-        start = index_of(cluster.id)
-    except ValueError:
-        raise UsageError(
-            f"the time in the id {cluster.id} does not exist", "its form is YYYYMMDDTHHMMSSZ", advice
-        ) from None
-    if start is None:
-        ctx.output.warn(
-            "warning: revisions and lock tokens from after the snapshot may be used again, and watches may miss the "
-            "restore, because the new id has no time"
-        )
-        ctx.note(f"to rule that out, restore all nodes with {_new_id()}")
-        return SKIP_TOKENS if level > 1 else 0
-    if start > scale.index_at(now + AHEAD_S_MAX):
-        raise RefusedError(
-            f"the time in the id {cluster.id} is in the future",
-            "a later restore could repeat this cluster's revisions and lock tokens",
-            f"check this machine's clock: date -u; if it is correct, {advice}",
-        )
-    if start <= index:
-        if index >= LONG.index_at(now):
-            advice = (
-                "check this machine's clock: date -u; if it is correct, restore every node with --skip-indexes "
-                f"{SKIP_TOKENS}"
-            )
-        raise RefusedError(
-            f"the time in the id {cluster.id} is too early for this snapshot",
-            f"the log would begin after index {start}, and the snapshot ends at {index}",
-            advice,
-        )
-    return start - index
-
-
-def _new_id(scale: Scale = LONG) -> str:
-    return f'id = "{dated_id(time.time(), scale)}"'
-
-
-def _check_cluster(ctx: CommandContext, cluster: ClusterFile, old: str) -> None:
-    if not cluster.given_id:
-        raise UsageError(
-            f"{cluster.path}: cluster.id is missing",
-            "the new cluster needs an id that all its nodes share and no other cluster has",
-            f"add one under [cluster], such as {_new_id()}",
-        )
-    if cluster.id == old:
-        raise RefusedError(
-            "the new cluster would have the old one's id",
-            f"both are {old}: members of the old cluster could join and mix two histories",
-            f"put a new id into {cluster.path}, such as {_new_id()}",
-            code="E_SAME_CLUSTER",
-        )
-    if not old:
-        ctx.output.warn("the snapshot does not name its cluster: make sure that the new id is not the old one")
 
 
 def _check_unused(path: str) -> None:

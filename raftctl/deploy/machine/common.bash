@@ -177,16 +177,3 @@ check_mounted() { # the data directory
     mountpoint --quiet "$mount" || fail "$mount is in /etc/fstab, but is not mounted" "mount it, or delete its line there"
   done <"$sysroot/etc/fstab"
 }
-
-# Makes a node's data directory from a backup. A time at the end of the cluster's id says where the new log begins.
-restore_node() { # the backup, the cluster file, the node's name, its data directory, options
-  local reader facts skip=() dated="@[0-9]{8}T[0-9]{6}Z(-short)?'"
-  reader=${python:-$(system_python)}
-  facts=$(python=$reader read_node "$2" "$3" /)
-  if ! [[ ${facts%%$'\n'*} =~ $dated ]]; then
-    skip=(--skip-indexes $((2 ** 40)))
-    say "warning: the id in $2 has no time, so the revisions and lock tokens of an earlier restore or recovery may be used again"
-    say "to rule that out, restore all nodes with id = \"$(date -u +restored@%Y%m%dT%H%M%SZ)\""
-  fi
-  raftctl snapshot restore "$1" -f "$2" --name "$3" --data-dir "$4" "${skip[@]}" "${@:5}"
-}

@@ -8,6 +8,7 @@ import shlex
 import signal
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -16,6 +17,7 @@ import pytest
 from raftctl.cli import help_screen, registry
 from raftctl.cluster.connection import Cluster
 from raftctl.local.cluster_files import load_cluster_file
+from raftctl.recovery.dated_id import dated_id
 from raftnode.client.deadline import Deadline
 from raftnode.wire import kv
 from raftnode.wire.leases import Grant
@@ -241,7 +243,7 @@ def prepare(shell: Shell, path: str) -> None:
             (shell.path / "new").mkdir()
             text = (shell.path / "demo" / "cluster.toml").read_text()
             old = load_cluster_file(str(shell.path / "demo" / "cluster.toml")).id
-            (shell.path / "new" / "cluster.toml").write_text(text.replace(old, "another"))
+            (shell.path / "new" / "cluster.toml").write_text(text.replace(old, dated_id(time.time())))
         case "member add":
             shell.join("n4", "first-n4")
         case "member replace":

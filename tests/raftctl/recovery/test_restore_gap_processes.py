@@ -1,21 +1,23 @@
 """After a restore, every revision of the former cluster counts as compacted."""
 
 import shutil
+import time
 from contextlib import ExitStack, closing
 from itertools import islice
 from pathlib import Path
 
 import pytest
 
+from raftctl.recovery.dated_id import dated_id
 from raftnode.client import Client, Compacted, Gap, WrongCluster
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
 from tests.support.processes import running_cluster
 
 
-@pytest.mark.parametrize(("cluster_id", "ttl"), [("test@20260101T000000Z", None), ("undated", 600)])
+@pytest.mark.parametrize(("is_dated", "ttl"), [(True, None), (False, 600)])
 def test_a_watch_from_the_former_cluster_reports_one_gap(
-    tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch, cluster_id: str, ttl: int | None
+    tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch, is_dated: bool, ttl: int | None
 ) -> None:
     """It went on as if nothing had happened, so its caller kept keys that the restore had removed."""
     backup, resume = tmp_path / "backup.snap", f"kv watch k --once --state {tmp_path}/state"
@@ -31,8 +33,10 @@ def test_a_watch_from_the_former_cluster_reports_one_gap(
         cluster.kill()
         shutil.rmtree(cluster.data_dir("n1"))
         file = cluster.cluster_file
+        cluster_id, skip = (dated_id(time.time()), 0) if is_dated else ("undated", 2**40)
         file.write_text(file.read_text().replace("[cluster]", f'[cluster]\nid = "{cluster_id}"'))
-        restored = cli(f"snapshot restore {backup} -f {file} --name n1 -o json").json["first_log_index"] - 1
+        record = cli(f"snapshot restore {backup} -f {file} --name n1 --skip-indexes {skip} -o json").json
+        restored = record["first_log_index"] - 1
         gap = [(seen + 1, restored)]
 
         def gaps(command: str) -> list[tuple[int, int]]:
@@ -51,7 +55,7 @@ def test_a_watch_from_the_former_cluster_reports_one_gap(
         with pytest.raises(WrongCluster):
             next(running)
         cluster.wait_for("the mirror fails", lambda _: isinstance(mirror.failure, WrongCluster))
-        if "@" in cluster_id:
+        if is_dated:
             cluster.add_voter("n2")
             cluster.raftctl("member", "transfer", "n2")
             assert [gaps(resume), gaps(resume)] == [gap, []]

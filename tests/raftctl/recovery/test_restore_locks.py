@@ -1,5 +1,6 @@
 """Restore and recovery of a cluster that had locks: no token repeats, no old holder overlaps, no old version starts."""
 
+import json
 import re
 import time
 from contextlib import closing
@@ -8,7 +9,7 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from raftctl.recovery.dated_id import index_of
+from raftctl.recovery.dated_id import dated_id, index_of
 from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.sessions.machine import encode_write
@@ -17,7 +18,7 @@ from raftnode.storage.wal import Wal
 from raftnode.wire.entries import LevelEntry
 from raftnode.wire.kv import PutExpiring, Transact, encode
 from tests.raftctl.conftest import Cli, Outcome
-from tests.raftctl.data_dirs import make_data_dir
+from tests.raftctl.data_dirs import OLD_CLUSTER, make_data_dir
 
 
 @pytest.fixture
@@ -34,16 +35,16 @@ def data_dir(tmp_path: Path) -> Path:
     return path
 
 
-@pytest.mark.parametrize(("option", "skipped"), [("", 2**40), ("--skip-indexes 7", 7)])
-def test_a_restored_log_continues_far_ahead_and_at_the_level_of_the_snapshot(
-    data_dir: Path, tmp_path: Path, cli: Cli, option: str, skipped: int
+@pytest.mark.parametrize("cluster_id", ["undated", "a@20200101T000000Z"])
+def test_a_restored_log_skips_the_given_indexes_and_has_the_level_of_the_snapshot(
+    data_dir: Path, tmp_path: Path, cli: Cli, cluster_id: str
 ) -> None:
     """Recovering from the new directory finds the TTL in its snapshot."""
     assert cli(f"snapshot save {tmp_path}/a.snap --data-dir {data_dir}").code == 0
     node = ClusterNode(1, "n1", "127.0.0.1:7001", Path("n1"))
-    (tmp_path / "cluster.toml").write_text(render("new", "new-id", [node]))
-    got = cli(f"snapshot restore {tmp_path}/a.snap -f {tmp_path}/cluster.toml --name n1 {option} -o json")
-    assert got.json["first_log_index"] == 15 + skipped + 1
+    (tmp_path / "cluster.toml").write_text(render("new", cluster_id, [node]))
+    got = cli(f"snapshot restore {tmp_path}/a.snap -f {tmp_path}/cluster.toml --name n1 --skip-indexes 7 -o json")
+    assert got.json["first_log_index"] == 15 + 7 + 1
     identity = read_identity(got.json["data_dir"])
     assert (identity.format_version, identity.level) == (FORMAT_LATER, 2)
     assert cli(f"log verify --data-dir {got.json['data_dir']}").code == 0
@@ -81,11 +82,14 @@ def restore_as(cluster_id: str, snapshot: Path, cli: Cli, output: str = "json") 
 def test_a_restore_says_to_wait_for_the_holders_of_locks(data_dir: Path, tmp_path: Path, cli: Cli) -> None:
     """Only the help said so. A lock that was acquired after the snapshot is free in the new cluster."""
     assert cli(f"snapshot save {tmp_path}/a.snap --data-dir {data_dir}").code == 0
-    assert "longest TTL" in restore_as("a@20200101T000000Z", tmp_path / "a.snap", cli, "table").err
+    assert "longest TTL" in restore_as(dated_id(time.time()), tmp_path / "a.snap", cli, "table").err
 
 
-def test_a_later_restore_begins_above_an_earlier_one(data_dir: Path, tmp_path: Path, cli: Cli) -> None:
+def test_a_later_restore_begins_above_an_earlier_one(
+    data_dir: Path, tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Both began 2^40 after the snapshot, and gave the same tokens. The gaps of a chain of restores do not add up."""
+    monkeypatch.setattr(time, "time", lambda: 1_577_836_810.0)  # just after the start of 2020
     old, new = tmp_path / "old.snap", tmp_path / "new.snap"
     assert cli(f"snapshot save {old} --data-dir {data_dir}").code == 0
     first = restore_as("a@20200101T000000Z", old, cli)
@@ -97,13 +101,73 @@ def test_a_later_restore_begins_above_an_earlier_one(data_dir: Path, tmp_path: P
         assert restore_as(f"a@{time_in_id}", new, cli).code == code
         assert not (tmp_path / f"a@{time_in_id}").exists()
     assert "warning" not in restore_as("b@20200101T000000Z", old, cli, "table").err
-    assert "may be used again" in restore_as("undated", old, cli, "table").err
+
+
+@pytest.mark.parametrize("is_ahead", [False, True], ids=["", "the snapshot is ahead of the clock"])
+@pytest.mark.parametrize(
+    ("cluster_id", "code"),
+    [
+        ("", 2),
+        (OLD_CLUSTER, 6),
+        ("prod-2", 6),
+        ("prod@20270115T080000", 6),
+        ("prod@2027-01-15T08:00:00Z", 6),
+        ("prod@20270115T080000Z-2", 6),
+        ("prod@20270115t080000z", 6),
+        ("prod@20271315T080000Z", 2),
+        ("prod@20270115T090000Z", 6),
+        ("prod@20270115T090000Z-short", 6),
+        ("prod@19700101T000000Z", 6),
+        ("prod@19700101T000001Z", 6),
+        ("prod@20270115T070000Z", 6),
+        ("prod@20270115T070000Z-short", 6),
+    ],
+)
+def test_an_id_that_may_repeat_tokens_is_refused_and_the_advised_one_works_on_every_node(
+    data_dir: Path,
+    cluster_file: Path,
+    cli: Cli,
+    monkeypatch: pytest.MonkeyPatch,
+    cluster_id: str,
+    code: int,
+    is_ahead: bool,
+) -> None:
+    """The backup is saved at 08:00. The second node is restored a day after the first."""
+    monkeypatch.setattr(time, "time", lambda: 1_800_000_000.0)
+    backup, text = cluster_file.with_name("a.snap"), cluster_file.read_text()
+    assert cli(f"snapshot save {backup} --data-dir {data_dir}").code == 0
+    restore = f"snapshot restore {backup} -f {cluster_file} -o json"
+    if is_ahead:
+        cluster_file.write_text(re.sub('id = ".*"', f'id = "{OLD_CLUSTER}-ahead"', text))
+        ahead = cli(f"{restore} --name m1 --data-dir {data_dir}2 --skip-indexes {2 * 10**15}").json["data_dir"]
+        assert cli(f"snapshot save {backup} --data-dir {ahead} --force").code == 0
+        cluster_id = cluster_id.replace(OLD_CLUSTER, f"{OLD_CLUSTER}-ahead")
+    cluster_file.write_text(re.sub('id = ".*"', f'id = "{cluster_id}"' if cluster_id else "", text))
+    for option in ("--dry-run", ""):
+        refused = cli(f"{restore} --name m1 {option}")
+        assert (refused.code, cluster_file.with_name("m1").exists()) == (code, False)
+    advice = json.loads(refused.err)["next"]
+    cluster_file.write_text(re.sub('id = ".*"', re.findall('id = ".*?"', advice)[0], text))
+    options = re.findall(r"--skip-indexes \d+", advice)
+    first = cli(f"{restore} --name m1 {' '.join(options)}").json["first_log_index"]
+    monkeypatch.setattr(time, "time", lambda: 1_800_086_400.0)
+    assert cli(f"{restore} --name m2 {' '.join(options)}").json["first_log_index"] == first
+    assert (first > (2 * 10**15 if is_ahead else 10**12), bool(options)) == (True, is_ahead)
+
+
+def test_a_backup_from_a_clock_that_was_ahead_is_restored(
+    data_dir: Path, tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(time, "time", lambda: 4_000_000_000.0)
+        assert cli(f"snapshot save {tmp_path}/a.snap --data-dir {data_dir}").code == 0
+    assert restore_as(dated_id(time.time()), tmp_path / "a.snap", cli).code == 0
 
 
 def test_a_short_id_counts_from_2026_and_cannot_follow_a_long_one(
     data_dir: Path, tmp_path: Path, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(time, "time", lambda: 1_800_000_000.0)  # in January 2027
+    monkeypatch.setattr(time, "time", lambda: 1_767_312_010.0)  # just after the start of January 2, 2026
     old, new = tmp_path / "old.snap", tmp_path / "new.snap"
     assert cli(f"snapshot save {old} --data-dir {data_dir}").code == 0
     assert restore_as("a@20260102T000000Z-short", old, cli).json["first_log_index"] == 8_640_000_001
@@ -113,7 +177,7 @@ def test_a_short_id_counts_from_2026_and_cannot_follow_a_long_one(
         assert restore_as(f"a@{time_in_id}-short", old, cli, "json --skip-indexes 7").code == code
     long = restore_as("a@20260102T000000Z", old, cli)
     assert cli(f"snapshot save {new} --data-dir {long.json['data_dir']}").code == 0
-    refused = restore_as("a@20260103T000000Z-short", new, cli, "table")
+    refused = restore_as("a@20260102T000005Z-short", new, cli, "table")
     assert refused.code == 6
     assert restore_as(re.findall(r'id = "(.*?)"', refused.err)[0], new, cli).code == 0
 

@@ -57,7 +57,8 @@ def restore_and_read(
     text = old.cluster_file.read_text()
     old.cluster_file.write_text(text.replace("[cluster]", '[cluster]\nid = "restored"'))
     for name in old.names:
-        assert cli(f"snapshot restore {file} -f {old.cluster_file} --name {name}").code == 0
+        assert cli(f"snapshot restore {file} -f {old.cluster_file} --name {name} --skip-indexes 5").code == 0
+    index += 5
     old.start("n2", "n3")
     try:
         old.wait_leader()

@@ -9,6 +9,7 @@ import signal
 import subprocess
 import sys
 import threading
+import time
 import zlib
 from collections.abc import Callable
 from pathlib import Path
@@ -18,9 +19,11 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.processes import raftnode_command
 from raftctl.offline.snapshot_contents import prefix_of
 from raftctl.output.progress import progress_line, progress_text
+from raftctl.recovery.dated_id import dated_id, index_of
 from raftnode.core.errors import StorageError
 from raftnode.core.types import FEATURE_LEVEL, LogEntry
 from raftnode.machine.sessions.machine import encode_write
@@ -68,6 +71,7 @@ def test_save_writes_the_file_and_says_what_it_is(
         "size_bytes": len(node.data),
         "sha256": hashlib.sha256(node.data).hexdigest(),
         "created_at": node.info.created_at,
+        "complete": True,
         "entries_missing": 0,
     }
     assert node.offsets == [*range(0, len(node.data), 100), len(node.data)], "the last one confirms that it is saved"
@@ -75,7 +79,7 @@ def test_save_writes_the_file_and_says_what_it_is(
     assert not (tmp_path / "b.snap.part").exists()
 
 
-def test_save_says_by_how_much_it_falls_short_of_the_log(
+def test_a_backup_is_complete_without_the_entries_that_were_not_committed(
     cluster: FakeCluster, node: SnapshotNode, tmp_path: Path, cli: Cli
 ) -> None:
     """snapshot save: the last entries are not committed yet."""
@@ -86,9 +90,8 @@ def test_save_says_by_how_much_it_falls_short_of_the_log(
         if isinstance(request, wire.GetStatus)
         else node(member, request)
     )
-    assert cli(f"snapshot save {tmp_path / 'a'} --from n2 -o json").json["entries_missing"] == 3
-    got = cli(f"snapshot save {tmp_path / 'b'} --from n2")
-    assert "ends at entry 60, and the log of n2 ended at entry 63: 3 entries are not in the copy" in got.err
+    got = cli(f"snapshot save {tmp_path / 'a'} --from n2 -o json")
+    assert (got.json["complete"], got.json["entries_missing"], got.err) == (True, 0, "")
 
 
 def test_save_takes_what_is_there_from_the_named_member(
@@ -460,25 +463,27 @@ def test_verify_finds_flipped_bytes_and_cuts(snapshot: Path, cli: Cli) -> None:
 def test_restore_makes_a_new_clusters_directory(snapshot: Path, cluster_file: Path, tmp_path: Path, cli: Cli) -> None:
     """snapshot restore: new id and members; the log begins after the snapshot; its term, no vote; its sessions."""
     record = cli(f"snapshot restore {snapshot} -f {cluster_file} --name m2 -o json").json
-    path = tmp_path / "m2"
+    path, new_id = tmp_path / "m2", load_cluster_file(str(cluster_file)).id
+    start = index_of(new_id)
     assert record["data_dir"] == str(path)
     assert record["sha256"] == hashlib.sha256(snapshot.read_bytes()).hexdigest()
-    assert (record["first_log_index"], record["cluster"]["id"]) == (61, "new-cluster")
+    assert (record["first_log_index"], record["cluster"]["id"]) == (start + 1, new_id)
     identity = read_identity(path)
-    assert (identity.cluster_id, identity.node_id, identity.node_name) == ("new-cluster", 2, "m2")
+    assert (identity.cluster_id, identity.node_id, identity.node_name) == (new_id, 2, "m2")
     assert identity.configuration.voters == (1, 2)
     DataDir.open(path).close()
     wal = Wal.open(path / "wal")
-    assert (wal.snapshot_metadata(), wal.last_index) == ((60, 2), 60)
+    assert (wal.snapshot_metadata(), wal.last_index) == ((start, 2), start)
     assert (wal.load_hard_state().current_term, wal.load_hard_state().voted_for) == (2, None)
     wal.close()
     restored = SnapshotStore(path / "snapshots").latest()
     assert restored is not None
-    assert (restored.index, restored.term, restored.cluster_id) == (60, 2, "new-cluster")
+    assert (restored.index, restored.term, restored.cluster_id) == (start, 2, new_id)
     assert restored.configuration == identity.configuration
     old, new = (cli(f"snapshot inspect {file} -o json").json for file in (snapshot, restored.path))
-    for field in ("keys", "sessions", "results", "revision", "prefixes"):
+    for field in ("keys", "sessions", "results", "prefixes"):
         assert old[field] == new[field]
+    assert new["revision"] == start
     assert cli(f"log verify --data-dir {path}").code == 0
     cli(f"snapshot restore {snapshot} -f {cluster_file} --name m1 -o json")
     assert read_identity(tmp_path / "m1").instance_id != identity.instance_id
@@ -533,12 +538,12 @@ def test_restore_refuses_what_would_mix_or_overwrite(
 ) -> None:
     """snapshot restore: the old cluster's id, no id, an unknown node, an existing directory, a damaged file."""
     restore = f"snapshot restore {snapshot} -f {cluster_file} --name m1"
-    text = cluster_file.read_text()
-    cluster_file.write_text(text.replace("new-cluster", OLD_CLUSTER))
+    text, new_id = cluster_file.read_text(), load_cluster_file(str(cluster_file)).id
+    cluster_file.write_text(text.replace(new_id, OLD_CLUSTER))
     got = cli(restore)
     assert got.code == 6
     assert "E_SAME_CLUSTER" in got.err
-    cluster_file.write_text(text.replace('id = "new-cluster"', "", 1))
+    cluster_file.write_text(text.replace(f'id = "{new_id}"', "", 1))
     assert cli(restore).code == 2
     cluster_file.write_text(text + 'kind = "learner"\n')
     assert cli(restore.replace("--name m1", "--name m2")).error == "E_KIND"
@@ -570,11 +575,11 @@ def test_restore_refuses_a_member_that_lost_its_data(
     snapshot: Path, cluster_file: Path, tmp_path: Path, cli: Cli
 ) -> None:
     """snapshot restore: its cluster has run with it, and would refuse it. Before the first start, it is restored."""
-    met = [""]
+    met, new_id = [""], load_cluster_file(str(cluster_file)).id
 
     def answer(request: wire.AnyRequest) -> Reply:
         members = [wire.MemberStatus(n, f"m{n}", "", "voter", instance_id=met[0] if n == 2 else "") for n in (1, 2)]
-        return wire.StatusResult(request.id, make_status(1, members, cluster_id="new-cluster", last_log_index=60))
+        return wire.StatusResult(request.id, make_status(1, members, cluster_id=new_id, last_log_index=60))
 
     with FakeNode(answer) as node:
         cluster_file.write_text(re.sub(r"127[^\"]*", node.address, cluster_file.read_text(), count=1))
@@ -595,10 +600,11 @@ def test_restore_stops_at_a_refusal_and_asks_with_the_nodes_certificate(
 ) -> None:
     """snapshot restore: as on separate machines, the file names no data directories."""
     members = [wire.MemberStatus(n, f"m{n}", "", "voter", instance_id=met * (n == 2)) for n in (1, 2)]
-    status = make_status(1, members, cluster_id="new-cluster", last_log_index=60)
+    new_id = dated_id(time.time())
+    status = make_status(1, members, cluster_id=new_id, last_log_index=60)
     tls = authority().issue(tmp_path / "tls-m1", "raft://demo/node/m1")
     with FakeNode(lambda request: wire.StatusResult(request.id, status), credentials=tls) as node:
-        text = '[cluster]\nname = "demo"\nid = "new-cluster"\n'
+        text = f'[cluster]\nname = "demo"\nid = "{new_id}"\n'
         for n, address in enumerate((node.address, f"127.0.0.1:{free_ports(1)[0]}"), 1):
             text += f'[[node]]\nid = {n}\nname = "m{n}"\naddress = "{address}"\n'
         (tmp_path / "new.toml").write_text(text)
@@ -614,11 +620,12 @@ def test_restore_stops_at_a_refusal_and_asks_with_the_nodes_certificate(
 
 
 def test_restore_takes_a_snapshot_that_does_not_name_its_cluster(tmp_path: Path, cluster_file: Path, cli: Cli) -> None:
-    """snapshot restore: with a warning, because nothing can be compared."""
+    """snapshot restore: the time in an id proves that it is new. Without that, a warning remains."""
     file = make_snapshot(tmp_path / "old", log_entries(9), cluster_id="").path
     got = cli(f"snapshot restore {file} -f {cluster_file} --name m1")
-    assert got.code == 0
-    assert "does not name its cluster" in got.err
+    assert (got.code, "does not name its cluster" in got.err) == (0, False)
+    got = cli(f"snapshot restore {file} -f {cluster_file} --name m2 --skip-indexes 5")
+    assert (got.code, "does not name its cluster" in got.err) == (0, True)
 
 
 @pytest.mark.long
@@ -659,10 +666,10 @@ def test_progress_is_a_share_an_amount_and_a_speed() -> None:
 
 
 @pytest.mark.long
-def test_without_a_leader_the_furthest_member_gives_the_snapshot(
+def test_without_a_leader_the_furthest_member_is_advised_or_takes_the_snapshot(
     cluster: FakeCluster, node: SnapshotNode, cli: Cli, tmp_path: Path
 ) -> None:
-    """snapshot save and trigger: a backup every night needs no operator. It says what may be missing."""
+    """snapshot save and trigger: each says what may be missing."""
     cluster.stop(1)
 
     def behind(member: int, request: Any) -> Reply | None:
@@ -673,18 +680,19 @@ def test_without_a_leader_the_furthest_member_gives_the_snapshot(
         return wire.StatusResult(0, status)
 
     cluster.interfere = behind
-    got = cli(f"snapshot save --to {tmp_path} --timeout 0.2s")
+    assert "--from n3" in cli(f"snapshot save --to {tmp_path} --timeout 0.2s").err
+    got = cli(f"snapshot save --to {tmp_path} --from n3 --timeout 0.2s")
     assert got.code == 0, got.err
     assert "may be missing" not in got.out
     assert got.err == "there is no leader: n3 provided the snapshot, and up to 3 entries may be missing\n"
-    record = cli(f"snapshot save {tmp_path}/b --timeout 0.2s -o json").json
+    record = cli(f"snapshot save {tmp_path}/b --from n3 --timeout 0.2s -o json").json
     assert (record["node"], record["entries_missing"]) == ("n3", 3)
     assert record["warnings"] == got.err.splitlines()
     got = cli("snapshot trigger --timeout 1s")
     assert cli("snapshot trigger --timeout 1s -o jsonl").json["warnings"] == got.err.splitlines()
     assert (got.code, got.err) == (0, "there is no leader: n3 took the snapshot, and up to 3 entries may be missing\n")
     cluster.stop(2)
-    got = cli(f"snapshot save {tmp_path}/c --timeout 0.2s")
+    got = cli(f"snapshot save {tmp_path}/c --from n3 --timeout 0.2s")
     assert got.code == 0, got.err
     assert "1 entry or more may be missing: most voters do not answer\n" in got.err
 
@@ -735,11 +743,11 @@ def test_a_backup_that_cannot_be_written_takes_no_snapshot(cluster: FakeCluster,
 
 
 @pytest.mark.parametrize("option", ["", "--from n1"])
-@pytest.mark.parametrize(("role", "why"), [("follower", "there is no leader"), ("leader", "n1 has lost its quorum")])
-def test_save_judges_the_leader_after_it_took_the_snapshot(
-    cluster: FakeCluster, node: SnapshotNode, cli: Cli, tmp_path: Path, role: str, why: str, option: str
+@pytest.mark.parametrize("role", ["follower", "leader"])
+def test_a_backup_stays_complete_if_its_leader_is_cut_off_during_the_copy(
+    cluster: FakeCluster, node: SnapshotNode, cli: Cli, tmp_path: Path, role: str, option: str
 ) -> None:
-    """A leader that was cut off a moment ago still looks healthy, and may have been replaced."""
+    """A majority confirmed the leader after the command began."""
 
     def cut_off(member: int, request: Any) -> Reply | None:
         if not isinstance(request, wire.GetStatus) or not node.offsets:
@@ -752,9 +760,8 @@ def test_save_judges_the_leader_after_it_took_the_snapshot(
         return wire.StatusResult(0, msgspec.structs.replace(status, role=role, leader_id=leader, members=down))
 
     cluster.interfere = cut_off
-    got = cli(f"snapshot save {tmp_path}/a --timeout 1s {option}")
-    assert got.code == 0, got.err
-    assert got.err == f"{why}: n1 provided the snapshot, and entries may be missing: most voters do not answer\n"
+    got = cli(f"snapshot save {tmp_path}/a --timeout 1s {option} -o json")
+    assert (got.code, got.json["complete"], got.err) == (0, True, "")
 
 
 def test_save_names_the_option_for_a_directory(cluster: FakeCluster, cli: Cli, tmp_path: Path) -> None:
