@@ -1,5 +1,6 @@
 """examples/clusters: the scripts that follow, export and move keys, on real nodes and under paths with spaces."""
 
+import json
 import os
 import signal
 import subprocess
@@ -127,3 +128,30 @@ def test_a_prefix_moves_with_all_its_changes(place: Place) -> None:
     assert pairs(place.new, "users/") == pairs(place.old, "users/")
     assert "already has keys" in place.run(f"{script}2", 2)
     assert "belongs to another move" in place.run(script.replace("old new", "new old"), 2)
+
+
+def test_a_prefix_moves_with_its_ttls(place: Place) -> None:
+    def ttls_ms(context: str) -> dict[str, int]:
+        lines = map(json.loads, place.run(f"raftctl kv export ttl/ --context {context}").splitlines())
+        return {line["key"]: line.get("ttl_ms", 0) for line in lines if "key" in line}
+
+    script = '"$E"/move-prefix.sh old new ttl/ ttl.d'
+    for name, ttl in {"paid": 3600, "shorter": 3600, "kept": 3600, "trial": 0, "gone": 0}.items():
+        place.old.put(f"ttl/{name}", "first", ttl=ttl)
+    place.run(script)
+    for name, ttl in {"paid": 0, "shorter": 900.5, "kept": None, "trial": 700, "gone": 800, "gone/new": 1800}.items():
+        place.old.put(f"ttl/{name}", '"ttl_ms":5,', ttl=ttl)
+    place.old.put("ttl/brief", "")
+    place.old.delete("ttl/brief")
+    place.old.delete("ttl/gone")
+    place.run(script)
+    wanted = {"paid": 0, "shorter": 900_500, "kept": 3_600_000, "trial": 700_000, "gone/new": 1_800_000}
+    assert ttls_ms("new") == ttls_ms("old") == {f"ttl/{name}": ttl_ms for name, ttl_ms in wanted.items()}
+    assert pairs(place.new, "ttl/") == pairs(place.old, "ttl/")
+
+
+def test_a_missing_context_is_not_taken_for_a_deleted_key(place: Place) -> None:
+    """Both have exit code 3."""
+    place.new.put("a", "stays")
+    place.run('RAFT_OP=put RAFT_KEY=61 "$E"/move-prefix.sh --apply missing new </dev/null', 3)
+    assert pairs(place.new, "a") == {b"a": b"stays"}

@@ -6,10 +6,10 @@
 #   3. move-prefix.sh old new users/ move.d             copies the last changes, and ends
 #   4. Start the programs with the new cluster. Later: raftctl kv delete --prefix users/ --context old
 #
-# It can be interrupted and run again at any time. It starts raftctl for each change, so it suits some changes a second. The
-# changes of one transaction arrive one by one, and a key that is created during the move has no time to live in the new
-# cluster. Locks do not exclude each other across the two clusters, and a copied change would overwrite or delete a lock in the
-# new one: keep to the order of the steps. Copy common.bash along with this script.
+# It can be interrupted and run again at any time. It starts raftctl twice for each put, so it suits a few changes a second.
+# The changes of one transaction arrive one by one. A key gets its time to live, or that of its lease, but no program renews
+# it in the new cluster. Locks do not exclude each other across the two clusters, and a copied change would overwrite or delete
+# a lock in the new one: keep to the order of the steps. Copy common.bash along with this script.
 #
 # usage: move-prefix.sh FROM TO PREFIX DIR [--follow]
 #
@@ -24,12 +24,35 @@ set -euo pipefail
 # Each context has the credentials for its cluster.
 unset RAFTCTL_CREDENTIALS RAFTCTL_TOKEN_FILE
 GAP=75
+
+copy_deletion() {
+  raftctl kv delete "$RAFT_KEY" --hex --if-exists --context "$to" --timeout 30s
+}
+
+# A change does not show its time to live, so this takes the key's present one. If that is newer, its own change follows.
+copy_put() {
+  local found status
+  while true; do
+    status=0
+    found=$(raftctl kv get "$RAFT_KEY" --hex -o json --context "$from" --timeout 30s 2>&1) || status=$?
+    [ "$status" -ne 0 ] || break
+    [ "$status" -eq 3 ] || { printf '%s\n' "$found" >&2; exit "$status"; }
+    # A missing context has that exit code too.
+    found=$(raftctl kv list "$RAFT_KEY" --hex --keys-only --limit 1 -o name --context "$from" --timeout 30s 2>/dev/null) ||
+      { status=$?; say "cannot read the keys of $from"; exit "$status"; }
+    [ "$found" = "$RAFT_KEY" ] || { copy_deletion; return; }
+  done
+  [[ $found =~ \"ttl_ms\":([0-9]+) ]] || fail "$from did not report the time to live of a key" "run this script again"
+  raftctl kv put "$RAFT_KEY" --hex --file - --ttl "${BASH_REMATCH[1]}ms" --context "$to" --timeout 30s
+}
+
 case ${1:-} in
   -h | --help) usage; exit ;;
   --apply) # one change, from raftctl kv watch --hex
+    from=$2 to=$3
     case $RAFT_OP in
-      put) raftctl kv put "$RAFT_KEY" --hex --file - --context "$2" --timeout 30s ;;
-      delete) raftctl kv delete "$RAFT_KEY" --hex --if-exists --context "$2" --timeout 30s ;;
+      put) copy_put ;;
+      delete) copy_deletion ;;
       *) exit "$GAP" ;;
     esac >/dev/null
     exit
@@ -66,8 +89,8 @@ if [ ! -e "$state" ]; then raftctl kv import "$keys" --context "$to" >&2; fi
 
 revision=$(tail -n 1 "$keys" | sed 's/.*"revision":\([0-9]*\).*/\1/')
 status=0
-raftctl kv watch "$hex" --hex --after "$revision" --state "$state" "${options[@]}" --context "$from" -- "$0" --apply "$to" ||
-  status=$?
+raftctl kv watch "$hex" --hex --after "$revision" --state "$state" "${options[@]}" --context "$from" \
+  -- "$0" --apply "$from" "$to" || status=$?
 [ "$status" -ne "$GAP" ] || fail "$from has forgotten changes that were not copied yet" \
   "begin again: rm -r $(quoted "$directory") && raftctl kv delete --prefix $(quoted "$prefix") --context $(quoted "$to")"
 [ "$status" -eq 0 ] || exit "$status"
