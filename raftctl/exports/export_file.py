@@ -33,6 +33,8 @@ LINE_BYTES_MAX: Final = 6 * (kv.KEY_BYTES_MAX + kv.VALUE_BYTES_MAX) + 1024
 EMPTY_LINES_MAX: Final = 10_000
 """Ends an endless stream of empty lines."""
 
+UNFINISHED: Final = "the export or the copy did not finish: export or copy it again"
+
 _CRC: Final = b',"crc":"%08x"}'
 _CRC_BYTES: Final = len(_CRC % 0)
 _SCHEMA_FIRST: Final = b'{"schema":'
@@ -48,6 +50,8 @@ class Item(NamedTuple):
     value: bytes | None
     ttl_ms: int = 0
     revision: int = 0
+    keeps_ttl: bool = False
+    """Whether the source records no TTL for it. Otherwise, a `ttl_ms` of 0 means that the key is permanent."""
 
 
 class FirstLine(msgspec.Struct):
@@ -97,7 +101,7 @@ class ExportWriter:
 
     def add(self, items: Iterable[Item]) -> None:
         """Add a line for each item."""
-        for key, value, ttl_ms, revision in items:
+        for key, value, ttl_ms, revision, _ in items:
             line = _Line(revision=revision, ttl_ms=ttl_ms)
             line.key, line.key_b64 = _text_or_bytes(key)
             if value is not None:
@@ -185,7 +189,7 @@ class ExportReader:
             digest.update(line)
             digest.update(b"\n")
             yield self._item(self._decoded(_lines, line))
-        raise self._cut("its last line, with the checksum, is missing", NotAsWritten)
+        raise self._cut("its last line, with the checksum, is missing")
 
     def _lines(self) -> Iterator[bytes]:
         """Give the lines that are not empty, without their ends."""
@@ -256,9 +260,9 @@ class ExportReader:
     def _later(self, problem: str) -> ConditionFalse:
         return of_later_version(self.name, f"line {self.number} {problem}")
 
-    def _cut(self, why: str, kind: type[ConditionFalse] = ConditionFalse) -> ConditionFalse:
+    def _cut(self, why: str) -> ConditionFalse:
         what = f"{self.name} is truncated at line {self.number or 1}"
-        return kind(what, why, "the export or the copy did not finish: export or copy it again", code="E_DAMAGED")
+        return ConditionFalse(what, why, UNFINISHED, code="E_DAMAGED")
 
     def _changed(self, why: str) -> NotAsWritten:
         return NotAsWritten(f"{self.name} is damaged at line {self.number}", why, _USE_ANOTHER)

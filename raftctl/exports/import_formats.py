@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, Literal, TypeVar
 
 import msgspec
 
-from raftctl.exports.export_file import END_SCHEMA, SCHEMA, FirstLine, Item
+from raftctl.exports.export_file import END_SCHEMA, SCHEMA, UNFINISHED, FirstLine, Item
 from raftctl.exports.input_file import InputFile
 from raftctl.exports.json_stream import JsonStream
 from raftctl.output.text import escape_key
@@ -133,7 +133,7 @@ class FormatReader(ABC):
     def _about(self, key: bytes, problem: str, advice: str) -> Exception:
         return self._stream.error(f"the key '{escape_key(key[:200])}' {problem}", advice)
 
-    def _record_item(self, fields: dict[str, Any]) -> Item:
+    def _record_item(self, fields: dict[str, Any], *, is_export: bool = False) -> Item:
         """Return the item for a line of an export, or for an item of `kv list`."""
         if (schema := fields.get("schema", ITEM_SCHEMA)) != ITEM_SCHEMA:
             raise self._stream.error(f"it has the schema {schema!r:.60}", "use the output of kv export or kv list")
@@ -146,7 +146,8 @@ class FormatReader(ABC):
             return Item(key, None, 0, record.revision)
         if key and value is None:
             raise self._about(key, "has no value", 'write "value":"" for an empty one, or list without --keys-only')
-        return Item(key, value, record.ttl_ms, record.revision if record.op else 0)
+        keeps_ttl = not is_export and "ttl_ms" not in fields
+        return Item(key, value, record.ttl_ms, record.revision if record.op else 0, keeps_ttl)
 
     def _either(self, name: str, text: str | None, data: bytes | None) -> bytes | None:
         if text is not None and data is not None:
@@ -168,13 +169,14 @@ class JsonLinesReader(FormatReader):
         while self._stream.peek():
             fields = self._stream.record()
             if (schema := fields.get("schema")) not in (SCHEMA, END_SCHEMA):
-                yield self._record_item(fields)
+                yield self._record_item(fields, is_export=SCHEMA in frames)
             elif schema in frames:
                 raise self._stream.error("it has more than one export", "import one export at a time")
             else:
                 frames.append(schema)
         if frames == [SCHEMA]:
-            self.warning = "the export's last line is missing, so it may be truncated"
+            advice = f"""{UNFINISHED}; if you cut it on purpose, append the line {{"schema":"{END_SCHEMA}"}}"""
+            raise self._stream.error("the export's last line is missing, so it may be truncated", advice)
 
 
 class JsonReader(FormatReader):
@@ -198,7 +200,7 @@ class JsonReader(FormatReader):
             elif is_list or (name == "schema" and re.fullmatch(r"raftctl\.[\w.]+/\d+", value)):
                 raise stream.error("it is the output of raftctl, but not of kv list -o json", "check --format")
             else:
-                yield Item(key, self._encoded(value))
+                yield Item(key, self._encoded(value), keeps_ttl=True)
 
 
 class ConsulReader(FormatReader):
@@ -212,7 +214,7 @@ class ConsulReader(FormatReader):
             entry = self._converted(fields, _ConsulEntry)
             is_lock = entry.flags in lock_flags
             flagged += bool(entry.flags) and not is_lock
-            yield Item(self._encoded(entry.key), entry.value or b"", UNKNOWN_TTL if is_lock or entry.session else 0)
+            yield _foreign(self._encoded(entry.key), entry.value, is_leased=is_lock or bool(entry.session))
         if flagged:
             self.warning = f"the flags of {counted(flagged, 'key')} are not imported, because keys have no flags here"
 
@@ -243,7 +245,7 @@ class EtcdReader(FormatReader):
                     pair = self._converted(stream.record(), _EtcdPair)
                     self.source_revision = max(self.source_revision, int(pair.mod_revision))
                     keys, values = keys + 1, values + (pair.value is not None)
-                    yield Item(pair.key, pair.value or b"", UNKNOWN_TTL if float(pair.lease) else 0)
+                    yield _foreign(pair.key, pair.value, is_leased=bool(float(pair.lease)))
             elif name == "count":
                 has_count = stream.scalar() != "0"
             elif stream.scalar() != "false":
@@ -254,6 +256,11 @@ class EtcdReader(FormatReader):
         if keys and not values:
             advice = """get them again without --keys-only; if all values are empty: jq '.kvs[].value = ""'"""
             raise stream.error("no key has a value", advice)
+
+
+def _foreign(key: bytes, value: bytes | None, *, is_leased: bool) -> Item:
+    """Return a key of Consul or etcd, whose files record no TTLs."""
+    return Item(key, value or b"", UNKNOWN_TTL if is_leased else 0, keeps_ttl=not is_leased)
 
 
 READERS: Final[dict[str, type[FormatReader]]] = {

@@ -102,17 +102,20 @@ class Selection:
         return key if self._new is None else self._new + key[len(self._old) :]
 
     def items(self) -> Iterator[Item]:
-        """Give the chosen keys under their new names."""
+        """Give the chosen keys under their new names, and with their new TTLs."""
         self.skipped = 0
-        for position, (key, value, ttl_ms, _) in enumerate(self.reader.items(), start=1):
+        for position, (key, value, ttl_ms, _, keeps_ttl) in enumerate(self.reader.items(), start=1):
             self._position = position
             is_last = self._last_change.get(key, position) == position
             if value is None or not is_last or not key.startswith(self._old):
                 continue
             name = self._renamed(key)
-            item = Item(name, value, ttl_ms or self.marked.get(name, 0))
+            ttl_ms = ttl_ms or self.marked.get(name, 0)
+            item = Item(name, value, ttl_ms, keeps_ttl=keeps_ttl and not ttl_ms)
             if self._is_skipped(item):
                 self.skipped += 1
+            elif ttl_ms and self._expiring == "permanent":
+                yield Item(name, value)
             else:
                 yield item
 

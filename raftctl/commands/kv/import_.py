@@ -35,7 +35,7 @@ EXPIRING = Opt(
 )
 OVERWRITE_EXPIRING = Opt(
     "--overwrite-expiring",
-    "Also write held locks, and shorten TTLs.",
+    "Also write held locks and leased keys.",
 )
 
 
@@ -70,19 +70,21 @@ def import_(
     - json: One object, such as {"a/1": "x", "a/2": 5}. Numbers, true and false are stored as they are written. Null,
       arrays and objects are refused. The output of `kv list -o json` is also read.
     - jsonl: An object for each key, with the fields of an export: key or key_b64, value or value_b64, and optionally
-      ttl_ms. This reads an export that you have edited, and `kv list -o jsonl`. A list has no TTLs, so its keys become
+      ttl_ms. This reads an export that you have edited, and `kv list -o jsonl`. A list has no TTLs, so its new keys are
       permanent, even locks.
 
-    The keys are written in batches, so other clients can see a partial import. Keys that already have their value are
-    not written, unless the export has a TTL for them. So if an import stops, run it again.
+    A key gets the TTL that the file records. An export records it for each key, so a permanent key comes back
+    permanent. In other files, only a line with ttl_ms does. Without that, an existing key keeps its TTL.
 
-    Held locks and slots are skipped. Another key that has a TTL in the cluster gets the file's value, and the longer of
-    the two TTLs. If the file has no TTL, the key keeps its own. --expiring permanent does not remove a TTL of 10
-    minutes or less from the cluster, and a key that has a lease there is never written. If that leaves a key stale, the
-    exit code is 8. In JSON, held_locks counts the skipped locks, and unchanged_expiring the unchanged keys with a TTL.
+    The keys are written in batches, so other clients can see a partial import. Keys that are already equal are not
+    written, unless the file has a TTL for them. So if an import stops, run it again.
 
-    --overwrite-expiring also writes held locks, shortens TTLs, detaches leased keys, and lets --expiring permanent
-    remove short TTLs. A lock can then get a second holder.
+    Held locks and slots are skipped, and a key that has a lease in the cluster is not written. If such a leased key
+    needs another value, or should be permanent, the exit code is 8. --overwrite-expiring writes them all, and detaches
+    the leased keys. A lock can then get a second holder.
+
+    In JSON, held_locks counts the skipped locks, unchanged_expiring the unchanged keys with a TTL, and still_expiring
+    the keys that keep their TTL because the file records none.
 
     An import creates no leases: a key that was exported with a lease gets that lease's TTL. The gateways' own keys are
     skipped.
@@ -124,7 +126,6 @@ def import_(
             former = reader.source_revision if isinstance(reader, EtcdReader) else 0
             present = cluster.leader_status(ctx.timeout).commit_index if former else 0
             run.write_all(chosen)
-    _warn_of_expiring(ctx, run)
     locks, left_alone = run.held_locks.count, run.unchanged_expiring
     unchanged, skipped = run.seen - run.written - locks, chosen.skipped + locks
     counts: dict[str, Any] = {
@@ -138,11 +139,14 @@ def import_(
         _warn_of_lower_revisions(ctx, former, present)
     if locks:
         counts["held_locks"] = locks
-    if run.still_expiring.count:
-        counts["still_expiring"] = run.still_expiring.count
+        first = escape_key(run.held_locks.first)
+        ctx.output.warn(f"warning: the import skips {counted(locks, 'held lock')}; first: '{first}'")
     text = f"{counted(run.written, 'key')} {'to write' if dry_run else 'written'}, {unchanged} unchanged"
     text += f" ({left_alone} with a TTL)" if left_alone else ""
     text += f", {skipped} skipped" if skipped else ""
+    if run.still_expiring:
+        counts["still_expiring"] = run.still_expiring
+        text += f"; kept the TTL of {counted(run.still_expiring, 'key')}"
     ctx.output.emit(Report("kv.import", *ctx.changed(run.written > 0, text, **counts, export_revision=reader.revision)))
     if (keys := run.stale).count:
         raise ConflictError(
@@ -163,26 +167,6 @@ def _warn_of_lower_revisions(ctx: CommandContext, former: int, present: int) -> 
         ctx.render(step),
         "see MOVE FROM ETCD in raftnode-gateway(7)",
     )
-
-
-def _warn_of_expiring(ctx: CommandContext, run: Importer) -> None:
-    """Warn of the keys that have a time to live in the cluster."""
-    if (keys := run.held_locks).count:
-        ctx.output.warn(
-            f"warning: the import skips {counted(keys.count, 'held lock')}; first: '{escape_key(keys.first)}'"
-        )
-    if (keys := run.not_shortened).count:
-        ctx.output.warn(
-            f"warning: the import does not shorten the TTL of {counted(keys.count, 'key')}",
-            f"such a key may be a lock; first: '{escape_key(keys.first)}'",
-            ctx.render("if none of them is a lock, shorten the TTLs: " + ctx.command_line(overwrite_expiring=True)),
-        )
-    if (keys := run.still_expiring).count:
-        ctx.output.warn(
-            f"warning: {counted(keys.count, 'key')} without a TTL in the export will still expire",
-            f"a write keeps the TTL that a key has in the cluster; first: '{escape_key(keys.first)}'",
-            "to keep such a key, write it with --ttl 0; or delete it, and import again",
-        )
 
 
 @contextmanager

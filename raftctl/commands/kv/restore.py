@@ -63,7 +63,7 @@ def restore(
     at: Annotated[str | None, AT] = None,
     revision: Annotated[int | None, REVISION] = None,
     snapshot: Annotated[str | None, SNAPSHOT] = None,
-    overwrite: Annotated[bool, Opt("--overwrite", "Also replace the values of existing keys.")] = False,
+    overwrite: Annotated[bool, Opt("--overwrite", "Also replace the values and TTLs of existing keys.")] = False,
     all_: Annotated[bool, Opt("--all", "Allow --overwrite with an empty prefix.")] = False,
     hex_: Annotated[bool, Opt("--hex", "The prefix is given in hexadecimal.")] = False,
     yes: Annotated[bool, YES] = False,
@@ -91,11 +91,11 @@ def restore(
     With --at, --revision or --snapshot, it restores all keys that had the prefix then. It never deletes a key.
 
     An existing key is not changed without --overwrite. In JSON, unchanged counts the keys that needed no write, and
-    kept_newer those of them that have another value.
+    kept_newer those of them that have another value or TTL.
 
-    Locks and leased keys are neither restored nor overwritten. Other keys get new revisions, and their full TTL again.
-    Nothing is written if the keys do not fit into the quota. They are buffered in TMPDIR. If the command stops, run it
-    again.
+    Locks and leased keys are neither restored nor overwritten. Other keys get new revisions, and the full TTL that they
+    had. A key that was permanent is permanent again. Nothing is written if the keys do not fit into the quota. They are
+    buffered in TMPDIR. If the command stops, run it again.
 
     The command rebuilds the earlier state on this machine, so it needs as much memory as a node.
 
@@ -377,7 +377,7 @@ def _report(
     unchanged, skipped = run.seen - run.written - spared, skipped + spared
     text = f"{counted(run.written, 'key')} {'to restore' if dry_run else 'restored'}, {unchanged} unchanged"
     if kept := run.kept.count:
-        text += f" ({unchanged - kept} equal, {kept} with a newer value)"
+        text += f" ({unchanged - kept} equal, {kept} with a newer value or TTL)"
     if skipped:
         text += f", {skipped} skipped (locks and leased keys)"
     record, line = ctx.changed(
@@ -385,14 +385,10 @@ def _report(
     )
     prefix = chosen.reader.prefix
     data = {**bytes_field("prefix", prefix), **record, "revision": chosen.reader.revision, **source.record}
-    if (keys := run.still_expiring).count:
-        ctx.output.warn(
-            f"warning: {counted(keys.count, 'key')} will still expire by a newer TTL; first: '{escape_key(keys.first)}'"
-        )
     ctx.output.emit(Report("kv.restore", data, f"{source.text}\n{line}", names=[escape_key(prefix)]))
     if kept:
         overwrite = ctx.command_line(**source.options, overwrite=True, all_=not prefix, yes=False, dry_run=False)
         ctx.note(
-            f"a newer value stays in {counted(kept, 'key')}; first: '{escape_key(run.kept.first)}'",
+            f"a newer value or TTL stays in {counted(kept, 'key')}; first: '{escape_key(run.kept.first)}'",
             "to overwrite all but locks and leased keys: " + overwrite,
         )

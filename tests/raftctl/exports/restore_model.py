@@ -89,14 +89,15 @@ class Model:
         counts = Counter(written=0, unchanged=0, kept_newer=0)
         for name, key in wanted.items():
             present = self.keys.get(name)
-            differs = present is None or present.value != key.value
+            differs = present is None or (present.value, present.ttl_ms) != (key.value, key.ttl_ms)
             if present is None or (overwrite and present.may_come_back and (differs or key.ttl_ms)):
                 counts["written"] += 1
                 if not dry_run:
-                    self.put(name, key.value, max(key.ttl_ms, present.ttl_ms if present else 0))
+                    self.put(name, key.value)
+                    self.keys[name] = self.keys[name]._replace(ttl_ms=key.ttl_ms)
             elif not overwrite:
                 counts["unchanged"] += 1
-                counts["kept_newer"] += differs
-            elif not (present.is_lock or differs):
+                counts["kept_newer"] += differs or bool(present.lease)
+            elif not present.is_lock and present.value == key.value and (key.ttl_ms or not present.lease):
                 counts["unchanged"] += 1
         return dict(counts)

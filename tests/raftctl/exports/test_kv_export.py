@@ -243,12 +243,12 @@ def test_an_import_that_has_stopped_can_be_repeated(
 def test_an_import_does_not_hide_that_its_keys_will_expire(
     cluster: FakeCluster, cli: Cli, file: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A key that is overwritten keeps its time to live, if the file has none."""
+    """A key that is overwritten keeps its time to live, if the file records none."""
     report_level(cluster, monkeypatch, 2)
     apply(cluster, *(kv.PutExpiring(key, b"1", 9000) for key in (b"a", b"b", b"c")))
-    export_of(file, [Item(b"a", b"1"), Item(b"b", b"2"), Item(b"c", b"1", 9000)])
-    done = cli(f"kv import {file} --expiring permanent --overwrite-expiring -o json")
+    file.write_text('{"key":"a","value":"1"} {"key":"b","value":"2"} {"key":"c","value":"1","ttl_ms":9000}')
+    line = f"kv import {file} --format jsonl --expiring permanent"
+    done = cli(f"{line} -o json")
     assert [cluster.ttl_ms(key) for key in (b"a", b"b", b"c")] == [9000, 9000, 0]
     assert (done.json["written"], done.json["still_expiring"]) == (2, 2)
-    assert "'a'" in cli(f"kv import {file} --expiring permanent --overwrite-expiring").err
-    assert cli(f"kv import {file} --expiring permanent --overwrite-expiring -o json").json["written"] == 0
+    assert cli(line).out == "changed: false  0 keys written, 3 unchanged (2 with a TTL); kept the TTL of 2 keys\n"

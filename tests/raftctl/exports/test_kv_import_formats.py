@@ -107,7 +107,6 @@ EDITS: dict[str, tuple[Callable[[bytes], bytes], dict[bytes, bytes]]] = {
     "a line less": (lambda data: re.sub(rb'.*"one".*\n', b"", data), {b"b": b"new"}),
     "a line more": (lambda data: data + b'{"key": "z", "value": "1"}', {b"a": b"one", b"b": b"new", b"z": b"1"}),
     "grep": (lambda data: b"".join(re.findall(rb'.*"key":"b".*\n', data)), {b"b": b"new"}),
-    "no end": (lambda data: data[: data.rindex(b"{")], {b"a": b"one", b"b": b"new"}),
     "jq": (pretty, {b"a": b"one", b"b": b"new"}),
 }
 
@@ -122,7 +121,18 @@ def test_an_edited_export_is_imported_only_on_request(cluster: FakeCluster, cli:
     refused = cli(f"kv import {file}")
     assert (refused.code, refused.error, cluster.log) == (3, "E_DAMAGED", [])
     done = cli(refused.advice[-1])
-    assert (contents(cluster), "truncated" in done.err) == (wanted, name == "no end")
+    assert (contents(cluster), done.err) == (wanted, "")
+
+
+def test_an_export_without_its_last_line_is_refused_in_any_format(cluster: FakeCluster, cli: Cli, file: Path) -> None:
+    """A failed export ends like this, also in a pipe through sed."""
+    data = export_of(file, [Item(b"a", b"one")]).read_bytes()
+    file.write_bytes(data[: data.rindex(b"{")])
+    for format_ in ("export", "jsonl"):
+        refused = cli(f"kv import {file} --format {format_}")
+        assert (refused.code, "truncated" in refused.err, cluster.log) == (3, True, [])
+    file.write_text(file.read_text() + refused.err.partition("append the line ")[2])
+    assert (cli(f"kv import {file} --format jsonl").code, contents(cluster)) == (0, {b"a": b"one"})
 
 
 def test_a_key_outside_of_an_exports_prefix_is_not_dropped(cluster: FakeCluster, cli: Cli, file: Path) -> None:

@@ -1,4 +1,4 @@
-"""raftctl kv import skips held locks. It never shortens a TTL, because a lock of 0.2.0 looks like any other key."""
+"""raftctl kv import skips held locks, also those that are taken while it runs."""
 
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -16,7 +16,7 @@ from raftnode.machine.kv.ttl_table import TtlTable
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.leases import lease_key
-from raftnode.wire.slots import Origin
+from raftnode.wire.slots import Origin, rivals
 from tests.raftctl.conftest import Cli
 from tests.raftctl.keys import apply, commands, contents, export_of
 from tests.support.fake_node import FakeCluster
@@ -39,13 +39,14 @@ def status_has_the_level(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) 
 
 def take_lock(cluster: FakeCluster) -> None:
     cluster.machine.raise_level(2)
-    apply(cluster, kv.Delete(LOCK.key), LOCK)
+    guards = [kv.CreateRevisionIs(key, 0) for key in (LOCK.key, rivals(LOCK.key, LOCK.key)[0])]
+    apply(cluster, kv.Delete(LOCK.key), kv.Transact(list(guards), [LOCK]))
 
 
 def lock_is_kept(cluster: FakeCluster) -> bool:
-    """Return whether the import has written the holder's key once, and kept its time to live."""
+    """Return whether the import has left the holder's key and its time to live as they were."""
     record = cluster.machine.record(LOCK.key)
-    return record is not None and (record.version, cluster.ttl_ms(LOCK.key)) == (2, 60_000)
+    return record is not None and (record.version, cluster.ttl_ms(LOCK.key)) == (1, 60_000)
 
 
 def before_each_write(cluster: FakeCluster, act: Callable[[kv.KvCommand], None]) -> None:
@@ -77,23 +78,19 @@ def test_a_held_lock_keeps_its_token_and_time_to_live(
     file.write_text(text)
     for dry_run in ("--dry-run", ""):
         got = cli(f"kv import {file} {options} {dry_run} -o json").json
-        assert (got["written"], got["unchanged"], got["unchanged_expiring"]) == (1, 0, 0)
+        assert (got["written"], got["unchanged"], got["held_locks"]) == (0, 0, 1)
     assert lock_is_kept(cluster)
 
 
-@pytest.mark.parametrize(("ttl_ms", "expected"), [(0, 9000), (6000, 9000), (9000, 9000), (3_600_000, 3_600_000)])
-def test_a_repeated_import_writes_the_new_values(
-    cluster: FakeCluster, cli: Cli, file: Path, ttl_ms: int, expected: int
-) -> None:
+@pytest.mark.parametrize("ttl_ms", [0, 6000, 9000, 3_600_000])
+def test_a_repeated_import_writes_the_new_values(cluster: FakeCluster, cli: Cli, file: Path, ttl_ms: int) -> None:
     cluster.machine.raise_level(2)
     for item in (Item(b"a", b"1", 9000), Item(b"a", b"2", ttl_ms)):
         assert cli(f"kv import {export_of(file, [item])}").code == 0
-    assert (contents(cluster), cluster.ttl_ms(b"a")) == ({b"a": b"2"}, expected)
+    assert (contents(cluster), cluster.ttl_ms(b"a")) == ({b"a": b"2"}, ttl_ms)
 
 
-def test_the_exit_code_says_that_a_possible_lock_was_not_made_permanent(
-    cluster: FakeCluster, cli: Cli, file: Path
-) -> None:
+def test_the_exit_code_says_that_a_lock_was_not_made_permanent(cluster: FakeCluster, cli: Cli, file: Path) -> None:
     take_lock(cluster)
     apply(cluster, kv.PutExpiring(b"long", b"", 3_600_000))
     export_of(file, [Item(b"job", b"old", 6000), Item(b"long", b"", 6000)])
@@ -115,16 +112,14 @@ def test_a_running_lease_of_a_gateway_keeps_its_revision(
     assert cluster.machine.record(lease_key(7)) == before
 
 
-def test_the_warning_names_the_key_and_the_option_that_overwrites_it(
-    cluster: FakeCluster, cli: Cli, file: Path
-) -> None:
+def test_the_warning_names_the_lock_and_an_option_overwrites_it(cluster: FakeCluster, cli: Cli, file: Path) -> None:
     take_lock(cluster)
     export_of(file, SHORTER)
     got = cli(f"kv import {file}")
-    assert got.out == "changed: true  2 keys written, 0 unchanged\n"
+    assert got.out == "changed: true  1 key written, 0 unchanged, 1 skipped\n"
     assert "'job'" in got.err
     assert lock_is_kept(cluster)
-    assert cli(*got.advice).out == "changed: true  1 key written, 1 unchanged\n"
+    assert cli(f"kv import {file} --overwrite-expiring").out == "changed: true  1 key written, 1 unchanged\n"
     assert (contents(cluster)[b"job"], cluster.ttl_ms(b"job")) == (b"old", 6000)
 
 
@@ -159,7 +154,7 @@ def test_a_lock_that_is_taken_between_the_read_and_the_write_is_kept(
     export_of(file, SHORTER if level == 2 else ITEMS)
     before_each_write(cluster, lambda _: cluster.ttl_ms(b"job") or take_lock(cluster))
     got = cli(f"kv import {file} -o json").json
-    assert (got["written"], contents(cluster)[b"a"]) == (2, b"1")
+    assert (got["written"], contents(cluster)[b"a"]) == (1, b"1")
     assert lock_is_kept(cluster)
 
 
@@ -169,8 +164,8 @@ def test_a_time_to_live_that_is_set_between_the_read_and_the_write_counts(
     cluster.machine.raise_level(2)
     apply(cluster, kv.Put(b"job", b"ordinary"))
     before_each_write(cluster, lambda _: cluster.ttl_ms(b"job") or apply(cluster, LOCK))
-    assert cli(f"kv import {export_of(file, SHORTER)}").code == 0
-    assert (contents(cluster)[b"job"], cluster.ttl_ms(b"job")) == (b"old", 60_000)
+    assert cli(f"kv import {file}").code == 0
+    assert (contents(cluster)[b"job"], cluster.ttl_ms(b"job")) == (b"old", 0)
 
 
 @pytest.mark.parametrize("level", [1, 2])
