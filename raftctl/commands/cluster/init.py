@@ -4,15 +4,16 @@ import os
 import re
 import shutil
 import sys
+from collections.abc import Iterator
 from contextlib import nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 from uuid import uuid4
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.local.atomic_write import PUBLIC, locked, whole_file
-from raftctl.local.cluster_files import load_cluster_file
+from raftctl.local.cluster_files import load_cluster_file, tls_data_dirs
 from raftctl.output.report import Column, Report
 from raftctl.pki.local_cluster import issue_all, new_pki, save_context, turn_off
 from raftnode.cli_common.advice import advise
@@ -20,12 +21,17 @@ from raftnode.cli_common.errors import CommandError, RefusedError, UsageError
 from raftnode.cli_common.text import path_word
 from raftnode.config import paths
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
-from raftnode.config.data_files import LOCAL_DATA
+from raftnode.config.data_files import LOCAL_DATA, SETTINGS
+from raftnode.config.settings import NodeSettings
 from raftnode.provisioning.format import format_node
-from raftnode.wire.address import is_loopback, parse_member_address, parse_node_name
+from raftnode.wire.address import is_loopback, normal_address, parse_member_address, parse_node_name
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
+
+NODES: Final = 3
+HOST: Final = "127.0.0.1"
+BASE_PORT: Final = 7001
 
 
 @command("cluster init")
@@ -34,11 +40,22 @@ def init(
     directory: Annotated[str, Arg("DIR", "The directory to create; it gets cluster.toml and the data.")],
     *,
     name: Annotated[str | None, Opt("--name", "The cluster's name.", "NAME", default_text="the name of DIR")] = None,
-    nodes: Annotated[int, Opt("--nodes", "The number of nodes.", "N", bounds=(1, 99))] = 3,
-    host: Annotated[str, Opt("--host", "The address that the nodes listen on.", "HOST", once=True)] = "127.0.0.1",
+    nodes: Annotated[
+        int | None, Opt("--nodes", "The number of nodes.", "N", bounds=(1, 99), default_text=str(NODES))
+    ] = None,
+    host: Annotated[
+        str | None, Opt("--host", "The address that the nodes listen on.", "HOST", once=True, default_text=HOST)
+    ] = None,
     base_port: Annotated[
-        int, Opt("--base-port", "The first node's port; the others follow.", "PORT", bounds=(1, 65535))
-    ] = 7001,
+        int | None,
+        Opt(
+            "--base-port",
+            "The first node's port; the others follow.",
+            "PORT",
+            bounds=(1, 65535),
+            default_text=str(BASE_PORT),
+        ),
+    ] = None,
     tls: Annotated[
         bool | None,
         Opt(
@@ -47,7 +64,9 @@ def init(
             negative="--no-tls",
         ),
     ] = None,
-    if_not_exists: Annotated[bool, Opt("--if-not-exists", "Do not fail if the cluster file already exists.")] = False,
+    if_not_exists: Annotated[
+        bool, Opt("--if-not-exists", "Accept an existing cluster that fits the given options.")
+    ] = False,
     dry_run: Annotated[bool, Opt("--dry-run", "Show what would be created, and create nothing.")] = False,
 ) -> None:
     """Create a cluster on this machine: write DIR/cluster.toml and format a data directory for each node.
@@ -59,8 +78,10 @@ def init(
 
     Example: raftctl cluster init demo --nodes 3 --base-port 7001
     """
-    plan = _plan(directory, name, nodes, host, base_port)
-    has_tls = tls if tls is not None else not is_loopback(host)
+    plan = _plan(directory, name, nodes or NODES, HOST if host is None else host, base_port or BASE_PORT)
+    if tls is None and host is not None and not is_loopback(host):
+        tls = True
+    has_tls = bool(tls)
     path, pki = str(plan.path), None
     with nullcontext() if dry_run else locked(path):
         exists = paths.exists(path)
@@ -74,16 +95,56 @@ def init(
         if dry_run and not exists:
             ctx.note(*render(plan.name, plan.id, plan.nodes).splitlines())
             certificates = " with certificates" if has_tls else ""
-            would = f"would write {path} and format {nodes} data directories{certificates}"
+            would = f"would write {path} and format {len(plan.nodes)} data directories{certificates}"
             ctx.output.emit(Report("cluster.init", *ctx.changed(True, would=would, file=path, tls=has_tls)))
             return
         if not exists:
             pki = new_pki(plan) if has_tls else None
             _make(plan, pki, turn_tls_off=tls is False)
     file = load_cluster_file(path, warn=ctx.note)
+    if exists and (found := [*_differences(file, name, nodes, host, base_port), *_tls_differences(file, tls=tls)]):
+        raise RefusedError(
+            f"the cluster in {path} does not fit the options",
+            "; ".join(found),
+            "to use it as it is, give options that fit; or choose another directory",
+            code="E_EXISTS",
+        )
     _emit(ctx, file, changed=not exists)
     if pki is not None:
         save_context(ctx, file, pki)
+
+
+def _differences(
+    file: ClusterFile, name: str | None, nodes: int | None, host: str | None, base_port: int | None
+) -> Iterator[str]:
+    """Yield how an existing cluster differs from the options. An option that was not given is None, and fits."""
+    if name not in (None, file.name):
+        yield f"--name is {name}, but its name is {file.name}"
+    if nodes not in (None, len(file.nodes)):
+        yield f"--nodes is {nodes}, but it has {len(file.nodes)}"
+    addresses = [normal_address(node.address) for node in file.nodes]
+    hosts = {own_host for own_host, _ in addresses}
+    if host is not None and hosts != {normal_address(_address(host, BASE_PORT))[0]}:
+        yield f"--host is {host}, but it uses {', '.join(sorted(hosts))}"
+    first_port = min(port for _, port in addresses)
+    if base_port not in (None, first_port):
+        yield f"--base-port is {base_port}, but its first port is {first_port}"
+
+
+def _tls_differences(file: ClusterFile, *, tls: bool | None) -> Iterator[str]:
+    """Yield the same for --tls and --no-tls. Raises CommandError if a node's settings cannot be read."""
+    if tls is None:
+        return
+    with_tls = tls_data_dirs(file)
+    if not tls and with_tls:
+        yield "--no-tls is given, but it uses TLS"
+    required = [path for path in with_tls if NodeSettings.load(path / SETTINGS).tls_mode != "optional"]
+    if tls and (plain := [node.name for node in file.nodes if node.data_dir not in required]):
+        yield f"--tls is given or follows from --host, but TLS is not required on {', '.join(plain)}"
+
+
+def _address(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _plan(directory: str, name: str | None, nodes: int, host: str, base_port: int) -> ClusterFile:
@@ -94,7 +155,7 @@ def _plan(directory: str, name: str | None, nodes: int, host: str, base_port: in
         raise UsageError(
             f"--base-port cannot be {base_port}",
             f"{nodes} consecutive ports are needed, and the highest port is 65535",
-            f"use 1 to {65536 - nodes}, or omit it to use 7001",
+            f"use 1 to {65536 - nodes}, or omit it to use {BASE_PORT}",
         )
     base = re.sub(r"[^A-Za-z0-9_.-]+", "-", os.path.basename(os.path.abspath(directory))).strip("._-")
     cluster = name if name is not None else base[:63] or "raft"
@@ -102,9 +163,9 @@ def _plan(directory: str, name: str | None, nodes: int, host: str, base_port: in
         parse_node_name(cluster)
     except ValueError as error:
         raise UsageError(f"a cluster cannot be called {cluster!r}", f"a name {error}", "pass --name") from error
-    shown = f"[{host}]" if ":" in host else host
     made = [
-        ClusterNode(i, f"n{i}", f"{shown}:{base_port + i - 1}", Path(LOCAL_DATA, f"n{i}")) for i in range(1, nodes + 1)
+        ClusterNode(i, f"n{i}", _address(host, base_port + i - 1), Path(LOCAL_DATA, f"n{i}"))
+        for i in range(1, nodes + 1)
     ]
     for node in made:
         try:

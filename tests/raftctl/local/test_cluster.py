@@ -47,6 +47,40 @@ def test_init_writes_the_file_and_formats_the_directories(made: Path) -> None:
     assert not made.with_name("cluster.toml.part").exists()
 
 
+@pytest.mark.parametrize(
+    ("existing", "wanted", "differs"),
+    [
+        ("", "--tls", "--tls"),
+        ("--no-tls", "--tls --dry-run", "--tls"),
+        ("--tls", "--no-tls", "--no-tls"),
+        ("--host 192.0.2.1 --no-tls", "--host 192.0.2.1", "--tls"),
+        ("", "--name other", "--name"),
+        ("--nodes 1", "--nodes 3", "--nodes"),
+        ("--base-port 7101", "--base-port 7001", "--base-port"),
+        ("--host 127.0.0.2", "--host 127.0.0.1", "--host"),
+        ("--tls --name other --nodes 1 --base-port 7101 --host 127.0.0.2", "", ""),
+        ("--tls --nodes 2 --base-port 7101 --host ::1", "--tls --nodes 2 --base-port 7101 --host ::1 --name c", ""),
+        ("", "--no-tls --nodes 3 --base-port 7001 --host 127.0.0.1", ""),
+    ],
+)
+def test_init_accepts_an_existing_cluster_only_if_it_fits_the_given_options(
+    cli: Cli, tmp_path: Path, existing: str, wanted: str, differs: str
+) -> None:
+    directory = str(tmp_path / "c")
+    assert cli(f"cluster init {existing}", directory).code == 0
+    got = cli(f"cluster init --if-not-exists {wanted}", directory)
+    assert (got.code, got.error) == ((6, "E_EXISTS") if differs else (0, ""))
+    assert differs in got.err
+
+
+@pytest.mark.parametrize("mode", ["optional", "off"])
+def test_init_with_tls_refuses_a_cluster_that_also_admits_plain_clients(cli: Cli, tmp_path: Path, mode: str) -> None:
+    cli("cluster init --tls", str(tmp_path / "c"))
+    (tmp_path / "c/data/n2/node.toml").write_text(f'[tls]\nmode = "{mode}"\n')
+    got = cli("cluster init --tls --if-not-exists", str(tmp_path / "c"))
+    assert (got.code, "TLS is not required on n2" in got.err) == (6, True)
+
+
 def test_init_never_replaces_a_cluster(cli: Cli, made: Path) -> None:
     """Exit 6; with --if-not-exists it is changed false; data without a file is not touched either."""
     before = made.read_bytes()
