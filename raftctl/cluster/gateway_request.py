@@ -6,6 +6,7 @@ Any writer can set a gateway's URL. So the certificate does not leave before the
 gateway. `http.client` cannot do that, because it sends the certificate as soon as the CA is verified.
 """
 
+import os
 import socket
 import time
 from typing import TYPE_CHECKING, Final
@@ -17,6 +18,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.wire.address import parse_address
 from raftnode.wire.identity import Identity
 from raftnode.wire.tls import TlsError, TlsStream
+from raftnode.wire.traffic import RUN_HEADER
 
 if TYPE_CHECKING:
     from raftnode.client.connections.tls import TlsConfig
@@ -32,6 +34,8 @@ def get(
     if not address:
         raise ValueError("its URL is not valid")
     headers = [("Host", address), ("User-Agent", agent), ("Connection", "close")]
+    # Each request has its own connection, and so is a run.
+    headers.append((RUN_HEADER.decode(), os.urandom(8).hex()))
     tls = None
     if url.startswith("https://"):
         if trust is None:

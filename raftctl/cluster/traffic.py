@@ -20,7 +20,7 @@ from raftnode.wire.gateway import gateway_identity
 from raftnode.wire.traffic import CLIENTS_PATH, Traffic, TrafficPage, decode_page
 
 OWN_PROGRAM: Final = "raftctl clients"
-"""A server leaves out the asker's row. Under this name, other runs of raftctl on the same host do not share it."""
+"""The name of the asker's row, which a server shows only to others."""
 
 
 class Listing:

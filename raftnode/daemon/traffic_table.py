@@ -8,7 +8,7 @@ from bisect import bisect_left, bisect_right
 from collections import OrderedDict
 from collections.abc import Callable
 from operator import attrgetter
-from typing import Final, TypeAlias
+from typing import Final, NamedTuple
 
 from raftnode.wire.traffic import TEXT_LENGTH_MAX, Traffic, TrafficPage
 
@@ -17,13 +17,22 @@ CLOSED_ROWS_MAX: Final = 1000
 
 ROWS_AT_ONCE: Final = 1000
 
-_Key: TypeAlias = tuple[str, str, str]
-_key: Final[Callable[[Traffic], _Key]] = attrgetter("client", "program", "host")
 _number: Final[Callable[[Traffic], int]] = attrgetter("number")
 
 
+class _Key(NamedTuple):
+    client: str
+    program: str
+    host: str
+    run: str
+
+
 class TrafficTable:
-    """One row for each name, program and host."""
+    """One row for each name, program and host.
+
+    A client that lists the table also names its run. It gets a separate row while it is connected, so that leaving out
+    this row hides no other client.
+    """
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -31,17 +40,22 @@ class TrafficTable:
         self._started_at = self._complete_since = clock()
         self._last_number = self._dropped = 0
         self._rows: dict[_Key, Traffic] = {}
+        self._keys: dict[int, _Key] = {}
+        """The key of each row, by its number."""
         self._by_number: list[Traffic] = []
         self._closed: OrderedDict[_Key, Traffic] = OrderedDict()
         """The rows without a connection, in the order in which they lost their last one."""
 
-    def join(self, client: str, program: bytes, version: bytes, host: str, *, is_new: bool = True) -> Traffic:
+    def join(
+        self, client: str, program: bytes, version: bytes, host: str, *, is_new: bool = True, run: str = ""
+    ) -> Traffic:
         """Return the row into which a connection counts until `leave()`. `is_new`: the client has just opened it."""
-        key = (client, _text(program), host.strip("[]"))
+        key = _Key(client, _text(program), host.strip("[]"), run)
         row = self._rows.get(key)
         if row is None:
             self._last_number += 1
-            row = self._rows[key] = Traffic(self._last_number, *key)
+            row = self._rows[key] = Traffic(self._last_number, key.client, key.program, key.host)
+            self._keys[row.number] = key
             self._by_number.append(row)
         self._closed.pop(key, None)
         row.version, row.seen_at = _text(version), self._clock()
@@ -57,10 +71,11 @@ class TrafficTable:
         row.seen_at = self._clock()
         if row.connections:
             return
-        if not row.requests:
+        key = self._keys[row.number]
+        if key.run or not row.requests:
             self._remove(row)
             return
-        self._closed[_key(row)] = row
+        self._closed[key] = row
         if len(self._closed) > CLOSED_ROWS_MAX:
             _, oldest = self._closed.popitem(last=False)
             self._remove(oldest)
@@ -68,7 +83,7 @@ class TrafficTable:
             self._complete_since = oldest.seen_at
 
     def _remove(self, row: Traffic) -> None:
-        del self._rows[_key(row)]
+        del self._rows[self._keys.pop(row.number)]
         del self._by_number[bisect_left(self._by_number, row.number, key=_number)]
 
     def page(self, cluster_id: str, node_id: int, after: int, asker: Traffic) -> TrafficPage:

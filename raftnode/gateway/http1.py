@@ -22,7 +22,7 @@ from raftnode.gateway.messages import Message
 from raftnode.gateway.refusals import refusal
 from raftnode.gateway.sizes import PIECE_BYTES
 from raftnode.wire.identity import Right
-from raftnode.wire.traffic import CLIENTS_PATH, Traffic, encode_page
+from raftnode.wire.traffic import CLIENTS_PATH, RUN_HEADER, Traffic, encode_page
 
 LINGER_S: Final = 2.0
 """How long to discard the rest of a refused request. Closing at once would reset the connection and lose the answer."""
@@ -88,7 +88,8 @@ class Http1:
         token = str(headers.get(b"authorization", b""), "latin-1").removeprefix("Bearer ")
         self._is_head = request.method == b"HEAD"
         self._needs_leader = headers.get(b"grpc-metadata-hasleader") == b"true"
-        self._traffic = self._connection.begin_call(token, headers.get(b"user-agent", b""))
+        run = str(headers.get(RUN_HEADER, b""), "latin-1")
+        self._traffic = self._connection.begin_call(token, headers.get(b"user-agent", b""), run)
         try:
             # h11 limits only a head that arrives in several reads.
             head_bytes = len(request.target) + sum(len(name) + len(value) for name, value in lines)

@@ -16,6 +16,9 @@ GATEWAY_PROGRAM: Final = "raftnode"
 CLIENTS_PATH: Final = "/clients"
 """Where a gateway serves its pages."""
 
+RUN_HEADER: Final = b"raft-run"
+"""The header that has at a gateway the meaning of `Hello.run` at a node."""
+
 REQUEST_S: Final = 0.0001
 """About what a small request costs a server. Only a longer step counts as work."""
 

@@ -32,6 +32,18 @@ def visit(table, program):
     return row
 
 
+def test_a_run_has_a_separate_row_until_its_last_connection_closes(table):
+    shared = table.join("", b"lister", b"", "10.0.0.1")
+    own, again = (table.join("", b"lister", b"", "10.0.0.1", run="a") for _ in range(2))
+    own.requests += 1
+    assert own is again
+    assert table.page("c0ffee", 1, 0, own).rows == [shared]
+    table.leave(own)
+    assert len(page(table).rows) == 2
+    table.leave(own)
+    assert (page(table).rows, page(table).dropped) == ([shared], 0)
+
+
 def test_a_row_is_a_name_a_program_and_a_host(table):
     first = table.join("billing", b"worker.py", b"0.12.0", "10.0.0.1")
     assert table.join("billing", b"worker.py", b"0.13.0", "10.0.0.1") is first

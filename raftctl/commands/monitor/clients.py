@@ -38,7 +38,7 @@ def clients(
     A row is a name, a program and a host at one node or etcd gateway. The rates come from two samples, 2 seconds apart.
     The heaviest load is first, by an estimate from requests, bytes, work and new connections. If a gateway's clients
     are listed, its own connections to the nodes follow the other busy clients. Calls without valid credentials are left
-    out, and so is this command. Other operators see it as the program `raftctl clients`.
+    out, and so is this command. While it runs, others see it as the program `raftctl clients`.
 
     - CLIENT: The name in its certificate or token, or `-` without TLS. Only this is verified.
     - PROGRAM: What the client calls itself, or `-` if it does not say. At a gateway, this is the user agent.

@@ -105,6 +105,18 @@ def test_the_culprit_is_in_the_first_row(site, load):
 
 
 @pytest.mark.parametrize("site", [False], indirect=True)
+def test_a_program_with_the_name_of_this_command_is_listed(site):
+    """It shared the row that a server leaves out. The command's own runs still leave no row."""
+    site.clients()
+    with Client(site.nodes.endpoints, timeout=60, program="raftctl clients") as client, site.gateway.connect() as http:
+        client.put("a", "1")
+        http.request("POST", "/v3/kv/put", json.dumps({"key": "YQ=="}), {"User-Agent": "raftctl clients/1"})
+        assert http.getresponse().read()
+        rows = [row for row in site.clients()["clients"] if row["program"] == "raftctl clients"]
+    assert sorted((row["via"], row["opened"]) for row in rows) == [("n1", 1), ("n1 gateway", 1)]
+
+
+@pytest.mark.parametrize("site", [False], indirect=True)
 def test_a_scan_at_a_gateway_and_one_at_a_node_count_as_work(site):
     oldest = {"key": "AA==", "range_end": "AA==", "limit": 1, "sort_order": "ASCEND", "sort_target": "MOD"}
     with Client(site.nodes.endpoints, timeout=60, program="scanner") as client:
