@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from raftctl.commands.kv import import_
 from raftctl.exports import export_sources, import_selection
-from raftctl.exports.export_file import Item
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.wire import client as wire
 from raftnode.wire import kv
