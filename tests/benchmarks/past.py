@@ -172,7 +172,6 @@ def measure_traffic(entries: int) -> None:
         size = sum(path.stat().st_size for path in (directory / "wal").iterdir()) >> 20
         print(f"{entries:,} entries in {size} MiB")
         for name, line in {
-            "log range --since 10m": f"log range --since {rfc3339(end_ms / 1000 - 600)} --key none --timeout 2m",
             "log tail --data-dir": f"log tail --data-dir {directory}",
             "doctor --data-dir": f"doctor --data-dir {directory}",
             "cluster verify": "cluster verify --timeout 30s",
@@ -184,6 +183,24 @@ def measure_traffic(entries: int) -> None:
 def measure_day() -> None:
     measure_traffic(DAY_ENTRIES // 10)
     measure_traffic(DAY_ENTRIES)
+
+
+def measure_times() -> None:
+    """Search a time in a million entries, at 30 writes a second. The node has applied them all before the first row."""
+    entries, end_ms = 1_000_000, round(time.time() * 1000)
+    with node_with_log(entries, 1, {}, lambda index: entry(index, end_ms - (entries - index) * 1000 // 30)) as cluster:
+        moment = rfc3339(end_ms / 1000 - 600)
+        since, at = f"log range --since {moment} --key none --timeout 2m", f"kv export key/1 --at {moment} --timeout 2m"
+
+        def measure(name: str, line: str) -> None:
+            print(f"{name}: {command_seconds(cluster, line):.1f} s", flush=True)
+
+        measure("log range --since 10m", since)
+        measure("kv export --at 10m", at)
+        start(cluster)
+        measure("log range --since 10m, first after a restart", since)
+        measure("log range --since 10m, again", since)
+        measure("log range --since 10m --data-dir", f"{since} --data-dir {cluster.data_dir('n1')}")
 
 
 def measure_new_member() -> None:
@@ -212,6 +229,7 @@ PARTS = {
     "reading": measure_reading,
     "start": measure_start,
     "day": measure_day,
+    "times": measure_times,
     "member": measure_new_member,
     "put": measure_put,
 }
