@@ -27,8 +27,10 @@ def positive_duration(text: str) -> float:
 
 def _seconds(text: str, parse: Callable[[str], float]) -> float:
     if len(text) == len("YYYYMMDD") and re.fullmatch(_DATE, text):
-        print(
-            f"warning: {text} is a number of seconds here, not a date; if you mean that, write {text}s", file=sys.stderr
+        raise UsageError(
+            f"{text} may be a date or a number of seconds",
+            "this option takes a duration",
+            f"for that many seconds, write {text}s; or write 12h or 365d",
         )
     try:
         return parse(text)

@@ -5,6 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raftctl.output.text import duration
+from raftnode.cli_common.errors import UsageError
 from raftnode.config.values import SECONDS_MAX, format_duration, parse_duration, parse_positive_duration
 
 
@@ -60,12 +61,12 @@ def test_what_is_no_duration_is_refused(value: object) -> None:
 
 
 @pytest.mark.parametrize("value", ["20261222", 20261222, "19991231"])
-def test_seconds_that_look_like_a_date_get_a_warning(value: str | int, capsys: pytest.CaptureFixture[str]) -> None:
-    """A script may compute any number of seconds."""
+def test_an_option_refuses_seconds_that_look_like_a_date(value: str | int) -> None:
+    """A key with --ttl 20261222 would expire after 234 days, and not on that day."""
     assert parse_positive_duration(value) == duration(f"{value}s") == int(value)
-    assert capsys.readouterr().err == ""
-    assert duration(str(value)) == int(value)
-    assert f"{value}s" in capsys.readouterr().err
+    with pytest.raises(UsageError, match="may be a date") as error:
+        duration(str(value))
+    assert f"{value}s" in error.value.next_step
 
 
 @pytest.mark.parametrize("value", ["0", "0s", "0m0s", 0, 0.0])
