@@ -8,9 +8,9 @@ from raftctl.cli.command import Opt
 from raftctl.events.sentences import fields_text
 from raftctl.events.stream import LostEvents, StreamedEvent
 from raftctl.events.table import level_of
-from raftctl.output.output import note
 from raftctl.output.report import Column
 from raftctl.output.text import escape_text
+from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.config.event_types import EVENT_LEVELS, EVENT_PATTERNS
 
@@ -35,13 +35,13 @@ def at_level(found: Iterable[Item], level: str) -> list[Item]:
 
 
 def check_type(types: str) -> None:
-    """Warn if no known type matches. Call it only if no event matched: newer nodes have more types."""
+    """Raise UsageError if no known type matches. Call it only if no event matched: newer nodes have more types."""
     if types and not any(fnmatchcase(known, types) for known in EVENT_LEVELS):
         subjects = dict.fromkeys(known.partition(".")[0] for known in EVENT_LEVELS)
-        note(
-            f"warning: no event type matches {types!r}",
-            f"  event types begin with: {', '.join(subjects)}",
-            f"  {did_you_mean(nearest(types, EVENT_PATTERNS))}see all types: EVENTS in raftnode(8)",
+        raise UsageError(
+            f"no event type matches {types!r}",
+            f"event types begin with: {', '.join(subjects)}",
+            f"{did_you_mean(nearest(types, EVENT_PATTERNS))}see all types: EVENTS in raftnode(8)",
         )
 
 
