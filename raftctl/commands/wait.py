@@ -90,9 +90,6 @@ def wait(
             if not cluster.deadline.pause(POLL_S):
                 raise missing
         waited = cluster.deadline.elapsed
-    # The other conditions need a leader, or are about its absence.
-    if applied_to is not None or lag is not None:
-        view.warn_if_stale(ctx.output.warn)
     name = view.leader.node_name if view.leader is not None else None
     ctx.output.emit(
         Report(
@@ -131,6 +128,9 @@ def build_conditions(
     if voters is not None:
         conditions.append(lambda view: _count_up(view, "voters", voters))
     conditions += [functools.partial(_not_up, which=which) for which in up]
+    if applied_to is not None or lag is not None:
+        # Only a leader knows who "every member" is.
+        conditions.append(lambda view: view.why_stale)
     if applied_to is not None:
         conditions.append(
             lambda view: "; ".join(

@@ -130,7 +130,6 @@ def test_if_exists_is_not_advised_for_a_host_and_warns_of_it(hosts, cli: Cli, op
 READERS = [
     "member list",
     "member can-stop n3",
-    "wait --applied-to 1",
     "log info",
     "log range 1 1",
     "log diff n1 n2",
@@ -154,6 +153,14 @@ def test_members_that_no_leader_confirms_come_with_a_warning(hosts, cli: Cli, li
     hosts.leader = 0
     got = cli(line)
     assert (got.code, got.err.count(STALE)) == (0, 1)
+
+
+@pytest.mark.parametrize("condition", ["--applied-to 1", "--lag 0"])
+def test_a_condition_on_all_members_waits_until_a_leader_confirms_them(hosts, cli: Cli, condition):
+    assert cli(f"wait {condition} --timeout 0").code == 0
+    hosts.leader = 0
+    got = cli(f"wait {condition} --timeout 0")
+    assert (got.code, STALE in got.err) == (3, True)
 
 
 def test_the_warning_is_in_json_and_in_the_error_for_a_missed_member(hosts, cli: Cli):
