@@ -17,7 +17,7 @@ from raftnode.config.settings import SettingsError
 
 def open_cluster_file(ctx: CommandContext, path: str, *, warn: Callable[..., None] | None = None) -> ClusterFile:
     """Return the cluster file, and make it an origin of the command's target. Raises as `load_compared_file()`."""
-    file = with_deployed_id(load_compared_file(path, warn=warn), ctx.note)
+    file = with_deployed_id(load_compared_file(path, warn=warn), warn)
     ctx.use_cluster_file(file, _credentials_beside(file))
     return file
 

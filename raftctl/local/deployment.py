@@ -12,7 +12,7 @@ import msgspec
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.contexts import share_address
 from raftctl.local.processes import LOG_FILE
-from raftnode.cli_common.errors import CommandError
+from raftnode.cli_common.errors import CommandError, ConditionFalse
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.deployed import deployed_from
 from raftnode.wire.files import decode_text
@@ -36,14 +36,21 @@ def is_deployment(directory: Path) -> bool:
     return os.path.exists(directory / _STATE)
 
 
-def with_deployed_id(file: ClusterFile, warn: Callable[[str], None]) -> ClusterFile:
-    """Return a cluster file with the id that `raftctl deploy` has recorded for its nodes, if it gives none."""
+def with_deployed_id(file: ClusterFile, warn: Callable[[str], None] | None) -> ClusterFile:
+    """Return a cluster file with the id that `raftctl deploy` has recorded for its nodes, if it gives none.
+
+    Without `warn`, an unusable record raises ConditionFalse, because another cluster may have the file's name.
+    """
     if file.given_id or not is_deployment(file.path.parent):
         return file
     path = file.path.parent / _STATE
     try:
         recorded = msgspec.json.decode(decode_text(path.read_bytes()), type=_Recorded)
     except (OSError, ValueError, msgspec.DecodeError) as error:
+        if warn is None:
+            next_step = f"repair it, or write the cluster's id under [cluster] in {file.path}"
+            why = f"{path} cannot be used: {error}"
+            raise ConditionFalse("the cluster's id is not known", why, next_step, code="E_DAMAGED") from error
         warn(f"warning: the cluster's id is not checked, because {path} cannot be used: {error}")
         return file
     # Until its restore, a drill in a copy of the directory has production's record, but other nodes.

@@ -213,8 +213,14 @@ def test_the_copied_record_of_a_drill_does_not_lead_to_production(cli: Cli, clus
     assert (cli("cluster apply a --yes --timeout 1s").code, asked(clusters)) == (4, [])
 
 
-def test_a_damaged_record_causes_a_warning(cli: Cli, clusters: Clusters) -> None:
+def test_a_damaged_record_stops_a_change_and_warns_a_reader(cli: Cli, clusters: Clusters) -> None:
     deploy_without_id(clusters["a"].endpoints, member=clusters["a"].endpoints)
     Path("a/deployed/state.json").write_text("[")
     got = cli("cluster health a")
     assert (got.code, "state.json" in got.err) == (0, True)
+    for line in "cluster plan a", "cluster apply a --yes":
+        got = cli(line)
+        assert (got.error, "state.json" in got.err) == ("E_DAMAGED", True)
+    file = Path("a/cluster.toml")
+    file.write_text(file.read_text().replace("[cluster]", f'[cluster]\nid = "{clusters["a"].cluster_id}"'))
+    assert cli("cluster apply a --yes").code == 0
