@@ -4,7 +4,6 @@ import gc
 import os
 import time
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import suppress
 from functools import cached_property, partial
 from itertools import takewhile
 from typing import TYPE_CHECKING, Any, Final
@@ -13,9 +12,7 @@ from raftctl.cli import registry
 from raftctl.cli.command import BUNDLE_PARAM, CONNECT_PARAMS, Arg, Command, check_bundle_option
 from raftctl.local.contexts import (
     EndpointSource,
-    config_path,
-    ignored_config,
-    load_contexts,
+    contexts_flaws,
     missing_config,
     save_cluster_id,
     share_address,
@@ -24,9 +21,9 @@ from raftctl.local.node import needs_sudo
 from raftctl.local.target import DEFAULT, Flags, NamedFile, Target, endpoint_origins, find_target
 from raftctl.output.output import Output, note, wipe_progress
 from raftctl.output.text import shown_time
-from raftnode.cli_common.advice import Advice, Arguments, advise, completed, raftctl
+from raftnode.cli_common.advice import Advice, Arguments, advise, completed, join, raftctl
 from raftnode.cli_common.errors import CommandError, Unreachable, UsageError, access_error
-from raftnode.cli_common.text import printable, quote
+from raftnode.cli_common.text import printable
 from raftnode.config.values import format_duration
 
 if TYPE_CHECKING:
@@ -119,9 +116,15 @@ class CommandContext:
     def target(self) -> Target:
         """The cluster to ask. It stays the same if the contexts change while the command runs. Raises CommandError."""
         target = find_target(self.flags, self._file)
+        if target.origin is DEFAULT and (flaws := contexts_flaws()):
+            raise UsageError(
+                "it is not clear which cluster to ask",
+                "no context is current, and " + join("; ", flaws),
+                "correct that, or name the cluster with --context or -e",
+            )
         if target.origin is DEFAULT and (missing := missing_config()):
             self.note(f"warning: RAFTCTL_CONFIG names {missing}, which does not exist; asking {target.endpoints[0]}")
-        if target.origin.context or target.origin is DEFAULT:
+        if target.origin.context:
             self.warn_of_contexts()
         return target
 
@@ -200,16 +203,8 @@ class CommandContext:
 
     def warn_of_contexts(self) -> None:
         """Warn about parts of the contexts file without effect. Called once, by commands that depend on the file."""
-        if path := ignored_config():
-            self.note(
-                f"warning: {path} is ignored, because XDG_CONFIG_HOME is not an absolute path; to use it: "
-                f"export RAFTCTL_CONFIG={quote(path)}"
-            )
-        path = config_path()
-        with suppress(CommandError):
-            # If the file is broken, a command that needs it fails with the error.
-            for flaw in load_contexts(path).flaws:
-                self.note(f"warning: {path}: {flaw}")
+        for flaw in contexts_flaws():
+            self.note("warning: " + flaw)
 
     @property
     def names_endpoints(self) -> bool:

@@ -110,13 +110,27 @@ def config_path(environment: Mapping[str, str] | None = None) -> str:
     return os.path.join(base, *_CONFIG)
 
 
-def ignored_config() -> str:
+def _ignored_config() -> str:
     """Return the contexts file that is ignored because XDG_CONFIG_HOME is relative; "" if there is none."""
     base = os.environ.get("XDG_CONFIG_HOME", "")
     if not base or os.path.isabs(base) or os.environ.get("RAFTCTL_CONFIG"):
         return ""
     path = os.path.abspath(os.path.join(base, *_CONFIG))
     return path if os.path.exists(path) else ""
+
+
+def contexts_flaws() -> list[str]:
+    """Return what the user has written about contexts, and what has no effect."""
+    flaws = []
+    if ignored := _ignored_config():
+        use = f"to use it: export RAFTCTL_CONFIG={quote(ignored)}"
+        flaws.append(f"{ignored} is ignored, because XDG_CONFIG_HOME is not an absolute path; {use}")
+    path = config_path()
+    try:
+        return flaws + [f"{path}: " + flaw for flaw in load_contexts(path).flaws]
+    except CommandError:
+        # If the file is broken, a command that needs it fails with the error.
+        return flaws
 
 
 def missing_config() -> str:

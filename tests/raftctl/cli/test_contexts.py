@@ -132,14 +132,18 @@ def test_a_misplaced_current_is_read(cli: Cli, file: Path, text: str) -> None:
 def test_what_has_no_effect_is_said(
     cli: Cli, cluster: FakeCluster, file: Path, monkeypatch: pytest.MonkeyPatch, text: str, said: str
 ) -> None:
-    """Once, by commands that depend on the file, and not by those that name the nodes. Nothing is refused."""
+    """Once, by commands that depend on the file, and not by those that name the nodes.
+
+    If no context is current, the flaw may be the reason, so the default address is not asked.
+    """
     monkeypatch.setattr(target, "DEFAULT_ENDPOINT", cluster.endpoints.split(",")[0])
     file.write_text(text)
     assert cli("member list").err == ""
     monkeypatch.delenv("RAFTCTL_ENDPOINTS")
     for line in ("member list", "context list", "config explain"):
         got = cli(line)
-        assert (got.code == 2, got.err.count(f"warning: {file}: {said}")) == (False, 1), got.err
+        is_refused = line == "member list" and not load_contexts(str(file)).current
+        assert (got.code == 2, got.err.count(f"{file}: {said}")) == (is_refused, 1), got.err
 
 
 def test_an_address_of_the_current_context_brings_its_credentials(
@@ -236,6 +240,8 @@ def test_a_relative_configuration_directory_is_ignored(
     assert cli("context list").err == ""
     (tmp_path / "here" / "raftctl").mkdir(parents=True)
     (tmp_path / "here" / "raftctl" / "config.toml").write_text(WRITTEN)
+    monkeypatch.setattr(target, "DEFAULT_ENDPOINT", "127.0.0.1:1")
+    assert cli("kv put k v").code == 2
     for line in ("context set new -e h:1", "context list"):
         got = cli(line)
         assert got.err.count("is ignored, because XDG_CONFIG_HOME is not an absolute path") == 1
