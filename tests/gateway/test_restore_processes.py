@@ -38,7 +38,7 @@ QUESTIONS = [
     etcd.LeaseKeepAliveRequest(SAVED_LEASE),
     etcd.LeaseKeepAliveRequest(LOST_LEASE),
 ]
-SKIPPED_INDEXES = {"revisions repeat": 1, "revisions jump": 0}
+SKIPPED_INDEXES = {"a given gap": 2**40, "the time of the id": 0}
 
 
 def _answer(link: Link, request: etcd.Message) -> Json:

@@ -149,13 +149,14 @@ def test_an_export_inside_a_deletion_names_the_revision_before_it(
     assert cli(f"kv export a/ --revision {before} --through {inside}").lines[-2]["value"] == "new"
 
 
-def test_a_data_directory_gives_its_committed_past(cli: Cli, tmp_path: Path) -> None:
+def test_a_data_directory_gives_its_past(cli: Cli, tmp_path: Path) -> None:
     long = make_data_dir(tmp_path / "long", commit=10)
     for revision in (4, 8):
         short = make_data_dir(tmp_path / str(revision), snapshot=revision)
         assert cli(f"snapshot save {tmp_path}/s --force --data-dir {long} --revision {revision}").code == 0
         assert saved_state(tmp_path / "s") == saved_state(next(short.glob("snapshots/*")))
-    assert cli(f"snapshot save - --data-dir {long} --revision 11").error == "E_NOT_FOUND"
+    for options in ("--revision 11 --entries committed", "--revision 13"):
+        assert cli(f"snapshot save - --data-dir {long} {options}").error == "E_NOT_FOUND"
     flip(long / SEGMENT, middle(long))
     assert cli(f"snapshot save - --data-dir {long} --at 1s").error == "E_DAMAGED"
 
