@@ -12,9 +12,9 @@ from raftctl.cluster.connection import Cluster
 from raftnode.client.connections.connection import Connection
 from raftnode.client.connections.long_poll import LongPoll
 from raftnode.client.deadline import Deadline
-from raftnode.client.dispatch.blocking import BlockingNetwork
+from raftnode.client.dispatch.blocking import BlockingNetwork, run
 from raftnode.client.dispatch.dispatcher import Dispatcher
-from raftnode.client.dispatch.session import WRITES_AHEAD_MAX
+from raftnode.client.dispatch.session import WRITES_AHEAD_MAX, WriteSession
 from raftnode.wire import kv
 from raftnode.wire.client import UNKNOWN, Failed, OpenSession, Request, Write, Written
 
@@ -29,7 +29,8 @@ class Pipeline(BlockingNetwork):
         self._cluster = cluster
         self._timeout = ctx.timeout
         self._dispatcher = Dispatcher(ctx.target.endpoints, self)
-        self._session = self._sequence = 0
+        self._session: WriteSession | None = None
+        self._sequence = 0
         self._writes: list[Write] = []
         self._results: dict[int, bytes] = {}
         """The results of these writes so far, by sequence."""
@@ -42,13 +43,24 @@ class Pipeline(BlockingNetwork):
         if not commands:
             return []
         deadline = Deadline(self._timeout)
-        if not self._session:
-            self._session = self._cluster.run(self._dispatcher.call_leader(OpenSession(0), deadline)).session
-        done, self._sequence = self._sequence, self._sequence + len(commands)
-        self._writes = [Write(0, self._session, n, done, kv.encode(each)) for n, each in enumerate(commands, done + 1)]
+        if self._session is None:
+            opened = self._cluster.run(self._dispatcher.call_leader(OpenSession(0), deadline))
+            self._session = WriteSession(opened.session)
+        number, done, self._sequence = self._session.number, self._sequence, self._sequence + len(commands)
+        self._writes = [Write(0, number, n, done, kv.encode(each)) for n, each in enumerate(commands, done + 1)]
         self._results = {}
         self._cluster.run(self._dispatcher.call_leader(self._writes[0], deadline))
         return [self._results[write.sequence] for write in self._writes]
+
+    def close(self) -> None:
+        """End the session, and close the connections."""
+        try:
+            if self._session is not None:
+                for write in self._writes:
+                    self._session.applied(write, self._results.get(write.sequence, b""))
+                run(self._dispatcher.end_session(self._session))
+        finally:
+            super().close()
 
     async def call(
         self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: LongPoll | None = None

@@ -75,6 +75,12 @@ class AsyncClient(Operations):
         that is held is no longer renewed, but its holder can still release it.
         """
         self._is_closing = True
+        try:
+            await self._store.dispatcher.end_session()
+        finally:
+            await self._close_when_settled()
+
+    async def _close_when_settled(self) -> None:
         with suppress(ClientClosed):
             if (renewer := AsyncRenewer.of(self._store)).unsettled:
                 await renewer.drain(self._close_now)
@@ -175,7 +181,8 @@ class AsyncClient(Operations):
         """Iterate over the changes of keys that begin with `prefix`, as they happen, oldest first.
 
         The watch begins after revision `after`, or by default with its `with` block or iteration. It ends after
-        `timeout` seconds, or by default never. A Gap replaces changes that the nodes no longer have.
+        `timeout` seconds, or by default never. A Gap replaces changes that the nodes no longer have. Raises Refused if
+        the leader has not reached `after`, because that revision is of another cluster.
 
         If a node is silent for `silence` seconds or falls behind, the watch continues at another node. Raises NotDone
         if no node answers within the client's timeout, or only nodes that are behind; the next step tries again. While

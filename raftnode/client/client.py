@@ -107,7 +107,10 @@ class Client:
 
         A lock is no longer renewed, but its holder can still release it. A `with` opens the client again.
         """
-        self._network.close()
+        try:
+            run(self._store.dispatcher.end_session())
+        finally:
+            self._network.close()
 
     @property
     def counters(self) -> dict[str, int]:
@@ -261,7 +264,8 @@ class Client:
         """Iterate over the changes of keys that begin with `prefix`, as they happen, oldest first.
 
         The watch begins after revision `after`, or by default with its `with` block or iteration. It ends after
-        `timeout` seconds, or by default never. A Gap replaces changes that the nodes no longer have.
+        `timeout` seconds, or by default never. A Gap replaces changes that the nodes no longer have. Raises Refused if
+        the leader has not reached `after`, because that revision is of another cluster.
 
         If a node is silent for `silence` seconds or falls behind, the watch continues at another node. Raises NotDone
         if no node answers within the client's timeout, or only nodes that are behind; the next step tries again. While

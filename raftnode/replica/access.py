@@ -138,8 +138,8 @@ class Access(Component):
             return (request.key,)
         return ALL_KEYS if request.shows_all_keys else ()
 
-    def allows_session(self, client: Hashable, request: wire.Write, by: str) -> bool:
-        """Return whether `by` may write in the session of this write. If not, answer the client.
+    def allows_session(self, client: Hashable, request: wire.Write | wire.Acknowledge, by: str) -> bool:
+        """Return whether `by` may write in the session of this request. If not, answer the client.
 
         Only a leader can decide this. Session ids can be guessed, even before the session is open.
         """

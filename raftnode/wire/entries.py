@@ -137,5 +137,7 @@ def describe_data(data: bytes, describe_command: Callable[[bytes], str]) -> str:
     by = f" by {_stamp(entry).author}" if entry.by else ""
     if isinstance(entry, OpenEntry):
         return f"open session{by}"
+    if entry.session and not entry.command:
+        return f"forget the results of session {entry.session} up to #{entry.acknowledged}"
     what = f"{describe_command(entry.command)}{by}"
     return f"{what} [session {entry.session} #{entry.sequence}]" if entry.session else what

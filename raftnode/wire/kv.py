@@ -27,7 +27,7 @@ LIST_ITEMS_MAX: Final = 10_000
 ANSWER_BYTES_MAX: Final = 8 * 1024 * 1024
 """About the most bytes of keys and values in one List or Changes answer. The first pair is always in it."""
 DESCRIBED_BYTES_MAX: Final = 80
-"""The most bytes of a key or value in a description."""
+"""The most bytes of a key in a description."""
 DESCRIBED_MAX: Final = 3
 """How many operations or keys of one command a description names."""
 
@@ -461,6 +461,26 @@ def decode_result(data: bytes) -> KvResult:
     return decode_as(_results, data, "a key-value result")
 
 
+_MAY_HOLD_VALUE: Final = (
+    msgspec.msgpack.encode(ConflictResult.__struct_config__.tag),
+    msgspec.msgpack.encode(Transacted.__struct_config__.tag),
+)
+
+
+def holds_value(data: bytes) -> bool:
+    """Return whether the result of a command has a key's stored value. Other bytes have none."""
+    # The tag follows the array's header. Checking it first spares most writes the decoding.
+    if data[1:2] not in _MAY_HOLD_VALUE:
+        return False
+    try:
+        result = decode_result(data)
+    except SerializationError:
+        return False
+    if isinstance(result, Transacted):
+        return any(isinstance(each, GetResult) and each.item is not None for each in result.results)
+    return isinstance(result, ConflictResult) and result.current is not None
+
+
 def incremented(record: KeyValue | None, delta: int) -> bytes | BadCommand:
     """Return the value of a key after an Increment, or why there is none."""
     text = b"0" if record is None else record.value
@@ -534,7 +554,7 @@ def _describe(command: KvCommand | GetKey | Step, show: Callable[[bytes], str]) 
             ttl = f"a TTL of {ttl_ms / 1000:.13g} s" if ttl_ms else "no TTL"
             return f"put {show(key)} ({counted(len(value), 'byte')}) with {ttl}{_if_revision(revision)}"
         case CompareAndSet(key=key, expected=expected, value=value):
-            condition = "absent" if expected is None else printable(expected)
+            condition = "absent" if expected is None else f"it has a given value ({counted(len(expected), 'byte')})"
             return f"compare-and-set {show(key)} ({counted(len(value), 'byte')}) if {condition}"
         case Delete(key=key, expected_revision=revision):
             return f"delete {show(key)}{_if_revision(revision)}"

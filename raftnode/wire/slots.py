@@ -28,6 +28,10 @@ class Origin(IntEnum):
     """As KEY/1, KEY/2 and so on, by a holder with several slots."""
 
 
+HOLDERS: Final = (Origin.LOCK, Origin.SLOT)
+"""The origins of keys whose value names a lock's holder. A message shows no other value."""
+
+
 def slot_key(key: bytes, number: int) -> bytes:
     """Return the key of a slot. Number 0 stands for KEY itself."""
     return b"%b/%d" % (key, number) if number else key

@@ -6,6 +6,7 @@ import pytest
 
 from raftnode.wire.client import (
     ANSWERED_BY,
+    Acknowledge,
     AnyRequest,
     AwaitLock,
     ChangeMembers,
@@ -41,6 +42,7 @@ from raftnode.wire.frame import encode_frame
 FIXED: list[tuple[Request[Any], str]] = [
     (OpenSession(7), "921407"),
     (Write(7, 1, 2, 1, b"command"), "971507010201c407636f6d6d616e64a0"),
+    (Acknowledge(7, 1, 2), "941d070102"),
     (Read(7, b"query"), "941607c4057175657279ac6c696e656172697a61626c65"),
     (Read(7, b"query", Consistency.LOCAL), "941607c4057175657279a56c6f63616c"),
     (Watch(7, b"query", 10_000), "951707c4057175657279cd271000"),

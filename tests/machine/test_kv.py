@@ -353,7 +353,7 @@ def test_a_watch_of_a_rare_prefix_looks_at_a_bounded_number_of_changes() -> None
         (Put(b"user/1", b"abc"), 'put "user/1" (3 bytes)'),
         (Put(b"k", b"", 7), 'put "k" (0 bytes) if revision 7'),
         (CompareAndSet(b"k", None, b"x"), 'compare-and-set "k" (1 byte) if absent'),
-        (CompareAndSet(b"k", b"o'\"", b"x"), 'compare-and-set "k" (1 byte) if "o\'\\""'),
+        (CompareAndSet(b"k", b"o'\"", b"x"), 'compare-and-set "k" (1 byte) if it has a given value (3 bytes)'),
         (Delete(b"\x1b[31m\n"), 'delete "\\x1b[31m\\n"'),
         (Delete(b"k", 0), 'delete "k" if revision 0'),
         (Increment(b"n", -2), 'increment "n" by -2'),

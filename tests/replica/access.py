@@ -20,6 +20,7 @@ OPERATORS = {"operator", "admin"}
 ALLOWED: dict[type[AnyRequest], set[str]] = {
     wire.OpenSession: KEYS,
     wire.Write: KEYS,
+    wire.Acknowledge: KEYS,
     wire.EvaluateWrite: KEYS,
     wire.KeepAlive: KEYS,
     wire.AwaitLock: KEYS,
@@ -49,6 +50,7 @@ GET, PUT = kv.encode(kv.Get(b"k")), kv.encode(kv.Put(b"k", b"v"))
 
 SAMPLES: dict[type[AnyRequest], Callable[[int], AnyRequest]] = {
     wire.Write: lambda at: wire.Write(at, 0, 1, 0, PUT),
+    wire.Acknowledge: lambda at: wire.Acknowledge(at, 0, 1),
     wire.EvaluateWrite: lambda at: wire.EvaluateWrite(at, PUT),
     wire.KeepAlive: lambda at: wire.KeepAlive(at, [(b"k", 1)]),
     wire.AwaitLock: lambda at: wire.AwaitLock(at, b"k", 1, 6000),

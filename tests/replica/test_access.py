@@ -206,6 +206,7 @@ def test_a_session_belongs_to_who_opened_it_also_after_a_restart_and_a_change_of
             message = denied(mallory.ask(leader, increment(mallory, b"n", session, sequence, acknowledged)))
             assert "not opened by mallory" in message
             assert "alice" not in message
+        assert "not opened by mallory" in denied(mallory.ask(leader, wire.Acknowledge(mallory.next_id(), session, 1)))
         assert isinstance(alice.ask(leader, increment(alice, b"n", session, 1)), wire.Written), "its result is kept"
         assert value_of(alice.ask(leader, get(alice, b"n"))) == value
 

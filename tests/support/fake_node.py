@@ -43,6 +43,7 @@ from raftnode.wire.hello import (
 )
 from raftnode.wire.leases import NEEDS_LOG, lease_named
 from raftnode.wire.limits import LimitRefusals
+from raftnode.wire.slots import HOLDERS
 from raftnode.wire.tls import HANDSHAKE_BYTE, Credentials, TlsError, TlsStream
 from raftnode.wire.traffic import Traffic, encode_page
 from tests.support.shared_machine import SharedMachine
@@ -467,6 +468,8 @@ class FakeCluster:
                 return wire.SessionOpened(0, self.sessions)
             case wire.Write():
                 return self._write(request)
+            case wire.Acknowledge():
+                return wire.Acknowledged(0)
             case wire.EvaluateWrite():
                 return wire.ReadResult(0, len(self.log), self.machine.evaluate(request.command))
             case wire.Read():
@@ -502,7 +505,9 @@ class FakeCluster:
                 slots = Slots(self.machine, request.key, request.slots)
                 if (free := slots.find_free(())) is not None:
                     return wire.LockTurn(0, (1, 1), [], *free)
-                return wire.LockTurn(0, (1, 1), slots.holders(request.seen_revision)) if deadline.passed else None
+                holders = slots.holders(request.seen_revision)
+                locks = tuple(item.key for item in holders if self.machine.times.origin(item.key) in HOLDERS)
+                return wire.LockTurn(0, (1, 1), holders, locks=locks) if deadline.passed else None
 
         return look() or Later(look)
 

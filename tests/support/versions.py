@@ -9,6 +9,7 @@ MADE: Final = {
     wire.Write: wire.Write(0, 0, 1, 0, b"x"),
     wire.Read: wire.Read(0, b"x"),
     wire.Watch: wire.Watch(0, b"x", 0),
+    wire.Acknowledge: wire.Acknowledge(0, 1, 1),
     wire.EvaluateWrite: wire.EvaluateWrite(0, b"x"),
     wire.KeepAlive: wire.KeepAlive(0, [(b"x", 1)]),
     wire.AwaitLock: wire.AwaitLock(0, b"x", 1, 6000),

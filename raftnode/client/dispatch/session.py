@@ -4,7 +4,8 @@ from itertools import count
 from threading import RLock
 from typing import Final
 
-from raftnode.wire.client import Write
+from raftnode.wire.client import Acknowledge, Write
+from raftnode.wire.kv import holds_value
 
 WRITES_AHEAD_MAX: Final = 1024
 """How far a session's writes may be ahead of the oldest write without an answer."""
@@ -21,6 +22,8 @@ class WriteSession:
         """All writes up to this one have ended."""
         self._ended: set[int] = set()
         """The writes after it that have ended."""
+        self._last_value = self._forgotten = 0
+        """The last write whose result holds a value, and up to which write the nodes have forgotten the results."""
         self._lock = RLock()
         self._is_counting = False
 
@@ -31,6 +34,17 @@ class WriteSession:
             self.end(write)
             return None
         return write
+
+    def applied(self, write: Write, result: bytes) -> None:
+        """Note the result of a write, which the nodes remember until it is acknowledged."""
+        self._forgotten = write.acknowledged
+        if holds_value(result):
+            self._last_value = max(self._last_value, write.sequence)
+
+    def last_request(self) -> Acknowledge | None:
+        """Return the request that makes the nodes forget the values in results, once; None: they have none."""
+        sequence, self._last_value = self._last_value, 0
+        return Acknowledge(0, self.number, sequence) if sequence > self._forgotten else None
 
     def end(self, write: Write) -> None:
         """Note that this write needs no more answers. Later writes then acknowledge it."""

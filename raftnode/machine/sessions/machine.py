@@ -28,7 +28,7 @@ What could break the promise, and what prevents it:
 
 import hashlib
 from collections import OrderedDict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 import msgspec
@@ -181,20 +181,34 @@ class SessionMachine:
         """How many bytes of results are remembered before whole sessions are forgotten."""
         return self._results_bytes_max
 
-    def closing_entries(self, bytes_left: int, time_ms: int = 0) -> list[bytes]:
-        """Return the data of log entries that make sessions forget results until `bytes_left` are remembered.
+    def session_ids(self) -> Iterable[int]:
+        """Return the ids of the open sessions."""
+        return self._sessions.keys()
 
-        The least recently used sessions come first. Each entry is a write that acknowledges all results of its session,
-        and is itself too far ahead to be applied. Every version of this machine treats it in the same way.
+    def results_of(self, session: int) -> Mapping[int, bytes]:
+        """Return the results that a session remembers, by sequence."""
+        found = self._sessions.get(session)
+        return {} if found is None else found.results
+
+    def closing_entry(self, session: int, sequence: int, time_ms: int = 0) -> bytes | None:
+        """Return the data of a log entry that makes a session forget its results up to `sequence`; None: none can.
+
+        It is a write that acknowledges these results, and is itself too far ahead to be applied. Every version of this
+        machine treats it in the same way.
         """
+        if session == NO_SESSION or sequence >= INDEX_MAX - self._results_max:
+            return None
+        return encode_write(session, sequence + self._results_max + 1, sequence, b"", time_ms=time_ms)
+
+    def closing_entries(self, bytes_left: int, time_ms: int = 0) -> list[bytes]:
+        """Return a `closing_entry()` for the least recently used sessions, until `bytes_left` are remembered."""
         entries: list[bytes] = []
         surplus = self._bytes - bytes_left
         for session in self._sessions.values():
             if surplus <= 0:
                 break
-            last = max(session.results, default=INDEX_MAX)
-            if last < INDEX_MAX - self._results_max:
-                entries.append(encode_write(session.id, last + self._results_max + 1, last, b"", time_ms=time_ms))
+            if session.results and (entry := self.closing_entry(session.id, max(session.results), time_ms)):
+                entries.append(entry)
                 surplus -= session.size_bytes
         return entries
 

@@ -4,6 +4,7 @@ writes.py        proposals, and their flow control with inflight.py
 write_timer.py   times a sample of the writes
 quota.py         refuses writes that add data once the quota is reached
 retries.py       the retry of a write that is not yet committed
+results.py       makes the sessions forget old results
 reads.py         linearizable reads with the read index
 polls.py         watches and other long polls; reports.py sends the progress reports to watchers
 lock_queues.py   the waiters of locks

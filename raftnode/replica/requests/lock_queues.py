@@ -32,7 +32,7 @@ from raftnode.replica.requests.replies import Replies, refusal
 from raftnode.replica.timers import Timer
 from raftnode.wire import kv
 from raftnode.wire.client import AwaitLock, ErrorCode, LockTurn
-from raftnode.wire.slots import slot_key, slot_numbers, slots_over_limit
+from raftnode.wire.slots import HOLDERS, slot_key, slot_numbers, slots_over_limit
 
 ABSENT_SECONDS: Final = 0.75
 """How long after an answer a waiter keeps its place, and the slot that the answer named."""
@@ -211,11 +211,12 @@ class LockQueues(PendingRequests[LockPoll]):
             self._replies.answer(client, LockTurn(request.id, place, [], free.key, free.guard))
         else:
             # The holders' values may be large.
-            self._replies.answer_when_writable(
-                client,
-                request.id,
-                lambda: LockTurn(request.id, place, self._slots(request).holders(request.seen_revision)),
-            )
+            self._replies.answer_when_writable(client, request.id, lambda: self._taken(request, place))
+
+    def _taken(self, request: AwaitLock, place: tuple[int, int]) -> LockTurn:
+        holders = self._slots(request).holders(request.seen_revision)
+        locks = tuple(item.key for item in holders if self._machine.times.origin(item.key) in HOLDERS)
+        return LockTurn(request.id, place, holders, locks=locks)
 
     def _expired(self, pending: LockPoll) -> None:
         self._answer_poll(pending, None)

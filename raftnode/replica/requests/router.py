@@ -160,6 +160,7 @@ class Router(Component):
         """Return the function that answers each type of request, except the frequent types: see `_dispatch()`."""
         return {
             wire.OpenSession: self._open_session,
+            wire.Acknowledge: self._acknowledge,
             wire.Watch: self.polls.watch,
             wire.AwaitLock: self.locks.wait,
             wire.GetStatus: self.searches.get,
@@ -312,6 +313,10 @@ class Router(Component):
 
     def _open_session(self, client: Hashable, request: wire.OpenSession) -> None:
         self.writes.open_session(client, request, self._access.name_of(client))
+
+    def _acknowledge(self, client: Hashable, request: wire.Acknowledge) -> None:
+        if not (by := self._access.name_of(client)) or self._access.allows_session(client, request, by):
+            self.writes.acknowledge(client, request)
 
     def _get_caller(self, client: Hashable, request: wire.GetCaller) -> None:
         self.replies.answer(client, caller_result(request.id, self._caller(client)))
