@@ -6,20 +6,17 @@ from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.locks.advice import free_lock, permanence
+from raftctl.locks.advice import free_lock, permanence, read_holders
 from raftctl.locks.running import Runner
 from raftctl.locks.signals import Signals
 from raftctl.locks.terms import Terms
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, duration, escape_bytes, escape_key, positive_duration
-from raftctl.store.requests import read
 from raftctl.store.values import decode_key, key_record
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.locks.lease import GRACE_S, TTL_S, TTL_S_MAX, grace_max
 from raftnode.config.values import format_duration
-from raftnode.wire import kv
-from raftnode.wire.slots import slot_keys
 
 SLOTS_MAX: Final = 100
 
@@ -186,15 +183,20 @@ def _run(
 def _show(ctx: CommandContext, key: bytes, slots: int) -> None:
     """Print who has a lock, or its slots. Raises NotFound if it is free."""
     with ctx.cluster() as cluster:
-        found = [read(cluster, kv.Get(one), kv.GetResult, "linearizable")[0] for one in slot_keys(key, slots)]
-        held = [result.item for result in found if result.item is not None]
+        held, revision = read_holders(cluster, key, slots)
         if not held:
-            raise free_lock(cluster, key, found[-1].revision, slots, SLOTS_MAX)
+            raise free_lock(cluster, key, revision, slots, SLOTS_MAX)
         if slots == 1 and (lasting := permanence(cluster, key)):
             ctx.note(*lasting)
-    records = [{**key_record(i.key), **bytes_field("holder", i.value), "token": i.create_revision} for i in held]
-    lines = [f"{escape_key(i.key)} is held by {escape_bytes(i.value)}, with token {i.create_revision}" for i in held]
-    names = [escape_bytes(item.value) for item in held]
+    records, lines, names = [], [], []
+    for item, is_lock in held:
+        holder = bytes_field("holder", item.value) if is_lock else {"holder": None}
+        records.append({**key_record(item.key), **holder, "token": item.create_revision})
+        if is_lock:
+            names.append(escape_bytes(item.value))
+            lines.append(f"{escape_key(item.key)} is held by {names[-1]}, with token {item.create_revision}")
+        else:
+            lines.append(f"{escape_key(item.key)} is taken by a key that no lock has created")
     if slots == 1:
         ctx.output.emit(Report("lock", records[0], lines[0], names=names))
         return

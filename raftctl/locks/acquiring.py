@@ -6,12 +6,12 @@ from typing import Final, NoReturn
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster, command_error
 from raftctl.local.programs import tell_systemd
-from raftctl.locks.advice import outage, permanence
+from raftctl.locks.advice import holder_text, outage, permanence
 from raftctl.locks.environment import outer_lock
 from raftctl.locks.obstacles import Obstacles, is_temporary
 from raftctl.locks.signals import Signals
 from raftctl.locks.terms import Terms
-from raftctl.output.text import escape_bytes, escape_key
+from raftctl.output.text import escape_key
 from raftnode.cli_common.errors import CommandError, ExitWith, LockTakenError, UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import Refused
@@ -146,7 +146,8 @@ class CommandLock:
         self._obstacles.clear(f"the cluster is available; this host {state}")
 
     def _holders(self) -> str:
-        return ", ".join(escape_bytes(item.value) for item in self._contender.taken.values())
+        taken, locks = self._contender.taken, self._contender.locks
+        return ", ".join(holder_text(item, is_lock=key in locks) for key, item in taken.items())
 
     def _failure(self) -> CommandError | None:
         failure = self._contender.failure

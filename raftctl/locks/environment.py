@@ -6,10 +6,10 @@ from typing import Final, TypeVar
 
 from raftctl.cli.context import CommandContext
 from raftctl.local.target import MEMBERS, PINNED
-from raftctl.locks.advice import about_key
+from raftctl.locks.advice import about_key, holder_text, read_holders
 from raftctl.output.text import escape_key
 from raftctl.store.requests import read, write
-from raftctl.store.values import current_text, get_command, show_value
+from raftctl.store.values import current_text, get_command
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConflictError, UsageError
 from raftnode.client.locks.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
@@ -89,23 +89,21 @@ def write_locked(ctx: CommandContext, change: KeyWrite, expected: type[R], *, dr
     if done.held:
         return only_result(done, expected)
     try:
-        holder = _get(ctx, lock)
+        with ctx.cluster() as cluster:
+            held, _ = read_holders(cluster, lock, 1)
     except CommandError as error:
         if command.when:
             raise
         raise _lock_lost(lock, f"its holder could not be read: {error.what}") from None
-    if holder is None:
+    if not held:
         raise _lock_lost(lock, "it is free")
+    holder, is_lock = held[0]
     if holder.create_revision != token:
-        raise _lock_lost(lock, f"held by {show_value(holder.value, hex_=False)}")
-    current = _get(ctx, change.key)
+        raise _lock_lost(lock, f"held by {holder_text(holder, is_lock=is_lock)}")
+    with ctx.cluster() as cluster:
+        current = read(cluster, kv.Get(change.key), kv.GetResult, "linearizable")[0].item
     again = "read it again: " + get_command(change.key)
     raise ConflictError(conflict_reason(change, current), current_text(current), again)
-
-
-def _get(ctx: CommandContext, key: bytes) -> kv.KeyValue | None:
-    with ctx.cluster() as cluster:
-        return read(cluster, kv.Get(key), kv.GetResult, "linearizable")[0].item
 
 
 def _lock_lost(lock: bytes, why: str) -> ConflictError:

@@ -31,7 +31,7 @@ def decode_text(text: str, *, hex_: bool, what: str) -> bytes:
         return bytes.fromhex(text)
     except ValueError:
         raise UsageError(
-            f"the {what} is not hexadecimal: {text[:80]!r}",
+            f"the {what} is not hexadecimal" + ("" if what.endswith("value") else f": {text[:80]!r}"),
             "--hex requires hexadecimal input",
             "write two digits for each byte",
         ) from None
@@ -200,9 +200,5 @@ class ValueCells:
 
 
 def current_text(current: kv.KeyValue | None) -> str:
-    """Return what a key holds now, for an error's second part."""
-    if current is None:
-        return "the key does not exist"
-    value = escape_bytes(current.value)
-    shown = value if len(value) <= 60 else f"{value[:60]}... ({len(current.value)} bytes)"
-    return f"the key is at revision {current.mod_revision} and holds {shown}"
+    """Return the state of a key for an error's second part. Errors go into logs, so it leaves out the value."""
+    return "the key does not exist" if current is None else f"the key is at revision {current.mod_revision}"

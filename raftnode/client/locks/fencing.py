@@ -40,7 +40,8 @@ def fenced(command: kv.Transact, key: bytes, token: int) -> kv.Transact:
 def only_result(done: kv.Transacted, expected: type[R]) -> R:
     """Return the result of the write in `as_transaction()`, whose conditions held. Raises OutcomeUnknown."""
     if len(done.results) != 1 or not isinstance(result := done.results[0], expected):
-        raise OutcomeUnknown(f"the store answers a transaction with {done.results}", ErrorCode.INTERNAL)
+        kinds = [type(each).__name__ for each in done.results]
+        raise OutcomeUnknown(f"the store answers a transaction with {kinds}", ErrorCode.INTERNAL)
     return result
 
 

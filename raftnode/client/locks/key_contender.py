@@ -6,7 +6,7 @@ That is all that `keep()` needs. Locks build on it: see `contender.py`.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from contextlib import suppress
 from functools import partial
 
@@ -30,6 +30,8 @@ class KeyContender:
     ) -> None:
         self.taken: dict[bytes, kv.KeyValue] = {}
         """The keys that have another holder, as they were at the last look."""
+        self.locks: Container[bytes] = ()
+        """Those of them that are known to be locks. A message may show only their values."""
         self.on_taken: Callable[[], object] = lambda: None
         """Called whenever a look finds that all keys are taken, or that they have new holders."""
         self.failure: ClientError | None = None

@@ -145,4 +145,5 @@ class Lock(HeldLock):
 def why_not_acquired(contender: KeyContender) -> ClientError:
     """Return the error for a contender that has not acquired a key."""
     taken = next(iter(contender.taken.values()))
-    return contender.failure or LockTaken(f"{kv.printable(taken.key)} is held by {kv.printable(taken.value)}", taken)
+    state = f"held by {kv.printable(taken.value)}" if taken.key in contender.locks else "taken"
+    return contender.failure or LockTaken(f"{kv.printable(taken.key)} is {state}", taken)

@@ -8,6 +8,7 @@ import pytest
 
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from raftnode.wire.slots import rivals
 from tests.raftctl.conftest import Outcome
 from tests.support.fake_node import FakeCluster
 from tests.support.processes import python_module
@@ -17,8 +18,14 @@ KEY = b"cron/report"
 
 def take(nodes: FakeCluster, value: bytes, key: bytes = KEY) -> int:
     """Take the lock as another client would, and return the token."""
+    lock, _, slot = key.rpartition(b"/")
+    guards = [
+        kv.CreateRevisionIs(rival, nodes.machine.revisions(rival)[0])
+        for rival in rivals(lock if slot.isdigit() else key, key)
+    ]
+    command = kv.Transact([kv.CreateRevisionIs(key, 0), *guards[-1:]], [kv.PutExpiring(key, value, 30_000)])
     index = nodes.append(b"", "another client")
-    nodes.machine.apply(index, kv.encode(kv.PutExpiring(key, value, 30_000)))
+    assert kv.decode_result(nodes.machine.apply(index, kv.encode(command))), "the lock is free"
     return index
 
 

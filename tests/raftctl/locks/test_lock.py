@@ -51,20 +51,30 @@ def lease(cluster: FakeCluster, *keys: bytes) -> None:
 
 @pytest.mark.parametrize("options", ["", "--slots 3"])
 @pytest.mark.parametrize(
-    ("count", "named"), [(1, "cron/report/f\n"), (3, "/e and cron/report/d\n"), (4, "/d and more")]
+    ("count", "named"), [(1, "/f, cron/report/00, cron/report/01 and more"), (4, "/e, cron/report/d and more")]
 )
 def test_lock_names_the_keys_of_etcds_lock_and_advises_no_command(cluster, cli: Cli, options, count, named) -> None:
-    """They follow more than a page of other keys."""
-    apply(cluster, *(kv.Put(KEY + b"/0%d" % number, b"") for number in range(1001)))
+    """They follow a page of newer keys."""
     lease(cluster, *(KEY + b"/%x" % (15 - number) for number in range(count)))
+    apply(cluster, *(kv.Put(KEY + b"/0%d" % number, b"") for number in range(1001)))
     got = cli(f"lock cron/report {options}")
-    assert (got.code, got.out, got.advice) == (3, "", ["kv list cron/report/"])
+    assert (got.code, got.out, got.advice) == (3, "", ["kv list cron/report/ --keys-only"])
     assert ("first: cron/report/f" in got.err, named in got.err, "is free" in got.err) == (True, True, False)
+
+
+@pytest.mark.parametrize("options", ["", "--slots 3"])
+@pytest.mark.parametrize("waiters", [[], [KEY + b"/7"]])
+def test_a_key_without_a_lease_blocks_etcds_lock(cluster: FakeCluster, cli: Cli, options, waiters) -> None:
+    cli("kv put cron/report/owner hunter2")
+    lease(cluster, *waiters)
+    got = cli(f"lock cron/report {options}")
+    assert (got.code, got.advice) == (3, ["kv list cron/report/ --keys-only"])
+    assert "a key without a lease blocks etcd's lock" in got.err
+    assert ("first: cron/report/owner" in got.err, "free" in got.err, "hunter2" in got.err) == (True, False, False)
 
 
 def test_other_keys_do_not_look_like_etcds_lock(cluster: FakeCluster, cli: Cli) -> None:
     lease(cluster, KEY + b"s/7", KEY + b"0")
-    take(cluster, b"h1", KEY + b"/weekly")
     got = cli("lock cron/report")
     assert (got.code, got.advice, "etcd" in got.err) == (3, ["lock cron/report -- COMMAND"], False)
 
@@ -170,7 +180,7 @@ def test_put_locked_can_have_another_condition(cluster: FakeCluster, cli: Cli, t
     again = cli("kv put report/last monday --locked --expected-revision 0")
     assert again.code == 8
     assert "E_CONFLICT" in again.err
-    assert "and holds monday" in again.err
+    assert "  the key is at revision 2\n" in again.err
 
 
 def test_the_other_writes_can_be_locked(cluster: FakeCluster, cli: Cli, token: int) -> None:
@@ -244,6 +254,7 @@ def test_a_key_that_never_expires_is_named(cluster: FakeCluster, cli: Cli) -> No
     taken = cli("lock cron/report --wait 0 -- true")
     assert (taken.code, taken.advice) == (124, ["kv delete cron/report"])
     assert "never expires" in cli("lock cron/report").err
+    cli(taken.advice[0])
     take(cluster, b"h2")
     assert cli("lock cron/report").err == ""
 
