@@ -50,9 +50,8 @@ def txn(
 
     Each branch has at most 128 operations, writes a key at most once, and reads at most 64 KiB.
 
-    On standard input, write one condition or operation per line, with `if` or `and` before a condition. A `delete`
-    right after an unquoted value is refused, because it may be a part of that value. Lines that begin with # are
-    ignored.
+    On standard input, write one condition or operation per line, with `if` or `and` before a condition. A second
+    one in a line is refused, because it may be a part of a value. Lines that begin with # are ignored.
 
     Quotes work as in bash, including $'...', but they cannot span lines, and nothing is expanded. In a script, quote
     keys and values with printf %q. Put JSON in single quotes: a word that begins with an unquoted { or [ and has quotes
@@ -60,9 +59,7 @@ def txn(
 
     Example: raftctl kv txn if owner/17 absent then put owner/17 anna incr taken else get owner/17
     """
-    change = transaction(
-        words_of(standard_input()) if words == ("-",) else map(Word, words), hex_=hex_, warn=ctx.output.warn
-    )
+    change = transaction(words_of(standard_input()) if words == ("-",) else map(Word, words), hex_=hex_)
     first = (*change.when, *change.then)[0].key
     done = write(ctx, first, change, kv.Transacted, dry_run=dry_run)
     ctx.output.emit(_report(ctx, change, done, hex_=hex_, dry_run=dry_run))

@@ -39,9 +39,6 @@ class Word(NamedTuple):
 
     text: str
     line: int = 0
-    is_quoted: bool = False
-    warning: str = ""
-    """Why its author may have meant another text."""
 
 
 class InputError(UsageError):
@@ -90,10 +87,6 @@ def _too_large(limit: str, why: str) -> InputError:
 def _split(line: bytes, number: int) -> Iterator[Word]:
     word: bytearray | None = None
     position = start = 0
-    warning = ""
-
-    def finished(text: bytearray, end: int) -> Word:
-        return Word(text.decode("utf-8", "surrogateescape"), number, len(text) < end - start, warning)
 
     while position < len(line):
         piece = _PIECE.match(line, position)
@@ -102,28 +95,30 @@ def _split(line: bytes, number: int) -> Iterator[Word]:
         position = piece.end()
         if piece["space"] is None:
             if word is None:
-                word, start, warning = bytearray(), piece.start(), ""
+                word, start = bytearray(), piece.start()
             if line[start] in b"{[" and piece.lastgroup in ("single", "double", "dollar"):
                 raise InputError(
                     f"a word that begins with {chr(line[start])} has quotes inside",
                     "they would be removed, as in a shell",
                     """put the whole word in single quotes: '{"a":"b"}'""",
                 )
+            if piece.lastgroup == "plain":
+                _check_plain(piece)
             word += _unquoted(piece)
-            warning = warning or _warning(piece)
         elif word is not None:
-            yield finished(word, piece.start())
+            yield Word(word.decode("utf-8", "surrogateescape"), number)
             word = None
     if word is not None:
-        yield finished(word, position)
+        yield Word(word.decode("utf-8", "surrogateescape"), number)
 
 
-def _warning(piece: re.Match[bytes]) -> str:
-    if piece.lastgroup != "plain":
-        return ""
+def _check_plain(piece: re.Match[bytes]) -> None:
+    """Raise InputError if unquoted text may mean another text."""
     if piece.string.startswith(b'$"', piece.start()):
-        return r'the $ of $"..." is kept, though bash would drop it: write \$ or omit the $'
-    return r"a carriage return is part of a word: if you mean that, write $'\r'" if b"\r" in piece[0] else ""
+        raise InputError('$"..." is ambiguous', "bash would drop the $", r"write \$ to keep it, or omit the $")
+    if b"\r" in piece[0]:
+        why = "it may end a line, or be a part of a word"
+        raise InputError("a carriage return is ambiguous", why, r"end each line with a newline; in a word, write $'\r'")
 
 
 def _unquoted(piece: re.Match[bytes]) -> bytes | bytearray:

@@ -3,11 +3,11 @@
     [if CONDITION [and CONDITION]...] [then] [OPERATION]... [else OPERATION...]
 
 Each condition and operation has a fixed number of words. So a key or a value may be any word, even "then".
-On standard input, a second condition or operation in a line may be the rest of a value that lacks its quotes. It gets a
-warning. A `delete` right after an unquoted value is refused.
+On standard input, a second condition or operation in a line may be the rest of a value that lacks its quotes. So it is
+refused.
 """
 
-from collections.abc import Callable, Iterable, Sized
+from collections.abc import Iterable, Sized
 from typing import Final
 
 from raftctl.cli.command import whole_number
@@ -32,18 +32,15 @@ OPERATIONS: Final = {
 """The verbs, each with the words that follow it."""
 
 
-def transaction(words: Iterable[Word], *, hex_: bool, warn: Callable[[str], object] | None = None) -> kv.Transact:
-    """Return the transaction that these words describe. `warn` gets the first warning. Raises UsageError."""
+def transaction(words: Iterable[Word], *, hex_: bool) -> kv.Transact:
+    """Return the transaction that these words describe. Raises UsageError."""
     reader = _Reader(words, hex_=hex_)
     try:
-        found = reader.transaction()
+        return reader.transaction()
     except UsageError as error:
         if reader.line and not isinstance(error, InputError):
             error.what = f"line {reader.line}: {error.what}"
         raise
-    if reader.warning and warn is not None:
-        warn(f"warning: {reader.warning}")
-    return found
 
 
 class _Reader:
@@ -55,11 +52,6 @@ class _Reader:
         self._hex = hex_
         self.line = 0
         """The line of the last word that was taken."""
-        self.warning = ""
-        self._is_quoted = False
-        """Whether the last word that was taken has quotes or escapes."""
-        self._open_line = 0
-        """The line of the last operation, if it ends with an unquoted value."""
         self._used_line = 0
         """The line of the last condition or operation."""
 
@@ -84,22 +76,13 @@ class _Reader:
         return kv.Transact(when, then, otherwise)
 
     def _check_line_is_free(self, word: str) -> None:
-        """Warn if the last word is in the same line as the condition or operation before it. Raises UsageError."""
-        if not self.line or self.line != self._used_line:
-            return
-        advice = f"quote a key or value that has spaces, or begin a new line before {word!r}"
-        if word == "delete" and self.line == self._open_line:
+        """Raise UsageError if the last word is in the same line as the condition or operation before it."""
+        if self.line and self.line == self._used_line:
             raise UsageError(
-                "'delete' follows a value without quotes",
-                "it may be a part of the value, and would delete a key",
-                "quote the value, or begin a new line before 'delete'",
+                f"{word!r} follows a condition or an operation",
+                "it may be a keyword, or a part of a key or value",
+                f"quote a key or value that has spaces, or begin a new line before {word!r}",
             )
-        self._open_line = 0
-        self._warn(f"{word!r} is read as a keyword: {advice}")
-
-    def _warn(self, warning: str) -> None:
-        if warning and not self.warning:
-            self.warning = f"line {self.line}: {warning}"
 
     def _condition(self) -> kv.Condition:
         text, verb = self._take("a condition", "KEY TEST")
@@ -134,7 +117,6 @@ class _Reader:
         key = decode_key(text, hex_=self._hex)
         match verb:
             case "put":
-                self._open_line = 0 if self._is_quoted or self._hex else self.line
                 return kv.Put(key, self._value(given[0]))
             case "put-ttl":
                 return kv.PutExpiring(key, self._value(given[0]), kv.whole_ms(duration(given[1])))
@@ -147,8 +129,7 @@ class _Reader:
 
     def _next(self) -> str:
         assert self._ahead is not None, "the caller has seen the word"
-        text, self.line, self._is_quoted, warning = self._ahead
-        self._warn(warning)
+        text, self.line = self._ahead
         self._ahead = next(self._words, None)
         return text
 

@@ -1,17 +1,18 @@
 """raftctl kv put, delete, cas and incr."""
 
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES
-from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_key
 from raftctl.store.requests import DRY_RUN, key_to_write, no_such_key, resolve_key, write
 from raftctl.store.values import decode_key, decode_text, file_meant, key_record, take_value
-from raftnode.cli_common.advice import advise
+from raftnode.cli_common.advice import ShellCommand, advise
 from raftnode.cli_common.errors import UsageError
+from raftnode.cli_common.text import quote
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
 
@@ -47,7 +48,8 @@ def put(
 
     If the condition is false, the exit code is 8.
 
-    VALUE is always stored as it is, even - and @FILE.
+    VALUE is stored as it is. Other tools read a file for - or @FILE, so these are refused if standard input is a
+    pipe or a file, or if FILE exists. Use --file, also for such a text.
 
     A key keeps its time to live (TTL), and each write restarts it. But a write detaches a key from its lease.
 
@@ -55,12 +57,12 @@ def put(
     """
     name = decode_key(key, hex_=hex_)
     content = take_value(value, file, hex_=hex_)
+    _refuse_file_name(ctx, value)
     name = key_to_write(ctx, name, hex_=hex_, must_exist=bool(expected_revision))
     change: kv.Put | kv.PutExpiring = kv.Put(name, content, expected_revision)
     if ttl is not None:
         change = kv.PutExpiring(name, content, kv.whole_ms(ttl), expected_revision)
     result = _write(ctx, change, kv.PutResult, locked=locked, dry_run=dry_run)
-    _warn_of_file(ctx, value, expected_revision=None if expected_revision is None else result.revision)
     _emit(ctx, "kv.put", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
@@ -140,7 +142,7 @@ def cas(
     if absent:
         if expected is not None and value is not None:
             raise UsageError(
-                "--absent takes no EXPECTED", f"{expected!r} was given", advise("write", "kv cas KEY --absent VALUE")
+                "--absent takes no EXPECTED", "two words follow KEY", advise("write", "kv cas KEY --absent VALUE")
             )
         value, expected = expected, None
     elif expected is None:
@@ -150,10 +152,10 @@ def cas(
             advise("write", "kv cas KEY EXPECTED VALUE") + advise(", or", "kv cas KEY --absent VALUE"),
         )
     content = take_value(value, file, hex_=hex_)
+    _refuse_file_name(ctx, value)
     wanted = None if expected is None else decode_text(expected, hex_=hex_, what="expected value")
     name = key_to_write(ctx, name, hex_=hex_, must_exist=not absent)
     result = _write(ctx, kv.CompareAndSet(name, wanted, content), kv.PutResult, locked=locked, dry_run=dry_run)
-    _warn_of_file(ctx, value, expected=value, absent=False)
     _emit(ctx, "kv.cas", name, result.revision, dry_run=dry_run, previous_revision=result.previous_revision)
 
 
@@ -176,21 +178,20 @@ def incr(
     _emit(ctx, "kv.incr", name, result.revision, dry_run=dry_run, value=result.value)
 
 
-def _warn_of_file(ctx: CommandContext, value: str | None, **condition: object) -> None:
-    """Warn if a value that was stored as text seems to name a file, also with -o json.
-
-    `condition` has the parameters with which the command can replace that value.
-    """
-    file = file_meant(value)
-    if file is None:
+def _refuse_file_name(ctx: CommandContext, value: str | None) -> None:
+    """Raise UsageError if a value may mean the content of a file, as it does in other tools."""
+    if value is None or (file := file_meant(value)) is None:
         return
-    changes = condition
-    if ctx.option("dry_run"):
-        # Nothing was written, so the condition stays. With --absent, the value was in the place of EXPECTED.
-        changes = {"expected": None} if ctx.option("absent") else {}
-    source = "standard input" if file == "-" else "the file"
-    warning = f"warning: the value is the text {value!r}; to store the content of {source}: "
-    note(ctx.render(warning + ctx.command_line(value=None, file=file, **changes)))
+    # With --absent, the value is in the place of EXPECTED.
+    reading = partial(ctx.command_line, value=None, **({"expected": None} if ctx.option("absent") else {}))
+    source = "standard input" if file == "-" else f"the file {file}"
+    as_text = ShellCommand(f"printf %s {quote(value)} | ") + reading(file="-")
+    raise UsageError(
+        f"the value {value!r} is ambiguous",
+        f"it may mean the content of {source}, or this text; nothing was written",
+        "to store the content: " + reading(file=file) + "; to store the text: " + as_text,
+        code="E_AMBIGUOUS",
+    )
 
 
 def _write(ctx: CommandContext, change: "KeyWrite", expected: type[R], *, locked: bool, dry_run: bool) -> R:

@@ -347,45 +347,49 @@ def _option_names(path: str) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("line", "meant"),
-    [
-        ("kv put k @a.txt", "kv put --file a.txt k"),
-        ("kv put k @a.txt -o json", "kv put --file a.txt --output json k"),
-        ("kv put k @a.txt --expected-revision 0", "kv put --file a.txt --expected-revision 1 k"),
-        ("kv cas k --absent @a.txt", "kv cas --file a.txt k @a.txt"),
-        ("kv put k @a.txt --dry-run", "kv put --file a.txt --dry-run k"),
-        ("kv cas k --absent @a.txt --dry-run", "kv cas --absent --file a.txt --dry-run k"),
-        ("kv put k @alice", None),
-        ("kv put k @.", None),
-        ("kv put k @", None),
-    ],
+    "line", ["kv put k", "kv put k --expected-revision 0", "kv cas k --absent", "kv put --ttl 1h k"]
 )
-def test_a_value_that_names_a_file_is_stored_with_a_warning(
-    cluster: FakeCluster, cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str, meant: str | None
-) -> None:
-    """consul reads the file. The printed command works after the write, whose condition is no longer true."""
+@pytest.mark.parametrize(
+    ("value", "way", "stored"), [("@a.txt", 0, "file"), ("@a.txt", 1, "@a.txt"), ("-", 0, "pipe"), ("-", 1, "-")]
+)
+def test_a_value_that_may_name_a_file_is_refused_with_a_way_for_each_meaning(
+    cli: Cli, tmp_path, monkeypatch, line, value, way, stored
+):
+    """consul reads the file."""
     monkeypatch.chdir(tmp_path)
-    Path("a.txt").write_text("content")
-    done = cli(line)
-    assert (done.code, done.advice) == (0, [meant] if meant else [])
-    if meant and "--dry-run" not in line:
-        assert cli("kv get k --raw").out == "@a.txt"
-        assert cli(meant).code == 0
-        assert cli("kv get k --raw").out == "content"
+    Path("a.txt").write_text("file")
+    Path("input").write_text("pipe")
+    with FakeCluster(level=2) as cluster, open("input") as stdin:
+        monkeypatch.setenv("RAFTCTL_ENDPOINTS", cluster.endpoints)
+        monkeypatch.setattr("sys.stdin", stdin)
+        refused = cli(line, value)
+        assert (refused.error, cli(line, value, "--dry-run").error, cluster.log) == ("E_AMBIGUOUS", "E_AMBIGUOUS", [])
+        assert f"to store the text: printf %s {value} | raftctl {refused.advice[1]}" in refused.err
+        if way:
+            Path("input").write_text(value)
+        assert cli(refused.advice[way]).code == 0
+        assert cli("kv get k --raw").out == stored
 
 
-def test_a_dash_is_stored_with_a_warning_that_leaves_the_pipe_alone(
+@pytest.mark.parametrize("value", ["@missing", "@.", "@", "a.txt"])
+def test_other_values_name_no_file(cluster: FakeCluster, cli: Cli, tmp_path, monkeypatch, value):
+    monkeypatch.chdir(tmp_path)
+    Path("a.txt").write_text("file")
+    assert (cli("kv put k", value).err, cli("kv get k --raw").out) == ("", value)
+
+
+def test_the_refusal_of_a_dash_leaves_the_pipe_alone(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The pipe is open and empty at first, so a read would hang."""
     reading, writing = os.pipe()
     with open(reading) as pipe, open(writing, "wb", buffering=0) as source, open(os.devnull) as nothing:
         monkeypatch.setattr("sys.stdin", pipe)
-        assert cli("kv put k -").advice == ["kv put --file - k"]
+        assert cli("kv put k -").advice == ["kv put --file - k"] * 2
         source.write(b"next line\n")
-        assert cli("kv put k -").advice == ["kv put --file - k"]
+        assert cli("kv put k -").advice == ["kv put --file - k"] * 2
         assert pipe.readline() == "next line\n"
-        assert cli("kv get k --raw").out == "-"
+        assert cluster.log == []
         for stdin in (nothing, None):
             monkeypatch.setattr("sys.stdin", stdin)
-            assert cli("kv put k -").err == ""
+            assert (cli("kv put k -").err, cli("kv get k --raw").out) == ("", "-")

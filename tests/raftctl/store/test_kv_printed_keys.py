@@ -15,10 +15,9 @@ def test_a_write_that_needs_an_existing_key_finds_it(cli: Cli, line: str) -> Non
 
 
 @pytest.mark.parametrize("line", [r"kv put 'a\tb' 2", r"kv incr 'a\tb'", r"kv cas 'a\tb' --absent 2"])
-def test_a_write_that_creates_a_key_warns_of_the_other_one(cli: Cli, line: str) -> None:
-    """It never replaces the other key's value."""
+def test_a_write_creates_no_key_that_is_how_another_is_printed(cli: Cli, line: str) -> None:
     cli("kv put", "a\tb", "1")
-    got = cli(line)
-    assert (got.code, b"a\tb".hex() in got.err) == (0, True)
-    assert cli("kv get", "a\tb").out == "1\n"
-    assert cli(r"kv put 'a\tb' 3").err == ""
+    got, printed, typed = cli(line), b"a\tb".hex(), rb"a\tb".hex()
+    assert (got.code, f"{printed} for the existing key, or {typed} for the new one" in got.err) == (2, True)
+    assert (cli("kv get", "a\tb").out, cli("kv get --hex", typed).code) == ("1\n", 3)
+    assert (cli("kv put --hex", typed, "32").code, cli(r"kv put 'a\tb' 3").code) == (0, 0)

@@ -53,7 +53,7 @@ def test_a_value_without_quotes_deletes_nothing(
         (rb"put a $'\400'", r"line 1: there is no escape \400"),
         (rb"put a $'\ud800'", r"line 1: there is no escape \ud800"),
         (rb"put a $'\Uffffffff'", r"line 1: there is no escape \Uffffffff"),
-        (b"get a\n#\rdelete b", "line 2: unknown operation"),
+        (b"get a\n#\rdelete b", "line 2: a carriage return"),
     ],
 )
 def test_what_could_be_misread_is_refused(text: bytes, what: str) -> None:
@@ -73,12 +73,11 @@ def test_what_could_be_misread_is_refused(text: bytes, what: str) -> None:
         (b"put a 1\r2", rb"put a $'1\r2'"),
     ],
 )
-def test_doubtful_input_is_read_with_one_warning(text: bytes, clear: bytes) -> None:
-    warnings: list[str] = []
-    expected = transaction(words_of(io.BytesIO(clear)), hex_=False, warn=warnings.append)
-    assert warnings == []
-    assert transaction(words_of(io.BytesIO(text)), hex_=False, warn=warnings.append) == expected
-    assert len(warnings) == 1
+def test_doubtful_input_is_refused_and_its_clear_form_is_read(text: bytes, clear: bytes) -> None:
+    with pytest.raises(UsageError) as caught:
+        read(text)
+    assert caught.value.what.startswith("line 1: ")
+    assert read(clear).then
 
 
 def test_then_and_else_may_share_a_line_with_one_condition_or_operation() -> None:
