@@ -307,7 +307,7 @@ class CommandContext:
         program: list[str] = []
         for param in self.command.params:
             value = changes.get(param.name, self._values[param.name])
-            if value == param.default or param in (*CONNECT_PARAMS, BUNDLE_PARAM):
+            if value == param.default or (param in (*CONNECT_PARAMS, BUNDLE_PARAM) and param.name not in changes):
                 continue
             each = value if param.many else [value]
             texts = [format_duration(one) if isinstance(one, float) else str(one) for one in each]

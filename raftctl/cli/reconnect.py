@@ -9,6 +9,7 @@ from raftctl.output.output import note
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NoLeaderError, NotAllowedError, UnknownOutcomeError, Unreachable
 from raftnode.client.dispatch.blocking import pause
+from raftnode.client.errors import WrongCluster
 
 LONG_POLL_S: Final = 2.0
 """How long a node may wait for something new. A short time also reveals a silent node early."""
@@ -44,8 +45,7 @@ class Reconnector:
                 answer = call()
             except CommandError as error:
                 if not isinstance(error, OUTAGE_ERRORS):
-                    first = error.next_step + "; then " if isinstance(error, NotAllowedError) else ""
-                    error.next_step = first + "resume from there: " + self._ctx.command_line(**position)
+                    error.next_step = self._advice(error, position)
                     raise
                 if not away:
                     note(self._ctx.render(advise(f"{error.what}; still trying. Check which nodes are up", "status")))
@@ -55,6 +55,19 @@ class Reconnector:
                 if away:
                     note("the cluster answers again: resuming")
                 return answer
+
+    def _advice(self, error: CommandError, position: dict[str, int]) -> str:
+        """Return how to go on. A position belongs to one cluster, so the command also has the cluster's id."""
+        command, cause = self._ctx.command_line, error.__cause__
+        if not isinstance(cause, WrongCluster):
+            first = error.next_step + "; then " if isinstance(error, NotAllowedError) else ""
+            return first + "resume from there: " + command(**position, cluster_id=self._cluster.cluster_id)
+        restored = {status.cluster_id for status in cause.statuses if status.restored_index > max(position.values())}
+        if len(cause.found) == len(restored) == 1:
+            resume = "that cluster was restored above this position, so it reports a gap; resume from there: "
+            return resume + command(**position, cluster_id=restored.pop())
+        anew = "; a position means nothing in another cluster: to follow that one, read its data, and begin anew"
+        return error.next_step + anew
 
 
 def repeat(ctx: CommandContext, every: float, once: Callable[[], None], times: int = 0) -> None:

@@ -9,7 +9,6 @@ from raftctl.local.atomic_write import PUBLIC, is_special, is_standard_output, w
 from raftctl.output.formats import json_text
 from raftctl.output.output import note
 from raftctl.output.text import bytes_field, escape_key
-from raftctl.recovery.dated_id import index_of
 from raftctl.store.values import read_file
 from raftnode.cli_common.errors import ConflictError, UsageError
 from raftnode.cli_common.interrupts import uninterrupted
@@ -31,9 +30,10 @@ class _Saved(msgspec.Struct):
 
 
 class StateFile:
-    """The state of a watch of this cluster and this prefix."""
+    """The state of a watch of this cluster and this prefix. The cluster was restored at `restored_index`, or never."""
 
-    def __init__(self, path: str, cluster_id: str, prefix: bytes) -> None:
+    def __init__(self, path: str, cluster_id: str, prefix: bytes, restored_index: int = 0) -> None:
+        self._restored_index = restored_index
         self._path = path
         self._cluster_id = cluster_id
         self._prefix = prefix
@@ -62,7 +62,7 @@ class StateFile:
         prefix = saved.prefix_b64 or saved.prefix.encode()
         is_own = saved.cluster_id == self._cluster_id
         # The file of a former cluster is safe to use only if the watch then reports a gap.
-        if not is_own and saved.revision >= min(self._restored_index(), lost_before):
+        if not is_own and saved.revision >= min(self._restored_index, lost_before):
             why = f"it is for cluster {saved.cluster_id}, and the nodes belong to {self._cluster_id}"
         elif prefix != self._prefix:
             why = f"it is for the prefix '{escape_key(prefix)}', not '{escape_key(self._prefix)}'"
@@ -74,13 +74,6 @@ class StateFile:
             self._revision = saved.revision
             return saved.revision
         raise ConflictError(f"{self._path} is the state file of another watch", why, START_ANEW)
-
-    def _restored_index(self) -> int:
-        """Return the index at which the cluster was restored; 0: its id does not show a restore."""
-        try:
-            return index_of(self._cluster_id) or 0
-        except ValueError:
-            return 0
 
     def save(self, revision: int) -> None:
         """Replace the file, unless it has this revision. Raises CommandError."""

@@ -98,7 +98,7 @@ def test_a_cancelled_operation_leaves_the_connection_usable() -> None:
             nodes.interfere = lambda _node, request: SILENCE if isinstance(request, wire.Watch) else None
             async with AsyncClient(nodes.endpoints) as client:
                 await client.put("k", "v")
-                watching = asyncio.create_task(anext(client.watch(after=5)))
+                watching = asyncio.create_task(anext(client.watch(after=1)))
                 while not nodes.count(wire.Watch):
                     await asyncio.sleep(0.001)
                 watching.cancel()

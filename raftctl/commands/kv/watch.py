@@ -52,6 +52,7 @@ def watch(
     If the nodes no longer have some changes, a record with the schema raftctl.gap/1 says so; then read the keys again.
     The first answer must come within --timeout. Later, the watch moves away from a lagging node; during an outage it
     warns and keeps trying. It exits when its pipe is closed.
+    A revision that the leader has not reached is refused.
 
     COMMAND runs for one change at a time, in order; to watch all keys, pass '' as PREFIX. Processes that it leaves
     behind are terminated. It gets the new value on standard input, which it need not read, and these variables:
@@ -65,7 +66,7 @@ def watch(
 
     --state saves a revision when all its changes were handled. So after a restart none is missed, but COMMAND may run
     again for the changes of one revision. The file is refused for another prefix or cluster, unless that cluster was
-    restored later with a time in its id.
+    restored above its revision.
 
     If COMMAND fails, the watch exits with COMMAND's exit code. The watch's own errors then have exit code 125, or 126
     and 127 as in `raftctl lock`. A signal such as SIGTERM is passed to COMMAND, and the watch exits after COMMAND does;
@@ -83,10 +84,10 @@ def watch(
             handle = partial(_show, ctx, ValueCells(ctx, hex_=hex_), bytes.hex if hex_ else escape_key)
         else:
             handle = partial(_run, program, wanted)
-        after, save = _begin(cluster, wanted, after, state)
+        changes, reconnector = _Changes(ctx, cluster, wanted, latest=latest), Reconnector(ctx, cluster)
+        after, save = _begin(cluster, changes, wanted, after, state)
         save(after)
         tell_systemd("READY=1", f"STATUS=watches '{escape_key(wanted)[:200]}'")
-        changes, reconnector = _Changes(ctx, cluster, wanted, latest=latest), Reconnector(ctx, cluster)
         end = changes.newest() if once else math.inf
         while after < end:
             page = changes.read(after) if once else reconnector.ask(partial(changes.wait, after), after=after)
@@ -117,25 +118,25 @@ def _program(
     return None
 
 
-def _begin(cluster: Cluster, prefix: bytes, after: int | None, state: str | None) -> tuple[int, Callable[[int], None]]:
+def _begin(
+    cluster: Cluster, changes: "_Changes", prefix: bytes, after: int | None, state: str | None
+) -> tuple[int, Callable[[int], None]]:
     """Return the revision after which to begin, and the function that saves a revision. Raises CommandError.
 
     This fails if the endpoints are wrong. Only a cluster that has answered before is waited for.
     """
     if after is not None and state is None:
         fetch_view(cluster, ROUND_S)
-        return after, lambda _: None
+        return changes.checked(after), lambda _: None
     answer = cluster.call(Read(0, kv.encode(kv.List(prefix, limit=1, keys_only=True))))
     now = kv_result(answer.result, kv.ListResult).revision
     if state is None:
         return now, lambda _: None
-    file = StateFile(state, cluster.cluster_id, prefix)
+    file = StateFile(state, cluster.cluster_id, prefix, cluster.leader_status(None).restored_index)
     oldest, _ = read(cluster, kv.Changes(prefix, 0, limit=1), kv.ChangesResult, "linearizable")
     if (saved := file.load(answer.applied_index, oldest.lost_before)) is not None:
         return saved, file.save
-    if after is not None and after > answer.applied_index:
-        raise UsageError(f"there is no revision {after} yet", f"the newest is {now}", "correct --after")
-    return now if after is None else after, file.save
+    return now if after is None else changes.checked(after), file.save
 
 
 class _Changes:
@@ -149,6 +150,15 @@ class _Changes:
         cluster.slow_down_in_outages()
         self._monitor = LagMonitor(cluster.dispatcher())
         self._reader = WatchReader(cluster.dispatcher(), self._monitor, prefix, ctx.timeout, SILENCE_S)
+
+    def checked(self, after: int) -> int:
+        """Return the revision of --after, if the cluster has reached it."""
+        if (newest := self._cluster.run(self._reader.shortfall(after, Deadline(self._timeout)))) is not None:
+            why = f"the newest is {newest}, so it may be a revision of another cluster"
+            raise UsageError(
+                f"there is no revision {after} yet", why, "correct --after, or omit it and read the keys again"
+            )
+        return after
 
     def newest(self) -> int:
         """Return the store's revision."""

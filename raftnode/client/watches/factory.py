@@ -24,7 +24,9 @@ class WatchFactory:
         """Return the changes of keys that begin with `prefix`, one by one."""
         check_integer("after", after, least=0)
         until = None if timeout is None else self._store.deadline(timeout)
-        return ChangeQueue(self._reader(prefix, silence), after, until)
+        reader = self._reader(prefix, silence)
+        reader.has_unchecked_start = after is not None
+        return ChangeQueue(reader, after, until)
 
     def cache(
         self, prefix: Text, *, timeout: Duration | None, silence: Duration, on_change: OnChange | None

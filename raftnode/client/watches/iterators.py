@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
 from functools import partial
 from itertools import zip_longest
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, Final, NamedTuple, Self, TypeVar
 
 from raftnode.client.arguments import Duration, check_seconds
 from raftnode.client.deadline import Deadline
@@ -20,6 +20,9 @@ from raftnode.client.keys.reading import Gap
 from raftnode.client.sync import SingleFlight
 from raftnode.client.watches.reader import WatchReader
 from raftnode.wire.kv import Change, KeyValue
+
+BEGIN_S: Final = 1.0
+"""How long a `with` tries to check the revision of a watch. In an outage, the first step does that."""
 
 T = TypeVar("T")
 
@@ -149,6 +152,13 @@ class ChangeQueue:
         """Begin now, if the watch has not begun."""
         if self._batch.revision is None:
             self._batch = _Batch(deque(), await self.changes.now())
+        elif self.changes.has_unchecked_start:
+            # By the first step, the cluster may have passed the revision.
+            limit = Deadline(BEGIN_S) if self._until is None else self._until.capped(BEGIN_S)
+            try:
+                await self.changes.check_start(self._batch.revision, limit)
+            except NotDone as error:
+                self.changes.failure = error
 
     @property
     def has_ended(self) -> bool:

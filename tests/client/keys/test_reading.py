@@ -562,7 +562,8 @@ def test_many_readers_of_one_mirror_see_one_revision(nodes: FakeCluster, client:
 
 def test_gaps_are_given_in_their_place(nodes: FakeCluster, client: Client) -> None:
     """And the watch's revision follows."""
-    put(nodes, b"k", b"1")
+    for _ in range(3):
+        put(nodes, b"k", b"1")
     gap = [wire.ReadResult(0, 9, kv.encode(kv.ChangesResult([Change(9, b"k", b"2")], 9, lost_before=8)))]
     nodes.interfere = lambda _node, request: gap.pop() if isinstance(request, wire.Watch) and gap else None
     watch = client.watch(after=3)
@@ -572,6 +573,8 @@ def test_gaps_are_given_in_their_place(nodes: FakeCluster, client: Client) -> No
 
 def test_a_watch_continues_before_a_revision_of_which_a_part_was_given(nodes: FakeCluster, client: Client) -> None:
     """A program that stops after the first of three changes, and continues at `revision` later, misses none."""
+    for _ in range(3):
+        put(nodes, b"k", b"1")
     changes = [Change(4, b"a", b"1"), Change(7, b"a", b"2"), Change(7, b"b", b"2"), Change(7, b"c", None)]
     answer = [wire.ReadResult(0, 9, kv.encode(kv.ChangesResult(changes, 9)))]
     nodes.interfere = lambda _node, request: answer.pop() if isinstance(request, wire.Watch) and answer else None

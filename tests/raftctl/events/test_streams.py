@@ -299,8 +299,8 @@ def test_a_stream_ends_when_nobody_reads_it_any_more(cluster: FakeCluster, words
 @pytest.mark.parametrize(
     ("line", "resume"),
     [
-        ("kv watch 'a b' --after 0 -o table", "raftctl kv watch --after 1 --output table 'a b'"),
-        ("log tail -f --from 1", "raftctl log tail --follow --from 2"),
+        ("kv watch 'a b' --after 0 -o table", "raftctl kv watch --after 1 --cluster-id c0ffee --output table 'a b'"),
+        ("log tail -f --from 1", "raftctl log tail --follow --from 2 --cluster-id c0ffee"),
     ],
 )
 def test_a_stream_outlives_the_clusters_absence(
