@@ -510,8 +510,9 @@ def read_a_warning(client: Client, folder: Path) -> None:
     export = folder / "keys.jsonl"
     client.put("import/color", "red")
     export.write_bytes(raftctl("kv", "export", "import/"))
-    client.put("import/color", "green", ttl=3600)
-    (warning,) = report("kv", "import", str(export))["warnings"]
+    client.delete("import/color")
+    with client.lock("import/color"):
+        (warning,) = report("kv", "import", str(export))["warnings"]
     assert "import/color" in warning
 
 
