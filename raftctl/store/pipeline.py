@@ -57,7 +57,10 @@ class Pipeline(BlockingNetwork):
         try:
             if self._session is not None:
                 for write in self._writes:
-                    self._session.applied(write, self._results.get(write.sequence, b""))
+                    if (result := self._results.get(write.sequence)) is None:
+                        self._session.unanswered(write)
+                    else:
+                        self._session.applied(write, result)
                 run(self._dispatcher.end_session(self._session))
         finally:
             super().close()

@@ -73,6 +73,8 @@ class AsyncClient(Operations):
 
         It first waits up to 2 seconds for locks that are being acquired or released, so that none stays taken. A lock
         that is held is no longer renewed, but its holder can still release it.
+
+        The nodes then forget the values that writes have returned, so that later backups lack them.
         """
         self._is_closing = True
         try:

@@ -106,6 +106,8 @@ class Client:
         """Close every connection. Calls in other threads are aborted, and later calls raise ClientClosed.
 
         A lock is no longer renewed, but its holder can still release it. A `with` opens the client again.
+
+        The nodes then forget the values that writes have returned, so that later backups lack them.
         """
         try:
             run(self._store.dispatcher.end_session())

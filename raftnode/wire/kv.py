@@ -481,6 +481,17 @@ def holds_value(data: bytes) -> bool:
     return isinstance(result, ConflictResult) and result.current is not None
 
 
+def may_return_value(data: bytes) -> bool:
+    """Return whether the result of this command can be one that `holds_value()`. Other bytes have no such result."""
+    try:
+        command = decode_command(data)
+    except SerializationError:
+        return False
+    if isinstance(command, Put | PutExpiring | Delete):
+        return command.expected_revision is not None
+    return any(isinstance(each, CompareAndSet | GetKey) for each in operations_of(command))
+
+
 def incremented(record: KeyValue | None, delta: int) -> bytes | BadCommand:
     """Return the value of a key after an Increment, or why there is none."""
     text = b"0" if record is None else record.value

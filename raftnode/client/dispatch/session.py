@@ -5,7 +5,7 @@ from threading import RLock
 from typing import Final
 
 from raftnode.wire.client import Acknowledge, Write
-from raftnode.wire.kv import holds_value
+from raftnode.wire.kv import holds_value, may_return_value
 
 WRITES_AHEAD_MAX: Final = 1024
 """How far a session's writes may be ahead of the oldest write without an answer."""
@@ -23,7 +23,7 @@ class WriteSession:
         self._ended: set[int] = set()
         """The writes after it that have ended."""
         self._last_value = self._forgotten = 0
-        """The last write whose result holds a value, and up to which write the nodes have forgotten the results."""
+        """The last write whose result may hold a value, and up to which write the nodes have forgotten the results."""
         self._lock = RLock()
         self._is_counting = False
 
@@ -39,6 +39,11 @@ class WriteSession:
         """Note the result of a write, which the nodes remember until it is acknowledged."""
         self._forgotten = write.acknowledged
         if holds_value(result):
+            self._last_value = max(self._last_value, write.sequence)
+
+    def unanswered(self, write: Write) -> None:
+        """Note a write that may have been applied, although its caller has no result."""
+        if may_return_value(write.command):
             self._last_value = max(self._last_value, write.sequence)
 
     def last_request(self) -> Acknowledge | None:

@@ -34,13 +34,15 @@ class OldResults(Component):
         self._closed_at = 0
         """The log index that must be applied before the next search for the oldest results."""
         self._values: dict[int, tuple[int, float]] = {}
-        """By session: the sequence of a result with a value, and when it was found."""
+        """By session: the sequence of a result with a value, and when the search that found it was due."""
         self._unsearched: list[int] = []
         self._searched_at = 0
         """The applied index when the last search for values began."""
+        self._search_due = self._clock() + SEARCH_EVERY_S
+        """When the present or the next search is due. It begins later if the machine sleeps."""
         self._timer = context.timers.timer(self._search)
         if isinstance(machine.inner, KvMachine):
-            self._timer.set(self._clock() + SEARCH_EVERY_S)
+            self._timer.set(self._search_due)
 
     def close(self, session: int, sequence: int) -> None:
         """Close the results of a session up to this sequence, with the next `propose()`."""
@@ -79,10 +81,13 @@ class OldResults(Component):
             results = self._machine.results_of(session)
             sequence, since = self._values.pop(session, (0, now))
             if sequence not in results:
-                sequence, since = max((at for at in results if holds_value(results[at])), default=0), now
+                sequence = max((at for at in results if holds_value(results[at])), default=0)
+                since = self._search_due
             if sequence:
                 self._values[session] = sequence, since
                 if now - since >= VALUE_KEPT_S and self._node.role is NodeRole.LEADER:
                     self.close(session, sequence)
         del self._unsearched[-SESSIONS_AT_ONCE:]
-        self._timer.set(now if self._unsearched else now + SEARCH_EVERY_S)
+        if not self._unsearched:
+            self._search_due = now + SEARCH_EVERY_S
+        self._timer.set(max(now, self._search_due))

@@ -58,6 +58,7 @@ def test_the_leader_closes_only_results_with_a_value_after_an_hour(command, hold
     leader.open(STORE)
     session = leader.open(command)
     assert (SECRET in leader.machine.results_of(session)[1]) is holds
+    assert kv.may_return_value(kv.encode(command)) is (command is not STORE)
     last = leader.node.last_log_index
     leader.idle(60)
     assert leader.kept(session) == [1]
@@ -88,6 +89,15 @@ def test_a_search_takes_bounded_steps_and_finds_every_session():
     assert len(leader.results._values) == SESSIONS_AT_ONCE
     leader.idle(63)
     assert not any(map(leader.kept, sessions))
+
+
+def test_the_time_in_which_the_machine_slept_counts():
+    leader = Leader()
+    session = leader.open(STORE, CONFLICT)
+    leader.wait(3700)
+    leader.results.propose()
+    leader.commit()
+    assert leader.kept(session) == []
 
 
 def test_a_full_disk_only_delays_it():

@@ -2,7 +2,7 @@
 
 import pytest
 
-from raftnode.client import Conflict
+from raftnode.client import Conflict, OutcomeUnknown
 from raftnode.client.dispatch.dispatcher import ACKNOWLEDGE_S
 from raftnode.wire.client import Acknowledge
 from tests.simulation.client.helpers import both_kinds, received
@@ -71,3 +71,24 @@ def test_an_outage_does_not_hold_the_client(kind, fault, nodes, most_s):
         began = world.clock.now
         world.call(client.close)
         assert world.clock.now - began <= most_s
+
+
+def test_the_value_is_forgotten_if_its_answer_was_lost(kind):
+    with World(kind, round_trip_s=0.1) as world:
+        client = world.client()
+        world.call(client.put, "password", "hunter2")
+        with pytest.raises(OutcomeUnknown):
+            world.call(client.cas, "password", None, "new", timeout=0.06)
+        assert is_remembered(world)
+        world.call(client.close)
+        assert not is_remembered(world)
+
+
+def test_an_unconditional_write_without_an_answer_needs_no_request(kind):
+    with World(kind, round_trip_s=0.1) as world:
+        client = world.client()
+        world.call(client.put, "k", "1")
+        with pytest.raises(OutcomeUnknown):
+            world.call(client.put, "k", "2", timeout=0.06)
+        world.call(client.close)
+        assert received(world, Acknowledge, 1, 2, 3) == []
