@@ -190,6 +190,15 @@ def _search(
         first, may_be_cut = intact, True
     if may_be_cut:
         note(f"the log may not reach back that far: it begins at entry {first}")
-    if first <= last and doubt:
+    if first <= last and (doubt := doubt or _doubt_within(TimeSearch(ctx, source, first, last), times)):
         note(f"warning: some of these entries may lie outside the period: {doubt.value}")
     return first, last
+
+
+def _doubt_within(selected: TimeSearch, times: Range) -> Doubt | None:
+    """Return CLOCK if one of the selected entries has a time outside the period."""
+    if times.since is not None and selected.first_from(round(times.since * 1000) - SKEW_MS).stop is not None:
+        return _CLOCK
+    if times.until is not None and selected.last_up_to(round(times.until * 1000) + SKEW_MS).stop is not None:
+        return _CLOCK
+    return None

@@ -65,6 +65,18 @@ def test_the_last_write_came_after_the_clock_was_set_back(logged: LoggedCluster,
     assert "may lie outside the period: a clock was wrong" in cli(f"log range --since {at(120)}").err
 
 
+@pytest.mark.parametrize(
+    ("times", "warns"),
+    [((10, 100, 50, 110, 200), True), ((10, 100, 190, 110, 200), True), ((10, 100, 105, 110, 200), False)],
+)
+def test_a_time_outside_the_period_between_its_entries_is_pointed_out(
+    logged: LoggedCluster, cli: Cli, times, warns
+) -> None:
+    logged.write_at(*times)
+    period = f"--since {at(90)} --until {at(120)}"
+    assert (shown(cli, period), "a clock was wrong" in cli(f"log range {period}").err) == ([2, 3, 4], warns)
+
+
 def test_clocks_that_differ_a_little_leave_later_times_clear(logged: LoggedCluster, cli: Cli) -> None:
     logged.write_at(100, 99.5)
     assert (state_at(cli, 120), shown(cli, f"--since {at(120)}")) == ("2", [])
