@@ -14,6 +14,7 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.local.atomic_write import PUBLIC, locked, whole_file
 from raftctl.local.cluster_files import load_cluster_file, tls_data_dirs
+from raftctl.offline.data_dir import members_record, storage_errors
 from raftctl.output.report import Column, Report
 from raftctl.pki.local_cluster import issue_all, new_pki, save_context, turn_off
 from raftnode.cli_common.advice import advise
@@ -21,9 +22,10 @@ from raftnode.cli_common.errors import CommandError, RefusedError, UsageError
 from raftnode.cli_common.text import path_word
 from raftnode.config import paths
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
-from raftnode.config.data_files import LOCAL_DATA, SETTINGS
+from raftnode.config.data_files import IDENTITY, LOCAL_DATA, SETTINGS
 from raftnode.config.settings import NodeSettings
 from raftnode.provisioning.format import format_node
+from raftnode.storage.data_dir import read_identity
 from raftnode.wire.address import is_loopback, normal_address, parse_member_address, parse_node_name
 
 if TYPE_CHECKING:
@@ -120,9 +122,29 @@ def _differences(
     """Yield how an existing cluster differs from the options. An option that was not given is None, and fits."""
     if name not in (None, file.name):
         yield f"--name is {name}, but its name is {file.name}"
-    if nodes not in (None, len(file.nodes)):
-        yield f"--nodes is {nodes}, but it has {len(file.nodes)}"
-    addresses = [normal_address(node.address) for node in file.nodes]
+    found = list(_layout_differences([node.address for node in file.nodes], nodes, host, base_port))
+    # The line that has made a cluster still fits after its members have changed.
+    if found and (not (founders := _founders(file)) or any(_layout_differences(founders, nodes, host, base_port))):
+        yield from found
+
+
+def _founders(file: ClusterFile) -> list[str]:
+    """Return the addresses of the first members; none if none of them remains. Raises CommandError."""
+    for node in file.nodes:
+        if node.data_dir is not None and paths.exists(node.data_dir / IDENTITY):
+            with storage_errors():
+                identity = read_identity(node.data_dir)
+            if identity.capacity == "voter":
+                return [member["address"] for member in members_record(identity.configuration)["voters"]]
+    return []
+
+
+def _layout_differences(
+    members: list[str], nodes: int | None, host: str | None, base_port: int | None
+) -> Iterator[str]:
+    if nodes not in (None, len(members)):
+        yield f"--nodes is {nodes}, but it has {len(members)}"
+    addresses = [normal_address(member) for member in members]
     hosts = {own_host for own_host, _ in addresses}
     if host is not None and hosts != {normal_address(_address(host, BASE_PORT))[0]}:
         yield f"--host is {host}, but it uses {', '.join(sorted(hosts))}"

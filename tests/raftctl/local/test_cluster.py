@@ -73,6 +73,16 @@ def test_init_accepts_an_existing_cluster_only_if_it_fits_the_given_options(
     assert differs in got.err
 
 
+def test_init_accepts_the_options_that_have_made_a_cluster_which_has_changed_since(cli: Cli, tmp_path: Path) -> None:
+    init = f"cluster init {tmp_path}/c --if-not-exists"
+    assert cli(f"{init} --nodes 3 --base-port 7101").code == 0
+    file = tmp_path / "c/cluster.toml"
+    head, _, *others = file.read_text().split("[[node]]")
+    file.write_text("[[node]]".join([head, *others]))
+    options = ["--nodes 3 --base-port 7101", "--nodes 2 --base-port 7102", "--nodes 5"]
+    assert [cli(f"{init} {each}").code for each in options] == [0, 0, 6]
+
+
 @pytest.mark.parametrize("mode", ["optional", "off"])
 def test_init_with_tls_refuses_a_cluster_that_also_admits_plain_clients(cli: Cli, tmp_path: Path, mode: str) -> None:
     cli("cluster init --tls", str(tmp_path / "c"))
