@@ -264,7 +264,11 @@ def _no_leader(ctx: CommandContext, view: View, best: Member) -> NoLeaderError:
 
 
 def _rescue_advice(ctx: CommandContext, member: Member) -> str:
-    return f"; or save what {member.name} has: " + ctx.command_line(from_=member.name, keep=None)
+    advice = f"; or save what {member.name} has applied: " + ctx.command_line(from_=member.name, keep=None)
+    if (status := member.status) is not None and not status.machine and status.last_log_index > status.applied_index:
+        whole = "; its log has later entries, which may be acknowledged writes; to save those too, on its machine"
+        return advice + advise(whole, "snapshot save FILE --data-dir DIR")
+    return advice
 
 
 def _check_file(ctx: CommandContext, file: str, *, is_offline: bool, force: bool, dry_run: bool) -> None:
