@@ -128,7 +128,7 @@ def set_(
 def use(ctx: CommandContext, name: Annotated[str, NAME], *, dry_run: Annotated[bool, DRY_RUN] = False) -> None:
     """Make a saved context the current one.
 
-    It fails if a variable such as RAFTCTL_ENDPOINTS would give later commands another cluster or other credentials.
+    It fails if a variable such as RAFTCTL_ENDPOINTS would override the context's cluster or credentials.
     lock, elect and kv watch set such variables for their program.
 
     Example: raftctl context use prod

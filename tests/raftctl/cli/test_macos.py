@@ -54,7 +54,7 @@ def test_without_a_program_a_lock_and_a_watch_only_ask(
 ) -> None:
     monkeypatch.setattr("sys.platform", "darwin")
     assert cli("kv put k holder").code == 0
-    assert cli("lock k -o name").out == "holder\n"
+    assert cli("lock k").out == "k is taken by a key that no lock has created\n"
     assert "holder" in cli("kv watch k --after 0 --once").out
 
 

@@ -55,12 +55,9 @@ def test_a_watch_from_the_former_cluster_reports_one_gap(
         with pytest.raises(WrongCluster):
             next(running)
         cluster.wait_for("the mirror fails", lambda _: isinstance(mirror.failure, WrongCluster))
-        if is_dated:
-            cluster.add_voter("n2")
-            cluster.raftctl("member", "transfer", "n2")
-            assert [gaps(resume), gaps(resume)] == [gap, []]
-        else:
-            assert cli(resume).error == "E_CONFLICT", "nothing shows that this cluster was restored"
+        cluster.add_voter("n2")
+        cluster.raftctl("member", "transfer", "n2")
+        assert [gaps(resume), gaps(resume)] == [gap, []]
 
         with Client(cluster.endpoints) as client, closing(client.watch("k", after=seen)) as watch:
             written = client.put("k/new", "v").revision
