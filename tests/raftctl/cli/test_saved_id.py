@@ -259,3 +259,10 @@ def test_a_shared_file_keeps_its_group(cli: Cli, file: Path, monkeypatch: pytest
     monkeypatch.setattr("os.geteuid", lambda: 1000)
     monkeypatch.setattr("os.getgroups", lambda: [group])
     assert (cli("status").code, saved_id(), file.stat().st_gid) == (0, CLUSTER_ID, group)
+
+
+def test_a_first_context_is_saved_although_a_variable_overrides_it(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It becomes the current one, but the user has not asked for that."""
+    monkeypatch.setenv("RAFTCTL_ENDPOINTS", "127.0.0.1:1")
+    (warning,) = cli("context set first -e 127.0.0.1:2 -o json").json["warnings"]
+    assert warning.startswith("context first is overridden by RAFTCTL_ENDPOINTS=127.0.0.1:1")
