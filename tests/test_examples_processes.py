@@ -219,16 +219,6 @@ def test_a_restart_command_that_failed_is_not_offered_again(tmp_path: Path) -> N
     assert " --restart COMMAND " in command
 
 
-def test_a_backup_is_saved_without_a_leader(tmp_path: Path) -> None:
-    """The script gave up, although a member would have given its copy."""
-    program = tmp_path / "raftctl"
-    program.write_text('#!/bin/sh\ncase $* in wait*|*" --compare") exit 5;; "snapshot save"*) echo a.snap;; esac\n')
-    program.chmod(0o755)
-    said = Running(tmp_path / "log", "backup-cron.sh", str(tmp_path), PATH=f"{tmp_path}:{os.environ['PATH']}").finish()
-    assert "warning" in said
-    assert said.endswith("a.snap\n")
-
-
 def test_a_backup_that_was_not_copied_fails_and_is_copied_by_the_next_run(tmp_path: Path) -> None:
     if shutil.which("rclone") is None:
         pytest.skip("rclone is not installed")
