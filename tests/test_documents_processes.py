@@ -8,6 +8,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import time
 import tomllib
 from pathlib import Path
 
@@ -244,7 +245,7 @@ def test_a_backup_restores_into_a_new_cluster_as_the_manual_says(tmp_path: Path)
         run_in(tmp_path, cluster, rehearse)
         run_in(tmp_path, cluster, inspect.partition("#")[0].replace("fetched/FILE.snap", save.split()[2]))
     document = tomllib.loads(cluster.cluster_file.read_text())
-    document["cluster"] |= {"name": "restored", "id": "11b1f0de-6a0b-4a52-9d3a-2d5d3f4b7a10"}
+    document["cluster"] |= {"name": "restored", "id": time.strftime("restored@%Y%m%dT%H%M%SZ", time.gmtime())}
     cluster.cluster_file.write_text(tomli_w.dumps(document))
     for name in cluster.names:
         shutil.rmtree(cluster.data_dir(name))

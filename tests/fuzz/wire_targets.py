@@ -9,6 +9,7 @@ from unittest.mock import Mock
 import msgspec
 
 from raftnode.core.membership import decode_configuration
+from raftnode.core.types import LogEntry
 from raftnode.daemon.http.connection import HttpConnection
 from raftnode.daemon.http.probes import Probes
 from raftnode.machine.kv.machine import KvMachine
@@ -16,7 +17,7 @@ from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.wire.client import StatusResult, decode_answer, decode_request
 from raftnode.wire.details import Durations, NodeDetails, decode_details, encode_details
-from raftnode.wire.entries import decode_entry, decode_level
+from raftnode.wire.entries import decode_entry, decode_level, extreme_times
 from raftnode.wire.frame import FRAME_BYTES_MAX, HEADER_BYTES, HELLO_BYTES_MAX, FrameDecoder, FrameError
 from raftnode.wire.hello import decode_hello, decode_hello_answer
 from raftnode.wire.kv import decode_command, decode_query, decode_result
@@ -82,6 +83,7 @@ _decode_entry = decoding(
 
 def _entry(data: bytes) -> None:
     """Decode an entry or what may be in one, and apply it: that may raise nothing at all."""
+    extreme_times([LogEntry(1, 1, data)])
     _decode_entry(data)
     for level in (1, 2, 4):
         machine = KvMachine()
