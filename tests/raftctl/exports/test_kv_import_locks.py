@@ -237,6 +237,8 @@ def test_a_key_that_the_leader_cannot_tell_from_a_lock_keeps_its_value(
     apply(cluster, kv.PutExpiring(b"a", b"", 3_600_000))
     monkeypatch.setattr(TtlTable, "origin", lambda *_: Origin.UNKNOWN)
     assert (cli(f"kv import {file}").code, contents(cluster)) == (8, {b"a": b"1", b"job": b"holder"})
+    file.write_text('{"job": "holder"}')
+    assert cli(f"kv import {file} --format json").code == 0, "it already has this value"
 
 
 def test_each_batch_of_an_unsorted_file_takes_one_read(

@@ -77,6 +77,16 @@ def test_a_time_outside_the_period_between_its_entries_is_pointed_out(
     assert (shown(cli, period), "a clock was wrong" in cli(f"log range {period}").err) == ([2, 3, 4], warns)
 
 
+@pytest.mark.parametrize("others", [1, 2])
+def test_other_entries_do_not_hide_a_write_of_unknown_time(logged: LoggedCluster, cli: Cli, others: int) -> None:
+    logged.write_at(100, 50)
+    logged.second = 50
+    for _ in range(others):
+        logged.change_members()
+    logged.write_at(200)
+    assert state_at(cli, 120) == "E_AMBIGUOUS"
+
+
 def test_clocks_that_differ_a_little_leave_later_times_clear(logged: LoggedCluster, cli: Cli) -> None:
     logged.write_at(100, 99.5)
     assert (state_at(cli, 120), shown(cli, f"--since {at(120)}")) == ("2", [])

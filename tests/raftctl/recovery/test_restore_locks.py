@@ -147,6 +147,7 @@ def test_an_id_that_may_repeat_tokens_is_refused_and_the_advised_one_works_on_ev
         refused = cli(f"{restore} --name m1 {option}")
         assert (refused.code, cluster_file.with_name("m1").exists()) == (code, False)
     advice = json.loads(refused.err)["next"]
+    assert ("check this machine's clock" in advice) is (is_ahead or "T090000Z" in cluster_id)
     cluster_file.write_text(re.sub('id = ".*"', re.findall('id = ".*?"', advice)[0], text))
     options = re.findall(r"--skip-indexes \d+", advice)
     first = cli(f"{restore} --name m1 {' '.join(options)}").json["first_log_index"]

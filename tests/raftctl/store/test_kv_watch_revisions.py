@@ -3,6 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
+from raftctl.store.watch_state import StateFile
+from raftnode.cli_common.errors import ConflictError
 from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.errors import WrongCluster
 from raftnode.wire import client as wire
@@ -56,3 +58,13 @@ def test_a_stream_resumes_only_in_a_cluster_that_reports_the_gap(
     monkeypatch.setattr(Dispatcher, "_attempt", call)
     got = cli(line)
     assert (got.code, got.advice) == (2, [resume] if restored == "above" else ["config explain"])
+
+
+@pytest.mark.parametrize(("restored", "lost_before"), [(5, 9), (9, 5)])
+def test_the_state_of_a_former_cluster_needs_a_gap_after_its_revision(tmp_path, restored, lost_before):
+    path = str(tmp_path / "state")
+    StateFile(path, "old", b"").save(4)
+    assert StateFile(path, "new", b"", restored).load(9, lost_before) == 4
+    StateFile(path, "old", b"").save(5)
+    with pytest.raises(ConflictError):
+        StateFile(path, "new", b"", restored).load(9, lost_before)
