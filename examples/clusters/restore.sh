@@ -16,7 +16,7 @@
 # fails if a voter has the new id, but its data did not begin from this backup. For a voter that joined later, it only warns.
 #
 # Writes that came after the backup are missing. The time in the id says where the new log begins, so that no revision or lock
-# token is used again: see THE NEW ID in raft-operations(7). If the id cannot do that, the script prints one that can.
+# token is used again: see THE NEW ID in raft-operations(7). If the id lacks a usable time, the script prints a new id.
 #
 # usage: restore.sh FILE NAME [OPTION...]
 #

@@ -258,7 +258,7 @@ def save_cluster_id(name: str, endpoints: tuple[str, ...], cluster_id: str) -> b
 
 
 def _is_read_only(path: str) -> bool:
-    """Return whether this user may not write to a path. Root may, but respects a mode that allows it to nobody."""
+    """Return whether a path is read-only for this user. A path without any write bit is read-only for root too."""
     try:
         return not (os.stat(path).st_mode & 0o222 and os.access(path, os.W_OK))
     except OSError:

@@ -30,7 +30,7 @@ class _Saved(msgspec.Struct):
 
 
 class StateFile:
-    """The state of a watch of this cluster and this prefix. The cluster was restored at `restored_index`, or never."""
+    """The state of a watch of this cluster and this prefix. `restored_index` is that of the cluster's status."""
 
     def __init__(self, path: str, cluster_id: str, prefix: bytes, restored_index: int = 0) -> None:
         self._restored_index = restored_index

@@ -482,7 +482,7 @@ def holds_value(data: bytes) -> bool:
 
 
 def may_return_value(data: bytes) -> bool:
-    """Return whether the result of this command can be one that `holds_value()`. Other bytes have no such result."""
+    """Return whether this command may return a key's stored value. It is False if the bytes are not a command."""
     try:
         command = decode_command(data)
     except SerializationError:

@@ -132,7 +132,7 @@ def test_a_misplaced_current_is_read(cli: Cli, file: Path, text: str) -> None:
 def test_what_has_no_effect_is_said(
     cli: Cli, cluster: FakeCluster, file: Path, monkeypatch: pytest.MonkeyPatch, text: str, said: str
 ) -> None:
-    """Once, by commands that depend on the file, and not by those that name the nodes.
+    """A command reports each flaw once if it depends on the file, and not at all if it names the nodes.
 
     If no context is current, the flaw may be the reason, so the default address is not asked.
     """

@@ -1,4 +1,4 @@
-"""raftctl kv import skips held locks, also those that are taken while it runs."""
+"""raftctl kv import skips held locks, even if a lock is acquired during the import."""
 
 from collections.abc import Callable
 from contextlib import ExitStack
