@@ -3,7 +3,6 @@
 import hashlib
 import json
 import math
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -18,6 +17,7 @@ from raftctl.deploy.revisions import Evidence
 from raftctl.deploy.site import Site, run_quietly
 from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import Deployment, Placement, decode_deployment
+from raftctl.local.scratch import scratch_directory
 from raftctl.offline.data_dir import chunks_of, members_record, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import read_ttls
 from raftctl.output.text import human_duration
@@ -118,11 +118,11 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
     if facts.state.founding:
         # A directory without an identity may be partly moved aside, or partly restored.
         holders = [place for place in holders if facts.reports[place.host].identity]
-    with tempfile.TemporaryDirectory(prefix="raft-survivors.") as folder:
+    with scratch_directory("survivors") as folder:
         unreadable: list[str] = []
 
         def copy(place: Placement) -> str:
-            target = Path(folder, str(place))
+            target = folder / str(place)
             target.mkdir()
             try:
                 site.machines.download(place, site.files_for(place), "copy", target)

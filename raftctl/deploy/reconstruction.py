@@ -1,6 +1,5 @@
 """Derives the cluster file and the settings from machines that have no record of them, as after version 0.4.0."""
 
-import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -15,6 +14,7 @@ from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import CLUSTER_FILE, Placement
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.credentials import load_credentials
+from raftctl.local.scratch import scratch_directory
 from raftnode.cli_common.errors import NotAllowedError, NotFound, Unreachable
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterNode
@@ -25,7 +25,7 @@ def members_of(machines: Machines, place: Placement, report: MachineReport) -> l
     """Return the members of a machine's cluster; if no node answers, those at its last start. Raises CommandError."""
     if not report.cluster_file:
         raise NotFound(f"{place.host} has no cluster file", "it was not set up by raftctl", "name another machine")
-    with tempfile.TemporaryDirectory() as folder:
+    with scratch_directory("adopt") as folder:
         Path(folder, CLUSTER_FILE).write_bytes(report.cluster_file.encode())
         nodes = load_cluster_file(f"{folder}/{CLUSTER_FILE}", data_dirs=False, warn=lambda *_: None).nodes
         try:
@@ -36,7 +36,7 @@ def members_of(machines: Machines, place: Placement, report: MachineReport) -> l
         for name, content in files.items():
             Path(folder, name).touch(0o600)
             Path(folder, name).write_bytes(content)
-        endpoints, trust = [node.address for node in nodes], load_credentials(folder, "")
+        endpoints, trust = [node.address for node in nodes], load_credentials(str(folder), "")
         try:
             machines.forwards.reach(endpoints)
             with Cluster(endpoints, Deadline(machines.timeout), report.cluster_id, trust) as cluster:

@@ -1,7 +1,6 @@
 """Lists and fetches the backups that the machines keep. This needs only ssh: no node, no CA and no lock."""
 
 import os
-import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -19,6 +18,7 @@ from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.state import Placement, State, load_state
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import load_cluster_file
+from raftctl.local.scratch import scratch_directory
 from raftctl.output.report import Column, list_report
 from raftctl.output.text import format_bytes
 from raftctl.snapshots.files import sha256_of
@@ -105,8 +105,8 @@ def backup_named(word: str, path: Path, machines: Machines) -> Iterator[Backup]:
     if os.path.lexists(word) or not (is_staged or is_backup_name(word)):
         yield read_backup(Path(word))
         return
-    with tempfile.TemporaryDirectory(prefix="raft-backup.") as folder:
-        copy = Path(folder, Path(word).name)
+    with scratch_directory("backup") as folder:
+        copy = folder / Path(word).name
         yield (_fetch_staged if is_staged else _fetch_kept)(word, path, machines, copy)
 
 

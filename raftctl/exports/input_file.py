@@ -10,12 +10,13 @@ import tempfile
 from codecs import BOM_UTF8
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftctl.local.atomic_write import cannot_read, cannot_write
+from raftctl.local.scratch import scratch_directory
 from raftctl.offline.corruption_hints import other_format, unused
 from raftnode.cli_common.errors import ConditionFalse, UsageError
-from raftnode.cli_common.interrupts import interruptible
 from raftnode.cli_common.streams import write_all
 from raftnode.cli_common.text import quote_path
 from raftnode.wire.files import is_utf16
@@ -28,14 +29,13 @@ OPEN_FILES: Final = "/proc/self/fd"
 
 
 class Copy:
-    """A temporary file. Unless it `is_named`, not even kill -9 leaves it. The caller closes it. Raises CommandError."""
+    """A temporary file. Without a `path`, not even kill -9 leaves it. The caller closes it. Raises CommandError."""
 
-    def __init__(self, *, is_named: bool = False) -> None:
-        create = tempfile.NamedTemporaryFile if is_named else tempfile.TemporaryFile
+    def __init__(self, path: Path | None = None) -> None:
         with _copy_errors():
-            self._file = create(buffering=0)
+            self._file = path.open("x+b", buffering=0) if path else tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
         self.descriptor = self._file.fileno()
-        self.path = self._file.name if is_named else f"{OPEN_FILES}/{self.descriptor}"
+        self.path = str(path) if path else f"{OPEN_FILES}/{self.descriptor}"
 
     def append(self, data: bytes) -> None:
         """Add data at the end."""
@@ -50,7 +50,7 @@ class Copy:
             yield InputFile(source, "the temporary copy")
 
     def close(self) -> None:
-        """Delete the file."""
+        """Close the file. Without a path, that deletes it."""
         self._file.close()
 
 
@@ -61,7 +61,7 @@ def copy_with_path() -> Iterator[Copy]:
         with closing(Copy()) as copy:
             yield copy
     else:
-        with interruptible(), closing(Copy(is_named=True)) as copy:
+        with scratch_directory("input") as directory, closing(Copy(directory / "copy")) as copy:
             yield copy
 
 

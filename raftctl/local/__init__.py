@@ -20,6 +20,7 @@ taken_ports.py     advises a new cluster if the ports of an unused one are taken
 programs.py        what the commands that run a program share
 process_tree.py    runs a program so that all its processes can be stopped in time
 atomic_write.py    writes a file completely or not at all
+scratch.py         gives a temporary directory that goes even after a signal
 cluster_edit.py    writes ids and nodes into a cluster file, and deletes nodes
 toml_edit.py       changes a TOML file, and keeps its comments and layout
 """

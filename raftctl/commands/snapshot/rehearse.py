@@ -8,16 +8,13 @@ The temporary cluster has one node, on a free loopback port, with TLS.
 """
 
 import os
-import shutil
 import signal
 import socket
 import sys
-import tempfile
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Annotated, Any, Final
 from uuid import uuid4
 
@@ -31,6 +28,7 @@ from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
 from raftctl.local.processes import Child, loading_s, raftnode_command, start_node, wait_for_answers, wait_for_leader
+from raftctl.local.scratch import scratch_directory
 from raftctl.offline.snapshot_contents import keys_needed, read_expiring
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report
@@ -47,7 +45,6 @@ from raftnode.cli_common.errors import (
     InternalError,
     NotAllowedError,
     UnknownOutcomeError,
-    UsageError,
 )
 from raftnode.cli_common.interrupts import tell_if_interrupted, uninterrupted
 from raftnode.client.connections.tls import TlsConfig
@@ -318,7 +315,7 @@ def _live_cluster(
 @contextmanager
 def _restored(ctx: CommandContext, stored: StoredSnapshot) -> Iterator[Cluster]:
     """Give a cluster of one node that was restored from a snapshot and leads. Raises CommandError."""
-    with _scratch() as (directory, children), socket.socket() as holder:
+    with scratch_directory("rehearse") as directory, _children() as children, socket.socket() as holder:
         # While this socket is bound but does not listen, the node can use the port, but no other program can.
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         holder.bind(("127.0.0.1", 0))
@@ -366,23 +363,16 @@ def _secure(plan: ClusterFile) -> TlsConfig:
 
 
 @contextmanager
-def _scratch() -> Iterator[tuple[Path, list[Child]]]:
-    """Give a new directory, and a list for the processes that run in it. After the block, all are gone."""
-    directory = Path(tempfile.gettempdir(), f"raftctl-rehearse-{uuid4().hex}")
+def _children() -> Iterator[list[Child]]:
+    """Give a list for processes. After the block, they are gone."""
     children: list[Child] = []
     try:
-        try:
-            directory.mkdir(mode=0o700)
-        except OSError as error:
-            raise UsageError(
-                f"cannot make {directory}", error.strerror or str(error), "set TMPDIR to another directory"
-            ) from error
-        yield directory, children
+        yield children
     finally:
         interrupted: KeyboardInterrupt | None = None
         while True:
             try:
-                _clean_up(directory, children)
+                _kill(children)
                 break
             except KeyboardInterrupt as again:
                 interrupted = again
@@ -390,11 +380,9 @@ def _scratch() -> Iterator[tuple[Path, list[Child]]]:
             raise interrupted
 
 
-def _clean_up(directory: Path, children: list[Child]) -> None:
-    """Stop the processes and remove the directory. It may be interrupted, and called again."""
+def _kill(children: list[Child]) -> None:
+    """End the processes. It may be interrupted, and called again."""
     for child in children:
         while child.poll() is None:
             os.kill(child.pid, signal.SIGKILL)
             time.sleep(0.01)
-    if directory.exists():
-        shutil.rmtree(directory)

@@ -122,8 +122,7 @@ def test_the_named_copy_of_a_piped_snapshot_is_private_and_goes_with_sigterm(tmp
     words = [*on_macos("raftctl"), "kv", "export", "--snapshot", "-"]
     with subprocess.Popen(words, stdin=subprocess.PIPE, env=os.environ | {"TMPDIR": str(tmp_path)}) as process:
         deadline = Deadline(60)
-        # tempfile first probes the directory with a file that has no such prefix.
-        while not (copies := list(tmp_path.glob("tmp????????"))):
+        while not (copies := list(tmp_path.glob("raftctl-input-*"))):
             assert deadline.pause(0.01)
         assert copies[0].stat().st_mode & 0o077 == 0
         process.send_signal(signal.SIGTERM)
