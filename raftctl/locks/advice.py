@@ -70,7 +70,7 @@ def free_lock(cluster: Cluster, key: bytes, revision: int, slots: int, slots_max
     if oldest and (not highest or any(each.lease for each in oldest)):
         names = [escape_key(each.record.key) for each in oldest[:NAMED_MAX]] + ["more"] * (len(oldest) > NAMED_MAX)
         why = "the two locks do not exclude each other; etcd's waits for these keys, the oldest first: "
-        why += name_list(names)
+        why += name_list(names) + (f"; others may be older: {failure}" if failure else "")
         see = "to see all these keys: " + about_key("kv list", key + b"/", "--keys-only")
         if oldest[0].lease:
             what = f"{name} has no holder, but etcd's lock of that name may have one"

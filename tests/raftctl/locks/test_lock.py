@@ -89,6 +89,20 @@ def test_lock_says_if_it_cannot_look_for_etcds_lock(cluster: FakeCluster, cli: C
     assert (got.code, "cannot check" in got.err, reason in got.err) == (3, True, True), got.err
 
 
+def test_lock_says_if_it_has_not_read_all_keys_of_etcds_lock(cluster: FakeCluster, cli: Cli) -> None:
+    """The oldest key is on the second page, which does not come."""
+    lease(cluster, KEY + b"/f")
+    apply(cluster, *(kv.Put(KEY + b"/0%d" % number, b"") for number in range(1001)))
+    assert "may be older" not in cli("lock cron/report").err
+
+    def interfere(_node: int, request: object) -> object:
+        return DENIED if isinstance(request, wire.Read) and KEY + b"/0" in request.query else None
+
+    cluster.interfere = interfere
+    got = cli("lock cron/report")
+    assert (got.code, "others may be older" in got.err, "allowed" in got.err) == (3, True, True), got.err
+
+
 def test_lock_shows_who_has_its_slots(cluster: FakeCluster, cli: Cli) -> None:
     assert cli("lock cron/report --slots 3").code == 3
     first, third = take(cluster, b"h1", KEY + b"/1"), take(cluster, b"h2", KEY + b"/3")
