@@ -14,14 +14,14 @@ from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.local.atomic_write import PUBLIC, locked, whole_file
 from raftctl.local.cluster_files import load_cluster_file, tls_data_dirs
-from raftctl.offline.data_dir import members_record, storage_errors
+from raftctl.offline.data_dir import storage_errors
 from raftctl.output.report import Column, Report
 from raftctl.pki.local_cluster import issue_all, new_pki, save_context, turn_off
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, RefusedError, UsageError
 from raftnode.cli_common.text import path_word
 from raftnode.config import paths
-from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
+from raftnode.config.cluster_file import ClusterFile, ClusterNode, founders, render
 from raftnode.config.data_files import IDENTITY, LOCAL_DATA, SETTINGS
 from raftnode.config.settings import NodeSettings
 from raftnode.provisioning.format import format_node
@@ -124,18 +124,18 @@ def _differences(
         yield f"--name is {name}, but its name is {file.name}"
     found = list(_layout_differences([node.address for node in file.nodes], nodes, host, base_port))
     # The line that has made a cluster still fits after its members have changed.
-    if found and (not (founders := _founders(file)) or any(_layout_differences(founders, nodes, host, base_port))):
+    if found and (not (first := _first_addresses(file)) or any(_layout_differences(first, nodes, host, base_port))):
         yield from found
 
 
-def _founders(file: ClusterFile) -> list[str]:
+def _first_addresses(file: ClusterFile) -> list[str]:
     """Return the addresses of the first members; none if none of them remains. Raises CommandError."""
     for node in file.nodes:
         if node.data_dir is not None and paths.exists(node.data_dir / IDENTITY):
             with storage_errors():
                 identity = read_identity(node.data_dir)
             if identity.capacity == "voter":
-                return [member["address"] for member in members_record(identity.configuration)["voters"]]
+                return [founder.address for founder in founders(identity.configuration, node.data_dir.parent)]
     return []
 
 
