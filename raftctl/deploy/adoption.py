@@ -33,7 +33,7 @@ from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.pki import open_pki_beside
 from raftnode.cli_common.errors import ConflictError, NotFound, Unreachable, UsageError
-from raftnode.config.access_file import AccessList, render_revoked
+from raftnode.config.access_file import AccessList, render_revocations
 from raftnode.config.settings import SettingsError
 from raftnode.wire.address import parse_address
 
@@ -188,9 +188,8 @@ class Adoption:
         revocations |= revocations_in(_text_of(self._pki.access_file) or "")
         for report in (self._first, *self._reports.values()):
             revocations |= revocations_in(report.access)
-        for key, value in sorted(revocations - revocations_in(text)):
-            text += "\n" + render_revoked(key, value)
-        return text
+        missing = revocations - revocations_in(text)
+        return f"{text}\n{render_revocations(missing)}" if missing else text
 
     def _wanted_texts(self) -> dict[Path, str | None]:
         """Return the content of each file; None: it should not exist."""

@@ -222,8 +222,7 @@ class RecordedCertificate(NamedTuple):
 class Inheritance(NamedTuple):
     """What the directory must take over from the records of other copies: see inheritance.py."""
 
-    revocations: tuple[tuple[str, str], ...] = ()
-    """The key and the value of each entry for access.toml."""
+    revocations: tuple[str, ...] = ()
     lost_authorities: tuple[str, ...] = ()
     cluster_ids: tuple[str, ...] = ()
     """The clusters that they know."""

@@ -12,8 +12,8 @@ from raftctl.deploy.facts import Facts, Inheritance, RecordedCertificate
 from raftctl.deploy.lineage import includes, revocations_in
 from raftctl.deploy.standing import binding_records, related_reports
 from raftctl.deploy.state import Deployment, decode_deployment
-from raftnode.config.access_file import render_revoked
 from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.revocations import by_serial
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
@@ -46,7 +46,7 @@ def find_inheritance(
     records = [record for _, record in other_records(facts, beside_backup)]
     cluster_ids = tuple(each for found in records for each in (found.state.cluster_id, *found.state.old_ids))
 
-    revocations: set[tuple[str, str]] = set()
+    revocations: set[str] = set()
     lost: set[str] = set()
     certificates: set[RecordedCertificate] = set()
     trusted = pki.authority_names if pki.exists and records else []
@@ -58,7 +58,7 @@ def find_inheritance(
                 certificates.add(RecordedCertificate(found.identity.name, found.serial, text))
     if revocations:
         # A restore drill revokes the nodes of production.
-        revocations -= {("serial", serial) for serial in serials_in_use(pki, facts)}
+        revocations -= set(map(by_serial, serials_in_use(pki, facts)))
     lost -= set(facts.state.lost_authorities)
     return Inheritance(tuple(sorted(revocations)), tuple(sorted(lost)), cluster_ids, tuple(sorted(certificates)))
 
@@ -91,10 +91,3 @@ def add_certificates(pki: "Pki", certificates: Iterable[RecordedCertificate]) ->
     for certificate in certificates:
         with pki.changing():
             pki.add_issued(certificate.serial, certificate.text.encode())
-
-
-def add_revocations(pki: "Pki", revocations: Iterable[tuple[str, str]]) -> None:
-    """Add entries to access.toml. Raises CommandError."""
-    if section := "\n".join(render_revoked(key, value) for key, value in revocations):
-        with pki.changing():
-            pki.add_access(section)

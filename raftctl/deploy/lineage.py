@@ -22,6 +22,7 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConflictError
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.settings import SettingsError
+from raftnode.wire.revocations import subject_of
 
 HISTORY: Final = 100
 """How many serials a stamp remembers. An older stamp of its lineage counts as an ancestor."""
@@ -73,7 +74,7 @@ def check_current(facts: Facts, access: AccessList) -> None:
         if report.is_wiped and host in records:
             text = records[host].access
         if dropped := revocations_in(text) - access.revocations:
-            why = f"{host} refuses {', '.join(sorted(value for _, value in dropped))}, but pki/{ACCESS_FILE} does not"
+            why = f"{host} refuses {', '.join(sorted(map(subject_of, dropped)))}, but pki/{ACCESS_FILE} does not"
             raise _stale(path, "lacks a revocation", why, "pull the changes", host)
 
 
@@ -97,7 +98,7 @@ def _check_name(facts: Facts) -> None:
         )
 
 
-def revocations_in(text: str) -> set[tuple[str, str]]:
+def revocations_in(text: str) -> frozenset[str]:
     """Return the revocations in a machine's access.toml."""
     return access_in(text).revocations
 

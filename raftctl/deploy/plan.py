@@ -20,6 +20,7 @@ from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import ConflictError, NotFound, RefusedError, Unreachable
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.revocations import subject_of
 
 
 def existing_cluster(
@@ -124,7 +125,7 @@ def plan_inheritance(facts: Facts) -> Plan:
     """Plan to take over what the records of other copies have. The rest is planned afterward, as it depends on that."""
     inheritance = facts.inheritance
     names = (
-        *(f"the revocation of {value}" for _, value in inheritance.revocations),
+        *(f"the revocation of {subject_of(each)}" for each in inheritance.revocations),
         *(f"the loss of {ca}" for ca in inheritance.lost_authorities),
         *(f"the certificate of {name}" for name in sorted({found.name for found in inheritance.certificates})),
     )

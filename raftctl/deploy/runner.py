@@ -13,7 +13,7 @@ from raftctl.deploy import backups, certificates, probation
 from raftctl.deploy.clocks import machines_ahead_s
 from raftctl.deploy.facts import Facts, Wishes
 from raftctl.deploy.founding import committed, voters_digest
-from raftctl.deploy.inheritance import add_certificates, add_revocations
+from raftctl.deploy.inheritance import add_certificates
 from raftctl.deploy.last_check import check_stopped
 from raftctl.deploy.machines import LockedOut
 from raftctl.deploy.packages import Wanted
@@ -32,6 +32,7 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted
 from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.revocations import by_serial
 
 PLAIN: Final = {
     Do.FORMAT: "format",
@@ -91,7 +92,7 @@ class Runner:
             case DeployStep(Do.ISSUE, _, names):
                 certificates.issue(site.pki, site.file, names)
             case DeployStep(Do.REVOKE, _, serials):
-                add_revocations(site.pki, (("serial", serial) for serial in serials))
+                site.pki.add_revocations(map(by_serial, serials))
             case DeployStep(Do.RESCUE):
                 backups.rescue(site, self.facts, site.rescue_file)
             case DeployStep(Do.SAVE_LIVE | Do.SAVE_STOPPED):
@@ -100,7 +101,7 @@ class Runner:
                 for warning in certificates.fetch(site.pki, site.machines, self.facts):
                     self.say(warning)
             case DeployStep(Do.INHERIT):
-                add_revocations(site.pki, self.facts.inheritance.revocations)
+                site.pki.add_revocations(self.facts.inheritance.revocations)
                 add_certificates(site.pki, self.facts.inheritance.certificates)
             case DeployStep(Do.FIND_RESCUE):
                 find_rescue(site, self.facts)

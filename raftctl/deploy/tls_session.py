@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from raftctl.deploy.certificates import check_authority, fetch, with_certificates
 from raftctl.deploy.clocks import check_signing_clock
 from raftctl.deploy.facts import Facts, Wishes
-from raftctl.deploy.inheritance import add_revocations, find_inheritance
+from raftctl.deploy.inheritance import find_inheritance
 from raftctl.deploy.locks import Locks
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.outsiders import check_members
@@ -41,7 +41,7 @@ def tls_session(
         if signs:
             check_signing_clock(facts.listed_reports)
         inheritance = find_inheritance(site.pki, facts)
-        add_revocations(site.pki, inheritance.revocations)
+        site.pki.add_revocations(inheritance.revocations)
         site.save(site.state.with_lost_authorities(inheritance.lost_authorities))
         for warning in fetch(site.pki, machines, with_certificates(site.pki, facts)):
             warn(warning)

@@ -29,7 +29,7 @@ from raftctl.pki.certificates import Signer
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, ConditionFalse, RefusedError, UsageError, permission_denied
 from raftnode.config import paths
-from raftnode.config.access_file import ACCESS_FILE, AccessList
+from raftnode.config.access_file import ACCESS_FILE, AccessList, render_revocations
 from raftnode.storage.directory import pass_to_owner
 from raftnode.wire.files import decode_text, open_regular, read_limited
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
@@ -369,6 +369,13 @@ class Pki:
             raise _unusable(self.access_file, f"nothing can be added at its end: {error}") from error
         self.write(self.access_file, text.encode())
         self.__dict__.pop("access", None)
+
+    def add_revocations(self, revocations: Iterable[str]) -> None:
+        """Add those to access.toml that it lacks. This takes the lock of `changing()`."""
+        if wanted := set(revocations) - self.access.revocations:
+            with self.changing():
+                if missing := wanted - self.access.revocations:
+                    self.add_access(render_revocations(missing))
 
     @contextmanager
     def token_directory(self, name: str) -> Iterator[Write]:

@@ -22,6 +22,7 @@ from raftnode.config.paths import exists
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import CLIENT, NODE
+from raftnode.wire.revocations import subject_of
 
 if TYPE_CHECKING:
     from raftnode.wire.tls import Certificate
@@ -66,9 +67,9 @@ class Revocation:
             check_target(str(path), replace=True)
             if lost := access.revocations - pki.access.revocations:
                 raise RefusedError(
-                    f"{path} revokes {name_list(sorted(value for _, value in lost))}, and {pki.access_file} does not",
+                    f"{path} revokes {name_list(sorted(map(subject_of, lost)))}, and {pki.access_file} does not",
                     "the command copies the second file over the first, which would end these revocations",
-                    advise("revoke each in the CA's file too", "tls revoke", min(lost)[1], *pki.option),
+                    advise("revoke each in the CA's file too", "tls revoke", subject_of(min(lost)), *pki.option),
                 )
         # A member that the others refuse already may have been locked out on purpose.
         in_force = {serial for access in installed.values() for serial in access.revoked_serials}

@@ -8,7 +8,7 @@
     until = 2027-03-01T00:00:00Z            # may be left out
 
     [[revoked]]
-    serial = "7EAC04F1"                     # one certificate; or name = "billing": its certificates and tokens
+    serial = "7EAC04F1"                     # one certificate or token; or name = "billing": all of a client's
 
 A revoked name matches regardless of case and surrounding spaces. It may also have the form client/billing, as in the
 certificate. Each node reads its own copy, in the `tls` directory of its data directory.
@@ -18,7 +18,7 @@ import datetime
 import hashlib
 import hmac
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -38,6 +38,7 @@ from raftnode.wire.identity import (
     parse_prefix,
     parse_serial,
 )
+from raftnode.wire.revocations import SERIAL_DIGITS_MAX, by_name, by_serial, key_and_value
 
 ACCESS_FILE: Final = "access.toml"
 
@@ -54,6 +55,11 @@ class Token:
     identity: Identity
     sha256: str
     until: datetime.datetime | None = None
+
+    @property
+    def serial(self) -> str:
+        """The number that revokes this token alone: the first half of its SHA-256."""
+        return parse_serial(self.sha256[:32])
 
     @property
     def ends_at(self) -> float | None:
@@ -109,7 +115,7 @@ class AccessList:
             if hmac.compare_digest(token.sha256, digest):
                 found = token.identity
                 identity = Identity(cluster, CLIENT, found.name, found.roles, found.prefixes)
-                return Caller(identity, "token", until=token.ends_at, sha256=digest)
+                return Caller(identity, "token", token.serial, until=token.ends_at, sha256=digest)
         return None
 
     def has_token(self, caller: Caller) -> bool:
@@ -123,18 +129,18 @@ class AccessList:
         )
 
     def is_revoked(self, caller: Caller) -> bool:
-        """Return whether this caller's certificate or name was revoked. Nodes are revoked by serial only."""
-        by_serial = caller.serial != "" and caller.serial in self.revoked_serials
-        return by_serial or self.revokes_name_of(caller.identity)
+        """Return whether this caller's serial number or name was revoked. Nodes are revoked by serial only."""
+        return caller.serial in self.revoked_serials or self.revokes_name_of(caller.identity)
 
     def revokes_name_of(self, identity: Identity) -> bool:
         """Return whether all certificates and tokens with this name are revoked; False for a node."""
         return identity.kind == CLIENT and self.names(identity.name)
 
     @property
-    def revocations(self) -> set[tuple[str, str]]:
-        """The key and the value of each [[revoked]] section that has an effect."""
-        return {("serial", serial) for serial in self.revoked_serials} | {("name", name) for name in self.revoked_names}
+    def revocations(self) -> frozenset[str]:
+        """The [[revoked]] sections that have an effect, in the form of `raftnode.wire.revocations`."""
+        serials = (serial for serial in self.revoked_serials if len(serial) <= SERIAL_DIGITS_MAX)
+        return frozenset((*map(by_serial, serials), *map(by_name, self.revoked_names)))
 
     @property
     def warning(self) -> str:
@@ -162,6 +168,11 @@ def render_token(token: Token) -> str:
 def render_revoked(key: str, value: str) -> str:
     """Return the section that revokes a "serial" or a "name", to be added at the end of the file."""
     return f'[[revoked]]\n{key} = "{value}"\n'
+
+
+def render_revocations(revocations: Iterable[str]) -> str:
+    """Return the sections for revocations in the form of `raftnode.wire.revocations`."""
+    return "\n".join(render_revoked(*key_and_value(revocation)) for revocation in sorted(revocations))
 
 
 def _token(path: Path, entry: Mapping[str, Any]) -> Token:

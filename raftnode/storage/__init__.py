@@ -7,6 +7,7 @@ The data directory:
     damage.py              the advice for a node that cannot start on it
     guard.py               refuses to write if its path leads to another data directory
     address_overrides.py   the members' new addresses in addresses.json
+    revocation_file.py     the shared revocations in revoked.json
     event_files.py         the node's events
     event_index.py         selects the newest events of each type
     legacy_plaintext.py    decides whether an upgraded node may run without TLS

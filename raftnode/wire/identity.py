@@ -70,7 +70,7 @@ class Caller(msgspec.Struct, frozen=True):
     by: str = "certificate"
     """Or "token"."""
     serial: str = ""
-    """The certificate's serial number, in hexadecimal digits."""
+    """The serial number of the certificate or token, in hexadecimal digits."""
     until: float | None = None
     """When the certificate or token ends, in seconds since 1970; None: never."""
     trust: int = 0
