@@ -13,6 +13,7 @@ Asking the nodes:
     health.py            judges the answers, and returns the `View` of view.py
     member_state.py      decides the state of each member for that
     patience.py          decides how long to wait for work that advances
+    revocations.py       asks the members for their revocations, and adds to them
     tasks.py             follows the progress of a snapshot or a digest
     verification.py      checks that the members have the same log and keys, with comparison.py
 

@@ -1,0 +1,330 @@
+"""Asks the members for their revocations, and adds to the list that they share.
+
+An addition cannot be undone, and one node that takes it passes it on to all. So every node first gets it as a dry run,
+and one refusal stops it.
+"""
+
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import Final, NamedTuple
+
+from raftctl.cluster.connection import Cluster, command_error
+from raftctl.cluster.fetch import ROUND_S, fetch_view
+from raftctl.cluster.gateway_probe import ask_gateways
+from raftctl.cluster.view import DOWN, Member, View
+from raftnode.cli_common.errors import CommandError
+from raftnode.client.deadline import Deadline
+from raftnode.client.dispatch.fanout import Answers
+from raftnode.client.errors import failed_error
+from raftnode.wire.client import AddRevocations, GetRevocations, Request, Revocations
+from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.revocations import ShownCertificates, by_name, by_serial
+from raftnode.wire.versions import version_key
+
+ASK_S: Final = 2.0
+"""How long a node may take to answer, even after the command's deadline."""
+STORE_S: Final = 4.0
+"""How long a node may wait for the others to store an addition, if all are up."""
+POLL_S: Final = 0.1
+
+SHARING_VERSION: Final = "0.14.0"
+"""Earlier nodes and gateways read only their access.toml."""
+
+
+class Lack(NamedTuple):
+    """Why a node or a gateway is not known to have a revocation."""
+
+    reason: str
+    """Completes a sentence that begins with its name."""
+    is_old: bool = False
+    """Whether its version ignores the shared list. Waiting does not help then."""
+
+
+class Survey(NamedTuple):
+    """What the members know about revocations. Each member is either in `answers` or in `silent`, by its id."""
+
+    view: View
+    answers: Mapping[int, Revocations]
+    silent: Mapping[int, Lack]
+
+    @property
+    def shared(self) -> frozenset[str]:
+        """The revocations that any member has in the shared list."""
+        return frozenset(each for answer in self.answers.values() for each in answer.shared)
+
+    @property
+    def unshared(self) -> frozenset[str]:
+        """The revocations that are only in the access.toml of some members."""
+        return frozenset(each for answer in self.answers.values() for each in answer.unshared) - self.shared
+
+    @property
+    def records(self) -> list[ShownCertificates]:
+        """Each node's record of each present and former member."""
+        return [record for answer in self.answers.values() for record in answer.certificates]
+
+    @property
+    def present(self) -> dict[str, set[str]]:
+        """The serial numbers that the members and their gateways use, up or down, by names such as n1 and n1-gateway.
+
+        A name may have none, or several if a node has missed a renewal.
+        """
+        present: dict[str, set[str]] = {}
+        for member in self.view.members:
+            records = [record for record in self.records if record.id == member.id]
+            present[member.name] = {record.node[-1] for record in records if record.node}
+            present[member.name + GATEWAY_SUFFIX] = {record.gateway[-1] for record in records if record.gateway}
+            if member.status is not None and member.status.tls is not None and member.status.tls.serial:
+                present[member.name].add(member.status.tls.serial)
+        return present
+
+    def shown(self, member_id: int) -> set[str]:
+        """Return the serial numbers that a present or former member and its gateway have shown to any node."""
+        records = (record for record in self.records if record.id == member_id)
+        return {serial for record in records for serial in (*record.node, *record.gateway)}
+
+
+class Spread(NamedTuple):
+    """Where some revocations hold. `nodes` and `gateways` are by name; None: it has confirmed all of them."""
+
+    changed: bool
+    nodes: Mapping[str, Lack | None]
+    gateways: Mapping[str, Lack | None]
+    """Without the stopped ones, which fetch the list before they listen."""
+    has_majority: bool
+    """Whether a majority of the voters has stored them."""
+
+    @property
+    def missing(self) -> dict[str, Lack]:
+        """The nodes and gateways that have not confirmed."""
+        return {name: lack for name, lack in {**self.nodes, **self.gateways}.items() if lack is not None}
+
+    @property
+    def why_missing(self) -> str:
+        """The same as text, such as "n3 does not answer"."""
+        return "; ".join(f"{name} {lack.reason}" for name, lack in self.missing.items())
+
+
+def everywhere(found: Spread) -> bool:
+    """Return whether every member has stored the revocations, and every running gateway enforces them."""
+    return not found.missing
+
+
+def majority(found: Spread) -> bool:
+    """Return whether a majority of the voters has stored the revocations."""
+    return found.has_majority
+
+
+IsStopped = Callable[[Member, str], bool]
+"""Says whether nothing listens at the URL of a member's gateway, for a caller that can look from that machine."""
+
+
+def survey(cluster: Cluster, view: View | None = None) -> Survey:
+    """Ask every member of `view`, or of a new view. Raises CommandError if no node gives its status."""
+    view = view or fetch_view(cluster, ROUND_S, at_least=ASK_S)
+    asked = _ask(cluster, {member.route: GetRevocations(0) for member in view.members if member.status})
+    answers = {member.id: asked.answers[member.route] for member in view.members if member.route in asked.answers}
+    return Survey(view, answers, {m.id: _why_silent(m, asked) for m in view.members if m.id not in answers})
+
+
+def carry_over(
+    found: Survey, revocations: Iterable[str], also_present: Mapping[str, Collection[str]] | None = None
+) -> tuple[frozenset[str], dict[str, str]]:
+    """Return which revocations of a file the shared list still needs, and those to leave out, each with its holder.
+
+    A revocation is left out if it would lock out a member or its gateway. `also_present` has further serial numbers in
+    use, by the holder's name.
+    """
+    holders = {by_name(m.name + GATEWAY_SUFFIX): m.name + GATEWAY_SUFFIX for m in found.view.members}
+    for name, serials in (*found.present.items(), *(also_present or {}).items()):
+        holders |= dict.fromkeys(map(by_serial, serials), name)
+    new = frozenset(revocations) - found.shared
+    skipped = {each: holders[each] for each in sorted(new) if each in holders}
+    return new.difference(skipped), skipped
+
+
+def try_out(
+    cluster: Cluster, found: Survey, revocations: Collection[str], *, only_recorded: bool = False
+) -> dict[str, list[str]]:
+    """Send the dry run of `spread()`, and return what to send to each address. Raises CommandError on a refusal."""
+    members = {member.id for member in found.view.members}
+    additions: dict[str, list[str]] = {}
+    for member in found.view.members:
+        # A node that has missed a removal would still protect that member. It gets the addition from the others.
+        if member.status is None or not members.issuperset(other.id for other in member.status.members):
+            continue
+        allowed = _recorded(found.answers.get(member.id), members) if only_recorded else set(revocations)
+        if addition := sorted(allowed.intersection(revocations)):
+            additions[member.route] = addition
+    asked = _ask(cluster, {route: AddRevocations(0, each, dry_run=True) for route, each in additions.items()})
+    if refusal := _refusal(asked):
+        raise refusal
+    return additions
+
+
+def spread(
+    cluster: Cluster,
+    revocations: Collection[str],
+    *,
+    only_recorded: bool = False,
+    enough: Callable[[Spread], bool] = everywhere,
+    found: Survey | None = None,
+    is_stopped: IsStopped | None = None,
+) -> Spread:
+    """Add revocations to the shared list, and wait until the result is `enough`, or until the cluster's deadline.
+
+    With `only_recorded`, each node gets only the certificates that it has recorded for former members, which needs no
+    admin; revocations that no node has recorded are left out. `found` saves a second survey.
+
+    Raises CommandError only if nothing was added, such as RefusedError or NotAllowedError.
+    """
+    found = found or survey(cluster)
+    additions = try_out(cluster, found, revocations, only_recorded=only_recorded)
+    wanted = {each for addition in additions.values() for each in addition} if only_recorded else set(revocations)
+    progress = _Progress(found, wanted)
+    # A caller that revokes itself gets only this one answer.
+    wait_s = STORE_S if not found.silent else ASK_S / 2
+    requests: dict[str, Request[Revocations]] = {
+        route: AddRevocations(0, addition, wait_ms=int(wait_s * 1000)) for route, addition in additions.items()
+    }
+    asked = _ask(cluster, requests, wait_s)
+    if requests and len(asked.failed) == len(requests) and (refusal := _refusal(asked)):
+        raise refusal
+    while True:
+        progress.take(asked)
+        result = progress.result()
+        is_hopeless = all(lack.is_old for lack in result.missing.values()) or asked.denial is not None
+        is_over = enough(result) or is_hopeless or cluster.deadline.passed
+        if is_over or progress.has_polled:
+            progress.look_at_gateways(cluster, is_stopped, is_last=is_over)
+            if is_over or enough(progress.result()):
+                return progress.result()
+        cluster.deadline.pause(POLL_S)
+        requests = {member.route: GetRevocations(0) for member in found.view.members}
+        requests |= {route: AddRevocations(0, additions[route]) for route in progress.lacking(additions)}
+        asked = _ask(cluster, requests)
+        progress.has_polled = True
+
+
+class _Progress:
+    """Collects the confirmations. The list only grows, so a confirmation stays true."""
+
+    def __init__(self, found: Survey, wanted: set[str]) -> None:
+        self.has_polled = False
+        self._view, self._wanted = found.view, wanted
+        self._changed = not wanted <= found.shared
+        self._has_them: set[str] = set()
+        self._nodes: dict[int, Lack | None] = {
+            member.id: found.silent.get(member.id, _UNCONFIRMED) for member in found.view.members
+        }
+        self._gateways: dict[str, Lack | None] = {}
+        """Those that are connected to a node, or were."""
+        self._connected: set[str] = set()
+        # A gateway that loses its own certificate here cannot confirm.
+        self._revoked = {r.id for r in found.records if r.gateway and by_serial(r.gateway[-1]) in wanted}
+        self._registered = {m.id: m for m in found.view.members if m.id in found.view.gateway_urls}
+        self._unconnected: dict[str, Lack] | None = None
+        """The running gateways that no node has reported. None: their URLs were not tried yet."""
+        self._looked = Deadline(0)
+
+    def take(self, asked: Answers[Revocations]) -> None:
+        """Note the answers of one round."""
+        self._connected = set()
+        for member in self._view.members:
+            if member.route in asked.answers:
+                self._take_answer(member, asked.answers[member.route])
+            elif self._nodes[member.id] and asked.is_settled(member.route):
+                self._nodes[member.id] = _why_silent(member, asked)
+
+    def _take_answer(self, member: Member, answer: Revocations) -> None:
+        has_them = self._wanted.issubset(answer.shared)
+        if self._nodes[member.id]:
+            self._nodes[member.id] = Lack(f"cannot save it: {answer.unsaved}") if answer.unsaved else _UNCONFIRMED
+        if has_them:
+            self._has_them.add(member.route)
+            self._nodes |= dict.fromkeys(self._nodes.keys() & answer.stored_by)
+        for gateway in answer.gateways:
+            self._connected.add(gateway.name)
+            if has_them and gateway.is_current:
+                self._gateways[gateway.name] = None
+            elif self._gateways.get(gateway.name, _UNCONFIRMED):
+                self._gateways[gateway.name] = _old(gateway.version) if _is_old(gateway.version) else _UNCONFIRMED
+
+    def lacking(self, routes: Iterable[str]) -> list[str]:
+        """Return those of these addresses whose nodes have not shown the revocations yet."""
+        return [route for route in routes if route not in self._has_them]
+
+    def look_at_gateways(self, cluster: Cluster, is_stopped: IsStopped | None, *, is_last: bool) -> None:
+        """Find out whether the registered gateways without a connection are stopped, or cut off."""
+        if not is_last and not self._looked.passed:
+            return
+        known = self._connected | {name for name, lack in self._gateways.items() if lack is None}
+        ids = {member.id for member in self._registered.values() if member.name + GATEWAY_SUFFIX in known}
+        urls = {node: url for node, url in self._view.gateway_urls.items() if node not in ids | self._revoked}
+        stopped = {
+            node for node, m in self._registered.items() if node in urls and is_stopped and is_stopped(m, urls[node])
+        }
+        self._unconnected = {}
+        for gateway in ask_gateways(self._view, cluster.authorities) if urls else ():
+            name = gateway.member + GATEWAY_SUFFIX if gateway.member else f"the gateway at {gateway.url}"
+            if gateway.member_id not in urls:
+                continue
+            # If the caller can look from the gateway's machine, a refusal here may be a firewall's.
+            if gateway.member_id in stopped or (not is_stopped and gateway.state == DOWN and gateway.is_silent):
+                self._gateways.pop(name, None)
+            elif gateway.answers:
+                self._unconnected[name] = Lack("runs, but has no connection to a node that shares revocations")
+            else:
+                self._unconnected[name] = Lack(f"may be stopped or cut off ({gateway.url}: {gateway.reason})")
+        self._looked = Deadline(ASK_S)
+
+    def result(self) -> Spread:
+        """Return what is known so far."""
+        gateways: dict[str, Lack | None] = dict(self._gateways)
+        unconnected = self._unconnected
+        if unconnected is None:
+            names = (m.name + GATEWAY_SUFFIX for m in self._registered.values() if m.id not in self._revoked)
+            unconnected = {name: _UNCONFIRMED for name in names if name not in gateways}
+        for name, lack in unconnected.items():
+            if name not in self._connected and gateways.get(name, lack):
+                gateways[name] = lack
+        for member in self._view.members:
+            if member.id in self._revoked:
+                gateways.pop(member.name + GATEWAY_SUFFIX, None)
+        nodes = {member.name: self._nodes[member.id] for member in self._view.members}
+        stored = sum(member.kind == "voter" and not self._nodes[member.id] for member in self._view.members)
+        return Spread(self._changed, nodes, dict(sorted(gateways.items())), stored >= self._view.quorum)
+
+
+_UNCONFIRMED: Final = Lack("has not confirmed it")
+
+
+def _ask(cluster: Cluster, requests: Mapping[str, Request[Revocations]], wait_s: float = 0.0) -> Answers[Revocations]:
+    return cluster.ask(requests, requests.__getitem__, Deadline(ASK_S + wait_s)) if requests else Answers()
+
+
+def _recorded(answer: Revocations | None, members: Collection[int]) -> set[str]:
+    """Return the revocations of the certificates that a node has recorded for former members."""
+    former = [record for record in answer.certificates if record.id not in members] if answer else []
+    return {by_serial(serial) for record in former for serial in (*record.node, *record.gateway)}
+
+
+def _refusal(asked: Answers[Revocations]) -> CommandError | None:
+    for failed in asked.failed.values():
+        if not failed.version and not failed.code.is_temporary:
+            return command_error(failed_error(failed))
+    return None
+
+
+def _why_silent(member: Member, asked: Answers[Revocations]) -> Lack:
+    if failed := asked.failed.get(member.route):
+        return _old(failed.version) if failed.version else Lack(f"has answered: {failed.message}")
+    if member.route in asked.denied:
+        return Lack(f"cannot be asked: {asked.reasons[member.route]}")
+    return Lack(f"is {member.condition}" if member.status is None and not member.up else "does not answer")
+
+
+def _old(version: str) -> Lack:
+    return Lack(f"runs version {version}, which reads only its access.toml", is_old=True)
+
+
+def _is_old(version: str) -> bool:
+    return version_key(version) < version_key(SHARING_VERSION)
