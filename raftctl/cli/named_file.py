@@ -1,11 +1,11 @@
 """A cluster file that names a command's cluster: its nodes are asked, and the cluster that answers must match it."""
 
-import os
 from collections.abc import Callable
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import cluster_file_at
 from raftctl.cluster.view import View
+from raftctl.local.admin import admin_in
 from raftctl.local.cluster_files import cluster_id_here, load_compared_file, local_credentials
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.local.deployment import is_deployment, with_deployed_id
@@ -24,8 +24,7 @@ def open_cluster_file(ctx: CommandContext, path: str, *, warn: Callable[..., Non
 
 def _credentials_beside(file: ClusterFile) -> str:
     """Return the credentials for the file's nodes, or "" if this user has none there or the nodes need none."""
-    admin = file.path.parent / "pki" / "admin"
-    of_admin = str(admin) if os.access(admin / "client.key", os.R_OK) else ""
+    of_admin = admin_in(file.path.parent / "pki")
     if of_admin and is_deployment(file.path.parent):
         return of_admin
     try:

@@ -4,6 +4,7 @@ target.py          chooses a command's endpoints, cluster id and credentials
 overrides.py       finds the variables that beat the current context
 contexts.py        reads and changes the saved contexts
 credentials.py     loads the certificates and the token
+admin.py           finds the administrator's credentials in a CA's directory
 node.py            finds the installed node, for commands that name no cluster
 cluster_files.py   reads a cluster file, and finds its nodes' data and credentials
 deployment.py      finds the cluster file that a node was deployed from

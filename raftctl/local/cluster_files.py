@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+from raftctl.local.admin import admin_in
 from raftctl.local.contexts import EndpointSource
 from raftctl.local.credentials import load_credentials
 from raftctl.output.output import note
@@ -80,8 +81,10 @@ def local_credentials(file: ClusterFile) -> str:
     These are the administrator's, else a node's own, which have the same rights.
     """
     with_tls = tls_data_dirs(file)
-    found = [file.path.parent / "pki" / "admin" / "client.key", *(tls_dir_of(d) / "node.key" for d in with_tls)]
-    return next((str(key.parent) for key in found if os.access(key, os.R_OK)), "") if with_tls else ""
+    if not with_tls:
+        return ""
+    own = (str(path) for path in map(tls_dir_of, with_tls) if os.access(path / "node.key", os.R_OK))
+    return admin_in(file.path.parent / "pki") or next(own, "")
 
 
 def tls_data_dirs(file: ClusterFile) -> list[Path]:

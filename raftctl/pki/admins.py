@@ -1,0 +1,33 @@
+"""Chooses the name of the administrator's certificate. A revoked name can never be used again."""
+
+from collections.abc import Collection
+from itertools import chain, count
+from typing import TYPE_CHECKING
+
+from raftctl.local.admin import ADMIN
+from raftnode.config.paths import exists
+from raftnode.wire.revocations import by_name, by_serial
+
+if TYPE_CHECKING:
+    from raftctl.pki.directory import Pki
+
+
+def admin_name(pki: "Pki", revocations: Collection[str] = ()) -> str:
+    """Return the first of admin, admin2, admin3... that is free, or has a certificate that is not revoked.
+
+    `revocations` count like those in access.toml.
+    """
+    revoked, current = pki.access.revocations.union(revocations), pki.current
+    tokens = {token.identity.name for token in pki.access.tokens}
+
+    def is_usable(name: str) -> bool:
+        found = current.get(name)
+        if by_name(name) in revoked or (found and by_serial(found.serial) in revoked):
+            return False
+        if name == ADMIN:
+            return True
+        if found:
+            return "admin" in found.identity.roles
+        return name not in tokens and not exists(pki.directory / name)
+
+    return next(filter(is_usable, chain([ADMIN], (f"{ADMIN}{number}" for number in count(2)))))
