@@ -8,7 +8,8 @@
 # The new node joins as a learner, and gets a copy of the data. When it has caught up, the two are exchanged in one change.
 # So it is safe at any time, and it can be run again: it goes on where it stopped. A member that still works is refused.
 #
-# It starts no etcd gateway, and revokes no certificate. With ssh, `raftctl deploy FILE --remove DEAD` does all of this.
+# It revokes the certificates of the dead node and its gateway, and starts no new gateway. With ssh,
+# `raftctl deploy FILE --remove DEAD` does all of this.
 #
 # Never start the dead node again, should its disk come back: it is a member no more, and the others refuse it.
 #

@@ -9,9 +9,9 @@
 # observers join it. Running it again is safe, also after an interruption. It never formats over data, and never restarts
 # a running node: after an upgrade, rolling-restart.sh does that.
 #
-# A rebuilt machine, which has lost its data, needs --join after `raftctl member remove NAME`. Without --join, it is
-# formatted if no other node answers, and may form a second cluster. For a script that runs at every boot, see THE BOOT
-# LINE in raftnode(8).
+# A rebuilt machine, which has lost its data, needs --join after `raftctl member remove NAME --keep-certificate`.
+# Without --join, it is formatted if no other node answers, and may form a second cluster. For a script that runs at
+# every boot, see THE BOOT LINE in raftnode(8).
 #
 # The data is in /var/lib/raftnode, unless the cluster file has another absolute path. /etc/raftnode has a copy of that
 # file. A machine that was installed under /opt/raft keeps its data there.

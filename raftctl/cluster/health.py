@@ -39,7 +39,7 @@ from raftnode.client.connections.membership import newest_list
 from raftnode.client.dispatch.discovery import address_of_member
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
-from raftnode.wire.client import NodeStatus, StatusResult
+from raftnode.wire.client import NodeStatus, StatusResult, have_certificates
 from raftnode.wire.codes import dial_refusal
 from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import MemberState
@@ -307,7 +307,8 @@ def _member_problem(member: Member, attempts: Attempts, found: Sequence[Problem]
         text = f"{member.name} is {member.condition}" + (f": {explained}" if explained else "")
     problem = Problem(code, member.name, text)
     if member.state == REJECTED and has_quorum:
-        return problem._replace(advice="remove it, then", command=Advice(ShellCommand("raftnode join --help")))
+        advice = "remove it with --keep-certificate, then" if have_certificates([member.status]) else "remove it, then"
+        return problem._replace(advice=advice, command=Advice(ShellCommand("raftnode join --help")))
     return problem
 
 

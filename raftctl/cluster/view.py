@@ -18,7 +18,7 @@ from raftnode.cli_common.errors import NotFound, Unreachable, UsageError
 from raftnode.cli_common.text import did_you_mean, name_list, nearest
 from raftnode.client.connections.member_address import MemberAddress, forwarding_advice
 from raftnode.wire.address import normal_address, same_address
-from raftnode.wire.client import Joining, NodeStatus, QuotaStatus
+from raftnode.wire.client import Joining, NodeStatus, QuotaStatus, have_certificates
 from raftnode.wire.hello import Waiting
 from raftnode.wire.tolerance import MemberState
 
@@ -224,6 +224,11 @@ class View(NamedTuple):
     def is_embedded(self) -> bool:
         """Whether the nodes run inside a program, and not as the daemon."""
         return any(m.status is not None and m.status.machine is not None for m in self.members)
+
+    @property
+    def has_certificates(self) -> bool:
+        """Whether a member that answers has a certificate."""
+        return have_certificates(m.status for m in self.members)
 
     @property
     def gateway_urls(self) -> Mapping[int, str]:

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from raftctl.cluster.problems import Problem
 from raftctl.output.text import escape_text
-from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.advice import keep_option, raftctl
 from raftnode.cli_common.text import name_list
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.codes import JoinState
@@ -53,7 +53,9 @@ def waiting_member_problem(code: str, name: str, node: Waiting, *, is_removable:
         return Problem(code, name, f"{name} {fact}", advice_of(node))
     # The node's own advice has this command without the options that reach this cluster.
     advice = "mount its volume; only if its data is lost, let it join as a new member"
-    return Problem(code, name, f"{name} {fact}", advice, raftctl("member remove", name))
+    return Problem(
+        code, name, f"{name} {fact}", advice, raftctl("member remove", name, *keep_option(bool(node.serial)))
+    )
 
 
 def outsider_problems(nodes: Mapping[str, Waiting]) -> list[Problem]:

@@ -43,7 +43,7 @@ from raftctl.diagnosis.votes import two_clusters
 from raftctl.local.cluster_files import is_of_this_machine, is_surely_here
 from raftctl.local.credentials import load_credentials
 from raftctl.recovery.survivors import voters_of
-from raftnode.cli_common.advice import Advice, Arguments, advise, raftctl, render
+from raftnode.cli_common.advice import Advice, Arguments, advise, keep_option, raftctl, render
 from raftnode.cli_common.errors import CommandError, system_error
 from raftnode.cli_common.old_nodes import too_old_error
 from raftnode.cli_common.text import quote
@@ -58,7 +58,7 @@ from raftnode.storage.address_overrides import read_overrides
 from raftnode.storage.data_dir import DataDirError
 from raftnode.wire import legacy
 from raftnode.wire.address import cannot_connect, normal_address, parse_address, same_address
-from raftnode.wire.client import GetDetails, GetStatus, MemberState, MemberStatus, NodeStatus
+from raftnode.wire.client import GetDetails, GetStatus, MemberState, MemberStatus, NodeStatus, have_certificates
 from raftnode.wire.codes import dial_refusal
 from raftnode.wire.details import NodeDetails, decode_details
 from raftnode.wire.frame import FrameError
@@ -450,7 +450,8 @@ def _refusals(process: NodeProcess, node: RunningNode, status: NodeStatus) -> It
             text = f"{names} refuse{'s' * (len(members) == 1)} {name}: {reason}"
             address = _right_address(process, node) if node.unreachable else node.known_address
             join = join_command(others, name, address or "HOST:PORT", Path(process.data_dir))
-            command, _, evidence = remedies.rebuild(target, join, _reach(node))
+            options = keep_option(have_certificates([status])) + _reach(node)
+            command, _, evidence = remedies.rebuild(target, join, options)
             if code == REJECT_REMOVED:
                 command = remedies.stop_removed(target, process.process or 0).command
         elif code in (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET):

@@ -27,7 +27,7 @@ from raftctl.cluster.waiting import JOINING, forming_problems, outsider_problems
 from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, find_large_files
 from raftctl.diagnosis.remedies import MANUAL_PAGE, Step
 from raftctl.output.text import human_duration
-from raftnode.cli_common.advice import advise, advise_shell, raftctl
+from raftnode.cli_common.advice import advise, advise_shell, keep_option, raftctl
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.values import rfc3339
@@ -405,7 +405,8 @@ def _join_again(facts: Facts, member: Member) -> list[str]:
 
 
 def _rebuild(facts: Facts, member: Member) -> Step:
-    return facts.remedies.rebuild(facts.target(member.name), _join(facts, member))
+    options = keep_option(facts.view.has_certificates)
+    return facts.remedies.rebuild(facts.target(member.name), _join(facts, member), options)
 
 
 _EVIDENCE: Final[Mapping[str, Callable[[Facts, Member], Iterator[str]]]] = {

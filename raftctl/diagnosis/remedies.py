@@ -240,13 +240,13 @@ class Manual:
         """Return the advice for a member whose damage does not heal."""
         return REPLACE_DAMAGED
 
-    def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
-        """Let a member that has lost data `join` again. `reach` has the options that ask the other members."""
+    def rebuild(self, node: Target, join: str, options: Iterable[str] = ()) -> Step:
+        """Let a member that has lost data `join` again. `options` are those of `member remove`."""
         instructions = (
             advise_shell("then stop it and move its data away, on its machine", move_away(Path(node.data_dir))),
             advise_shell("then let it join again, on its machine", join),
         )
-        return Step(raftctl("member remove", node.name, *reach), "", instructions)
+        return Step(raftctl("member remove", node.name, *options), "", instructions)
 
     def recover(self, directories: Iterable[str], on: str = "") -> Step:
         """Form a new cluster from the best directory. `directories` is empty if they are on several hosts."""
@@ -345,9 +345,9 @@ class Local(Manual):
             return super().replace_damaged(name)
         return f"{ONLY_WITH_QUORUM}, " + self._advice.for_lost_data(known)
 
-    def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
+    def rebuild(self, node: Target, join: str, options: Iterable[str] = ()) -> Step:
         if (known := self._node(node.name, node.data_dir, node.kind)) is None:
-            return super().rebuild(node, join, reach)
+            return super().rebuild(node, join, options)
         if known.kind == "voter":
             return Step(self._advice.replace(node.name))
         return Step(self._advice.remove(node.name), "", ("then add it again: " + self._advice.add(known),))
@@ -507,7 +507,7 @@ class Deployed(Manual):
         edit = "put a new node in its place in" if new else "delete it from"
         return Advice(f"{edit} the cluster file, then: ", self.deploy("--remove", name).command)
 
-    def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
+    def rebuild(self, node: Target, join: str, options: Iterable[str] = ()) -> Step:
         return self.deploy("--remove", node.name)
 
     def recover(self, directories: Iterable[str], on: str = "") -> Step:
@@ -700,7 +700,7 @@ class Kubernetes(Manual):
             return f"{_KEEP_CLAIM}; if they cannot return, see {self.section('THE MAJORITY IS LOST')}"
         return f"{name} needs a new volume: to delete the claim data-{name}, see {self.section('REPLACE A NODE')}"
 
-    def rebuild(self, node: Target, join: str, reach: Iterable[str] = ()) -> Step:
+    def rebuild(self, node: Target, join: str, options: Iterable[str] = ()) -> Step:
         if node.name not in self.lost:
             keep = "keep its claim, unless its data is lost and the others have a quorum"
             return self.examine(node)._replace(instructions=(keep,))

@@ -13,7 +13,7 @@ from raftctl.cluster.view import Member, View
 from raftctl.members.advance import Advance
 from raftctl.members.change import FOLLOW, MemberChange
 from raftctl.output.text import format_bytes
-from raftnode.cli_common.advice import Advice, ShellCommand, advise, advise_shell, raftctl
+from raftnode.cli_common.advice import Advice, ShellCommand, advise, advise_shell, keep_option, raftctl
 from raftnode.cli_common.errors import (
     CommandError,
     ConflictError,
@@ -196,9 +196,9 @@ def change_when_caught_up(
         what = f"{name} stays a learner, unless it caught up at this moment"
         if lost is not None:
             what = f"{name} may have become a voter, or may still become one"
-        return f"interrupted: {what}", f"last known: {known}", _go_on(name, again)
+        return f"interrupted: {what}", f"last known: {known}", _go_on(view, name, again)
 
-    with tell_if_interrupted(left), access_explained(name, again, lambda: lost, added=added):
+    with tell_if_interrupted(left), access_explained(view, name, again, lambda: lost, added=added):
         while True:
             known = progress_text(view, member)
             advance.observe(view, member)
@@ -219,7 +219,9 @@ def change_when_caught_up(
                 pass
             except RefusedError as error:
                 remedy = error.next_step + "; then " if error.code == "E_QUOTA" else ""
-                raise RefusedError(error.what, error.why, remedy + _go_on(name, again), code=error.code) from error
+                raise RefusedError(
+                    error.what, error.why, remedy + _go_on(view, name, again), code=error.code
+                ) from error
             if not cluster.deadline.pause(min(POLL_S, slice_.remaining()) if slice_.seconds else POLL_S):
                 break
             found = _look_again(cluster, member)
@@ -244,7 +246,10 @@ def change_when_caught_up(
             why, first = f"{obstacle.what}: {obstacle.why}; {why}", obstacle.next_step
     waited_s = max(ctx.timeout, int(patience.seconds))
     raise UnknownOutcomeError(
-        f"{name} is still a learner after {waited_s:g} s", why, first + "; " + _go_on(name, again), code="E_TIMEOUT"
+        f"{name} is still a learner after {waited_s:g} s",
+        why,
+        first + "; " + _go_on(view, name, again),
+        code="E_TIMEOUT",
     )
 
 
@@ -262,7 +267,7 @@ def _find_obstacle(ctx: CommandContext, cluster: Cluster, member: Member) -> Com
 
 @contextmanager
 def access_explained(
-    name: str, again: str, lost: Callable[[], UnknownOutcomeError | None] = lambda: None, *, added: bool
+    view: View, name: str, again: str, lost: Callable[[], UnknownOutcomeError | None] = lambda: None, *, added: bool
 ) -> Iterator[None]:
     """If access is refused or lost before the learner has its vote, say that it was added, and how to continue.
 
@@ -271,7 +276,7 @@ def access_explained(
     try:
         yield
     except (UsageError, NotAllowedError, NoLeaderError, Unreachable) as error:
-        advice = error.next_step + "; then " + _go_on(name, again)
+        advice = error.next_step + "; then " + _go_on(view, name, again)
         if lost() is None and not added:
             error.why, error.next_step = f"{error.why}; {name} is still a learner", advice
             raise
@@ -295,8 +300,13 @@ def _look_again(cluster: Cluster, member: Member) -> tuple[View, Member] | None:
     raise _removed(f"{member.name} was removed while it was catching up")
 
 
-def _go_on(name: str, again: str) -> str:
-    return advise("repeat the command to continue: " + again + "; or remove the learner", "member remove", name)
+def _go_on(view: View, name: str, again: str) -> str:
+    return "repeat the command to continue: " + again + "; or remove the learner: " + removal_to_return(view, name)
+
+
+def removal_to_return(view: View, name: str) -> Advice:
+    """Return the command that removes a member which may join again."""
+    return raftctl("member remove", name, *keep_option(view.has_certificates))
 
 
 def progress_text(view: View, member: Member) -> str:

@@ -4,7 +4,6 @@ from typing import Final
 
 from raftctl.cli.command import Opt
 from raftctl.output.text import with_article
-from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import ConflictError, UsageError
 
 LEARNER: Final = Opt("--learner", "Keep it a learner; do not make it a voter.")
@@ -24,17 +23,15 @@ def asked_kind(*, learner: bool, observer: bool) -> str:
     return "learner" if learner else "voter"
 
 
-def final_kind(name: str, present: str, asked: str, remove: str = "") -> str:
+def final_kind(name: str, present: str, asked: str, remove: str) -> str:
     """Return the kind of an existing member after it is added again. That can give it a vote, but takes none.
 
-    Raises ConflictError if it would change to or from an observer. `remove` replaces `member remove` in its advice.
+    Raises ConflictError if it would change to or from an observer. `remove` is the removal to advise then.
     """
     if (asked == "observer") != (present == "observer"):
         raise ConflictError(
             f"{name} is already {with_article(present)}",
             "an observer is a permanent read-only copy: it never has a vote, and no other member becomes one",
-            "remove it first: "
-            + (remove or raftctl("member remove", name))
-            + "; then add a node with a new data directory",
+            "remove it first: " + remove + "; then add a node with a new data directory",
         )
     return "voter" if asked == "voter" else present

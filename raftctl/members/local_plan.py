@@ -123,7 +123,7 @@ def plan_replacement(
     leaver, outgoing = _find_leaver(local, view, old)
     present = next((member for member in view.members if member.name == name), None)
     if outgoing is not None:
-        check_swap(view, outgoing, present, advice.remove, is_joining=outgoing.awaits_vote)
+        check_swap(view, outgoing, present, advice.remove, advice.remove, is_joining=outgoing.awaits_vote)
     elif present is not None and present.kind == "voter":
         reasons = excuse_absence(old, present, view.members, read_removals(local.cluster, view, present))
         local.ctx.output.warn(absence_warning(reasons))

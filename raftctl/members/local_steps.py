@@ -178,7 +178,8 @@ class Steps:
             self._ctx.output.warn(self._ctx.render(f"warning: no leader: {error.why}; " + error.next_step))
             return None
         member = self._member_in(view, node)
-        self.node = node = replace(node, kind=final_kind(member.name, member.kind, plan.asked))
+        kind = final_kind(member.name, member.kind, plan.asked, local.advice.remove(member.name))
+        self.node = node = replace(node, kind=kind)
         if plan.view is None:
             with locked(str(local.file.path)):
                 local.read_file()

@@ -40,10 +40,19 @@ class Removals:
     """A sentence for each member whose events could not be read to their end."""
 
 
-def check_swap(view: View, old: Member, new: Member | None, remove: Callable[[str], str], *, is_joining: bool) -> None:
+def check_swap(
+    view: View,
+    old: Member,
+    new: Member | None,
+    remove: Callable[[str], str],
+    remove_to_return: Callable[[str], str],
+    *,
+    is_joining: bool,
+) -> None:
     """Raise CommandError unless NEW may replace a member. It is None if it has not joined.
 
-    `remove` returns the command that only removes a member. `is_joining`: OLD is a learner that waits for its vote.
+    `remove` returns the command that only removes a member, and `remove_to_return` that for a node which is to join
+    again. `is_joining`: OLD is a learner that waits for its vote.
     """
     if new is not None and new.id == old.id:
         raise UsageError(
@@ -63,7 +72,7 @@ def check_swap(view: View, old: Member, new: Member | None, remove: Callable[[st
             "specify a new member; or, if that is what you want: " + remove(old.name),
         )
     if new is not None and new.kind == "observer":
-        advice = "remove it first: " + remove(new.name)
+        advice = "remove it first: " + remove_to_return(new.name)
         raise RefusedError(f"{new.name} is an observer", "an observer never has a vote", advice)
 
 

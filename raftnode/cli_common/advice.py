@@ -56,6 +56,11 @@ def advise_shell(reason: str, command: str) -> Advice:
     return Advice(reason, ": ", ShellCommand(command))
 
 
+def keep_option(uses_tls: bool) -> Arguments:
+    """Return the option with which `member remove` lets a node join again with its certificate."""
+    return ("--keep-certificate",) if uses_tls else ()
+
+
 def join(separator: str, texts: Iterable[str]) -> Advice:
     """Return the texts with a separator between them, like `str.join()`."""
     return Advice(*[part for text in texts for part in (separator, text)][1:])

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from msgspec.structs import replace
 
 from raftnode.cli_common import errors
-from raftnode.cli_common.advice import advise_shell
+from raftnode.cli_common.advice import advise_shell, keep_option, raftctl
 from raftnode.cli_common.denials import connection_denied, unusable_credentials
 from raftnode.cli_common.dev_advice import REPLACE_DEV
 from raftnode.cli_common.errors import CommandError, ConflictError, Unreachable
@@ -31,6 +31,8 @@ from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.dispatch.leader_search import ask_up_to_leader, settled_leader
 from raftnode.client.errors import (
     ClientError,
+    ConnectionDenied,
+    ConnectionFailed,
     NoLeader,
     NoNodeAnswers,
     NotAllowed,
@@ -55,8 +57,17 @@ from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, format_data_dir
 from raftnode.wire.address import same_address
 from raftnode.wire.calls import MachineId, conflict
-from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation, MemberStatus, NodeStatus
+from raftnode.wire.client import (
+    ChangeMembers,
+    GetStatus,
+    MemberAction,
+    MemberOperation,
+    MemberStatus,
+    NodeStatus,
+    have_certificates,
+)
 from raftnode.wire.codes import Refusal
+from raftnode.wire.hello import DENIED_CERTIFICATE
 from raftnode.wire.peer import encode_member_context
 
 if TYPE_CHECKING:
@@ -214,6 +225,8 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
     """
     cluster_id, name = identity.cluster_id, identity.node_name
     statuses = ask_up_to_leader(request.endpoints, MEMBERSHIP_CHECK_S, trust)
+    if not statuses:
+        _check_not_revoked(request, trust)
     leader = settled_leader(statuses.values(), cluster_id)
     claim = Claim(request.name, request.address)
     try:
@@ -244,6 +257,20 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
             code="E_MEMBER_REMOVED",
         )
     return leader
+
+
+def _check_not_revoked(request: JoinRequest, trust: "TlsConfig | None") -> None:
+    """Raise NotAllowedError if the nodes give no status because the certificate is revoked."""
+    if trust is None:
+        return
+    asked = ask_all(request.endpoints, GetStatus(0), Deadline(PEER_QUERY_TIMEOUT_S), trust=trust)
+    if (refusal := revoked_by(asked.failures.values())) is not None:
+        raise connection_denied(refusal, look=_which_credentials(request))
+
+
+def revoked_by(failures: Iterable[ConnectionFailed]) -> ConnectionDenied | None:
+    """Return the failure in which a node says that the caller's certificate is revoked, or None."""
+    return next((f for f in failures if isinstance(f, ConnectionDenied) and f.cause == DENIED_CERTIFICATE), None)
 
 
 def _listed_address(leader: NodeStatus | None, identity: NodeIdentity) -> str:
@@ -301,7 +328,8 @@ def _ask_members(leader: NodeStatus, trust: "TlsConfig | None") -> list[NodeStat
 
 
 def _check_resumable(request: JoinRequest, member: MemberStatus, leader: NodeStatus, trust: "TlsConfig | None") -> None:
-    remove = f"raftctl member remove {quote(member.name)} {request.options}"
+    keep = keep_option(request.name == member.name and have_certificates([leader]))
+    remove = f"{raftctl('member remove', member.name, *keep)} {request.options}"
     if request.name != member.name or not same_address(request.address, member.address):
         raise ConflictError(
             f"the cluster has another member {member.name} at {member.address}",

@@ -14,9 +14,9 @@ ONLY_WITH_QUORUM: Final = "only if the other members have a quorum"
 
 DAMAGE_ADVICE: Final = (
     f"keep this data, which may be the last copy, and do not truncate or repair it by hand; {ONLY_WITH_QUORUM}, "
-    "remove the node and bring it back as a new member with an empty data directory (in Kubernetes, "
-    "just delete its claim, then its pod); with or without a quorum, see A NODE DOES NOT START in raft-operations(7), "
-    "or for a pod docs/how-to/helm.md#replace-a-volume"
+    "remove the node and bring it back as a new member with an empty data directory (with TLS, pass "
+    "--keep-certificate; in Kubernetes, just delete its claim, then its pod); with or without a quorum, see A NODE "
+    "DOES NOT START in raft-operations(7), or for a pod docs/how-to/helm.md#replace-a-volume"
 )
 
 

@@ -33,7 +33,18 @@ spec:
       containers:
         - name: remove
           {{- include "raft.raftctl" $ | nindent 10 }}
-          command: [raftctl, member, remove, "{{ $name }}-{{ $ordinal }}", --yes, --if-exists, --timeout=1m]
+          command:
+            - raftctl
+            - member
+            - remove
+            - "{{ $name }}-{{ $ordinal }}"
+            - --yes
+            - --if-exists
+            - --timeout=1m
+            {{- if $.Values.tls.enabled }}
+            # The pod gets the same Secret when the cluster grows again.
+            - --keep-certificate
+            {{- end }}
           volumeMounts: [{name: tls, mountPath: /tls}]
       volumes:
         - {{- include "raft.raftctlVolume" $ | nindent 10 }}

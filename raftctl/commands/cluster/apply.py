@@ -39,7 +39,7 @@ from raftctl.members.plan import Action, Step, by_member_name, plan_steps, wrong
 from raftctl.members.silence import check_dead, refusal_unless_dead
 from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_text, format_bytes
-from raftnode.cli_common.advice import advise, command_lines, raftctl
+from raftnode.cli_common.advice import advise, command_lines, keep_option, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.text import printable, quote
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
@@ -212,6 +212,8 @@ def step_commands(ctx: CommandContext, file: ClusterFile, view: View, step: Step
             return [join, f"# then start the program that embeds {quote(step.member)}, on that directory"]
         return [join, f"raftnode run --data-dir {quote(directory or 'DIR')}"]
     options = {Action.REMOVE: ["--yes"], Action.UPDATE: ["--address", step.address]}.get(step.action, [])
+    if step.action is Action.REMOVE and step.member in by_member_name(file.nodes, view):
+        options += keep_option(view.has_certificates)
     return [ctx.render(raftctl("member", step.action.value, step.member, *options))]
 
 

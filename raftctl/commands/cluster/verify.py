@@ -23,7 +23,7 @@ from raftctl.cluster.view import Member, View
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
-from raftnode.cli_common.advice import advise, advise_shell, join, raftctl
+from raftnode.cli_common.advice import advise, advise_shell, join, keep_option, raftctl
 from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachable
 
 
@@ -152,7 +152,7 @@ def _next_step(view: View, difference: Difference) -> str:
     new = (
         raftctl("member replace", name, "NEW", "--address", "HOST:PORT", "--yes")
         if member.kind == "voter"
-        else raftctl("member remove", name, "--yes")
+        else raftctl("member remove", name, "--yes", *keep_option(view.has_certificates))
         + advise_shell("; then, with an empty data directory", "raftnode join --help")
     )
     if member.role == "leader":

@@ -12,6 +12,7 @@ from raftctl.members.catch_up import (
     check_newcomer,
     existing,
     progress_text,
+    removal_to_return,
     wait_for_leader,
 )
 from raftctl.members.change import (
@@ -62,7 +63,7 @@ def add(
         member = existing(view, name, address)
         if member is None:
             check_newcomer(view, name, address, ctx.trust)
-        kind = asked if member is None else final_kind(name, member.kind, asked)
+        kind = asked if member is None else final_kind(name, member.kind, asked, removal_to_return(view, name))
 
         def change(operation: MemberOperation) -> MemberChange:
             def is_made(now: View) -> bool:

@@ -27,6 +27,7 @@ from raftctl.members.catch_up import (
     check_newcomer,
     existing,
     progress_text,
+    removal_to_return,
     start_hint,
     wait_for_leader,
 )
@@ -117,7 +118,7 @@ def replace(
         elif wait:
             member, changed = change_when_caught_up(swap, view, member, again, added=added)
         else:
-            with access_explained(new, again, added=added):
+            with access_explained(view, new, again, added=added):
                 view = view_with_leader(cluster)
                 member = added_member(view, new, address)
                 if member.kind != "voter" and not member.promotable:
@@ -193,7 +194,8 @@ def _leaver(ctx: CommandContext, cluster: Cluster, view: View, old: str, present
         ctx.output.warn(absence_warning(reasons))
         return None
     is_joining = leaver.kind not in ("voter", "outgoing") and _awaits_vote(cluster, leaver)
-    check_swap(view, leaver, present, partial(raftctl, "member remove"), is_joining=is_joining)
+    remove = partial(raftctl, "member remove")
+    check_swap(view, leaver, present, remove, partial(removal_to_return, view), is_joining=is_joining)
     return leaver
 
 

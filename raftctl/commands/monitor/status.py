@@ -70,8 +70,8 @@ def status(
     - full: Its disk is full, so it stores no entries.
     - catching-up: It lacks entries that are older than an election timeout, so it could not store a new one in time.
     - stuck: It answers the leader, but has acknowledged no entry for three election timeouts.
-    - lost-log: Its log ends before an entry that it had acknowledged. Remove it, and let it join again.
-    - rejected: The other members refuse it, because it was wiped or replaced. Remove it, and let it join again.
+    - lost-log: Its log ends before an entry that it had acknowledged. Let it join again as a new member.
+    - rejected: The other members refuse it, because it was wiped or replaced. Let it join again as a new member.
     - foreign: Another cluster answers at its address.
     - waiting: A node without data answers at its address. In JSON, it is down or rejected, and has `waiting`.
 

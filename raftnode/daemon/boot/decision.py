@@ -13,6 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from raftnode.cli_common.advice import keep_option, raftctl
 from raftnode.cli_common.text import name_list, quote
 from raftnode.client.dispatch.leader_search import settled_leader
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
@@ -20,7 +21,7 @@ from raftnode.core.membership import Configuration, make_configuration
 from raftnode.daemon.boot.witness import JUST_STARTED, SAW_DATA
 from raftnode.provisioning.join import has_had_data
 from raftnode.wire.address import same_address
-from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, NodeStatus
+from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, NodeStatus, have_certificates
 from raftnode.wire.hello import Waiting
 from raftnode.wire.peer import MemberContext
 from raftnode.wire.tolerance import MemberState
@@ -45,6 +46,8 @@ class Survey:
     """The nodes without data. They include this node, if it can reach its own address."""
     failures: Mapping[str, str] = field(default_factory=dict)
     """Why the other nodes gave no answer."""
+    is_revoked: bool = False
+    """Whether a node has said that this node's certificate is revoked."""
 
 
 @dataclass(frozen=True)
@@ -97,6 +100,13 @@ def decide(file: ClusterFile, me: Waiting, survey: Survey, *, rejoin: bool) -> S
         return Wait(
             f"{file.path} has no node {me.node_name}, only {known}",
             "add it to the file, or correct --name",
+            is_cause_known=True,
+        )
+    if survey.is_revoked:
+        return Wait(
+            f"the cluster has revoked the certificate of {node.name}",
+            f"find out why; if {node.name} is to join, run on the machine that has the CA: raftctl tls renew "
+            f"{quote(node.name)}; then give this node the new files, which it loads without a restart",
             is_cause_known=True,
         )
     statuses = list(survey.statuses.values())
@@ -200,7 +210,7 @@ def _join(node: ClusterNode, me: Waiting, statuses: Sequence[NodeStatus], survey
     if former is None:
         return Add(leader, ChangeMembers(0, [_addition(node)]))
 
-    remove = f"raftctl member remove {quote(node.name)}"
+    remove = str(raftctl("member remove", node.name, *keep_option(have_certificates(statuses))))
     is_new = (
         former.kind in ("learner", "observer")
         and same_address(former.address, node.address)

@@ -9,6 +9,7 @@ from raftnode.client.dispatch.fanout import Round, run_round
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.daemon.boot.decision import Survey
+from raftnode.provisioning.join import revoked_by
 from raftnode.wire.client import STATUS_PROBE_S, GetStatus, StatusResult
 from raftnode.wire.hello import REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET
 
@@ -40,7 +41,8 @@ def take_survey(file: ClusterFile, trust: "TlsConfig | None") -> Survey:
     for address, failure in found.failures.items():
         if failure.waiting is None:
             failures[address] = _steady_reason(failure)
-    return Survey({address: answer.status for address, answer in found.answers.items()}, found.waiting, failures)
+    statuses = {address: answer.status for address, answer in found.answers.items()}
+    return Survey(statuses, found.waiting, failures, is_revoked=revoked_by(found.failures.values()) is not None)
 
 
 def _steady_reason(failure: ConnectionFailed) -> str:

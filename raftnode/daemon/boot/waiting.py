@@ -260,6 +260,8 @@ class WaitingNode:
         objection = "has data now" if is_mounted else self._obstacle or answer.objection
         reason, advice = (printable(text)[:TEXT_CHARS_MAX] for text in (wait.reason, wait.advice))
         answer = replace(answer, objection=objection, reason=reason, advice=advice, is_cause_known=wait.is_cause_known)
+        if (credentials := self._security.credentials) is not None:
+            answer = replace(answer, serial=credentials.certificate.serial)
         return replace(rejected, waiting=answer)
 
     def _answer(self, now: float) -> Waiting:
