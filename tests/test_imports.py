@@ -114,7 +114,7 @@ RULES = (
     Rule("raftnode.machine", _own("machine", "wire", "core"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
     Rule(
         "raftnode.storage",
-        _own("storage", "config", "quoting", "core"),
+        _own("storage", "config", "quoting", "wire.revocations", "core"),
         forbidden=EVENT_LOOP | {"random", "socket", "threading"},
     ),
     Rule("raftnode.config", _own("cli_common", "config", "wire", "core"), forbidden=EVENT_LOOP),

@@ -20,6 +20,7 @@ import hmac
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
@@ -38,7 +39,7 @@ from raftnode.wire.identity import (
     parse_prefix,
     parse_serial,
 )
-from raftnode.wire.revocations import SERIAL_DIGITS_MAX, by_name, by_serial, key_and_value
+from raftnode.wire.revocations import by_name, by_serial, digest_of, is_serial, key_and_value
 
 ACCESS_FILE: Final = "access.toml"
 
@@ -136,11 +137,16 @@ class AccessList:
         """Return whether all certificates and tokens with this name are revoked; False for a node."""
         return identity.kind == CLIENT and self.names(identity.name)
 
-    @property
+    @cached_property
     def revocations(self) -> frozenset[str]:
         """The [[revoked]] sections that have an effect, in the form of `raftnode.wire.revocations`."""
-        serials = (serial for serial in self.revoked_serials if len(serial) <= SERIAL_DIGITS_MAX)
+        serials = filter(is_serial, self.revoked_serials)
         return frozenset((*map(by_serial, serials), *map(by_name, self.revoked_names)))
+
+    @property
+    def tokens_digest(self) -> str:
+        """A digest of the tokens, which does not depend on their order or on the rest of the file."""
+        return digest_of({render_token(token) for token in self.tokens})
 
     @property
     def warning(self) -> str:

@@ -36,13 +36,18 @@ from raftnode.daemon.tls.handshakes import Handshakes
 from raftnode.daemon.tls.security import REQUIRED, Security
 from raftnode.wire.client import Answer, AnyRequest, ErrorCode, Failed, GetStatus, TlsStatus
 from raftnode.wire.details import Durations
-from raftnode.wire.gateway import GATEWAY_SUFFIX
-from raftnode.wire.hello import Hello, Rejected, Welcome
+from raftnode.wire.gateway import GATEWAY_SUFFIX, node_of_gateway
+from raftnode.wire.hello import DENIED_CERTIFICATE, Hello, Rejected, Welcome
 from raftnode.wire.identity import Caller
 from raftnode.wire.limits import NODE_LIMITS, Limit
-from raftnode.wire.peer import PeerFrame, PeerRequest, PeerResponse, ReadIndexRequest, ReadIndexResponse
+from raftnode.wire.peer import (
+    PeerFrame,
+    PeerRequest,
+    SentRequest,
+    SentResponse,
+)
 from raftnode.wire.progress import Progress
-from raftnode.wire.traffic import Traffic
+from raftnode.wire.traffic import GATEWAY_PROGRAM, Traffic
 
 SLOW_CLIENT_CHECK_SECONDS: Final = 1.0
 """How often the node looks for clients that are too slow. A turn begins at least this often."""
@@ -59,13 +64,14 @@ class HostedReplica(Protocol):
 
     def start(self) -> None: ...
     def check_hello(self, hello: Hello, caller: Caller | None = None, host: str = "") -> Welcome | Rejected: ...
+    def check_removed(self, hello: Hello) -> Rejected | None: ...
     def check_welcome(self, peer: int, welcome: Welcome) -> Rejected | None: ...
     def name_of(self, peer: int) -> str: ...
     def receive_peer(self, peer: int, message: PeerFrame) -> bool: ...
     def receive_client(self, client: Hashable, request: AnyRequest) -> None: ...
     def client_gone(self, client: Hashable) -> None: ...
     def client_retired(self, client: Hashable) -> None: ...
-    def peer_connected(self, peer: int) -> None: ...
+    def peer_connected(self, peer: int, serial: str = "", revocations: str = "") -> None: ...
     def peer_receiving(self, peer: int) -> PeerRequest | None: ...
     def peer_disconnected(self, peer: int, *, is_alive: bool = False) -> None: ...
     def peer_unreachable(self, peer: int, reason: str, code: str = "") -> None: ...
@@ -252,6 +258,17 @@ class Runtime:
         """Return how this node protects its connections, and how many clients are connected with and without TLS."""
         return self._inbound.status(self.security)
 
+    def gateways(self) -> dict[str, str]:
+        """Return the versions of the gateways that are connected with TLS and not revoked, by their names."""
+        return {
+            connection.name: connection.hello.version
+            for connection in self._inbound
+            if connection.hello.program == GATEWAY_PROGRAM.encode()
+            and (caller := connection.caller) is not None
+            and node_of_gateway(caller.identity)
+            and not caller.refusal
+        }
+
     def traffic_of(self, client: Hashable) -> Traffic:
         """Return a client's row. An embedded node's own program has no connection, and is not listed."""
         return client.traffic if isinstance(client, InboundConnection) else Traffic()
@@ -364,12 +381,12 @@ class Runtime:
 
     # The replica's Transport.
 
-    def send_request(self, peer: int, message: PeerRequest | ReadIndexRequest) -> bool:
+    def send_request(self, peer: int, message: SentRequest) -> bool:
         """Send on the connection dialed to `peer`; False if there is none or it is full."""
         link = self._links.get(peer)
         return link is not None and link.connection is not None and link.connection.request(message)
 
-    def send_response(self, peer: int, message: PeerResponse | ReadIndexResponse) -> None:
+    def send_response(self, peer: int, message: SentResponse) -> None:
         """Send on the connection accepted from `peer`; dropped if that is closed."""
         connection = self._inbound.peers.get(peer)
         if connection is not None:
@@ -443,6 +460,9 @@ class Runtime:
         if hello.node_id and hello.cluster_id != self._hello.cluster_id:
             self._replica.count("hellos_foreign")
         refusal = connection.identify(hello.token)
+        if refusal is not None and refusal.cause == DENIED_CERTIFICATE:
+            # A removal revokes the certificate. A node that was down then must still learn why it is refused.
+            refusal = self._replica.check_removed(hello) or refusal
         answer = refusal or self._replica.check_hello(hello, connection.caller, connection.host)
         if isinstance(answer, Rejected):
             self.accepted_refused(connection, answer, peer=hello.node_id)
@@ -478,8 +498,8 @@ class Runtime:
                 link.is_at_member_address = connection.host == link.hosts[0]
             link.hosts[1] = connection.host
             link.redial_now()
-            if connection.tls is not None and link.is_plain:
-                link.renew()
+            if connection.caller is not None:
+                link.follow_certificate(connection.caller.serial)
 
     def accepted_closed(self, connection: InboundConnection) -> None:
         if connection.peer and self._inbound.peers.get(connection.peer) is connection:
@@ -549,7 +569,7 @@ class Runtime:
             if verdict is None:
                 connection.ready = True
                 link.on_welcome()
-                self._replica.peer_connected(connection.peer)
+                self._replica.peer_connected(connection.peer, connection.serial, answer.revocations)
                 # The files or the mode may have changed since it was dialed.
                 link.check()
                 self._schedule_turn()

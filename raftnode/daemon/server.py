@@ -32,7 +32,7 @@ from raftnode.daemon.network.listener import check_free, check_own_address, chec
 from raftnode.daemon.network.new_address import NewAddress
 from raftnode.daemon.quota_file import read_quotas, save_quotas
 from raftnode.daemon.reload import Reloaded, serve_reloads
-from raftnode.daemon.start_check import open_security
+from raftnode.daemon.start_check import check_revocations, open_security
 from raftnode.daemon.startup import check_machine, keep_legacy_plaintext, log_start, open_events, open_storage
 from raftnode.daemon.tls.files import TlsFiles
 from raftnode.daemon.tls.security import OFF
@@ -100,6 +100,7 @@ class Server(Process):
             self._overrides = read_overrides(data_dir.path)
         except DataDirError as error:
             raise data_dir_problem(error) from error
+        check_revocations(data_dir.path)
         self._listen = settings.listen or own_address(identity, self._overrides)
         check_ports(self._listen, settings.http_listen)
         self._tls_files = TlsFiles(
@@ -296,6 +297,8 @@ class Server(Process):
         self._replica.events.emit(type, self._replica.node.current_term, **data)
 
     def security_changed(self) -> None:
+        if (own := self._runtime.security.credentials) is not None:
+            self._replica.revocations.note_node(self._identity.node_id, own.certificate.serial, is_present=True)
         self._runtime.security_changed()
 
     # The replica's Process.
@@ -322,7 +325,20 @@ class Server(Process):
         return self._host.unfinished_join()
 
     def tls_status(self) -> TlsStatus:
-        return self._runtime.tls_status()
+        status = self._runtime.tls_status()
+        if status.revocations is not None and (unsaved := self._replica.revocations.unsaved):
+            return replace(status, revocations=replace(status.revocations, unsaved=unsaved))
+        return status
+
+    def enforce_revocations(self, shared: frozenset[str]) -> None:
+        self._runtime.security.shared = shared
+        self.security_changed()
+
+    def revocations_in_file(self) -> frozenset[str]:
+        return self._runtime.security.access.revocations
+
+    def gateways(self) -> dict[str, str]:
+        return self._runtime.gateways()
 
     def reload_failures(self) -> list[str]:
         return [*self._controls.failures, *self._tls_watch.failures, *self._http.failures]

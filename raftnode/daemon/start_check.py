@@ -19,7 +19,9 @@ from raftnode.provisioning.peer_records import cluster_beside, cluster_of, is_wi
 from raftnode.storage.address_overrides import own_address, read_overrides
 from raftnode.storage.damage import DAMAGE_ADVICE
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, read_identity
+from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.guard import LATE_VOLUME, DataDirLost, DataDirTaken
+from raftnode.storage.revocation_file import REPAIR_ADVICE, RevocationsDamaged, read_revocations
 
 
 def check_security(data_path: Path, settings: NodeSettings) -> None:
@@ -45,6 +47,7 @@ async def _check_security(data_path: Path, settings: NodeSettings) -> str:
         identity, overrides = read_identity(data_path), read_overrides(str(data_path))
     except DataDirError as error:
         raise data_dir_problem(error) from error
+    check_revocations(str(data_path))
     listen = settings.listen or own_address(identity, overrides)
     recorded = recorded_tls_dir(data_path)
     files = TlsFiles(data_path, identity.cluster_name, identity.node_name, directory=recorded)
@@ -56,6 +59,15 @@ async def _check_security(data_path: Path, settings: NodeSettings) -> str:
         files.load_credentials()
         files.load_access()
     return listen
+
+
+def check_revocations(data_path: str) -> None:
+    """Raise CommandError if the node cannot read its shared revocations."""
+    try:
+        read_revocations(RealFilesystem(), data_path)
+    except RevocationsDamaged as error:
+        what = f"cannot use the data directory {data_path}"
+        raise InternalError(what, str(error), REPAIR_ADVICE, code="E_DATA_DIR") from error
 
 
 async def open_security(files: TlsFiles, settings: NodeSettings, listen: str | None) -> Security:

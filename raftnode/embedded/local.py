@@ -13,7 +13,7 @@ from raftnode.client.errors import ConnectionFailed
 from raftnode.core.messages import AppendEntriesResponse
 from raftnode.daemon.loop import Runtime
 from raftnode.wire.client import Answer, AnyRequest
-from raftnode.wire.peer import PeerResponse, ReadIndexResponse
+from raftnode.wire.peer import SentResponse
 
 ABANDONED_MAX: Final = 10_000
 """How many requests may wait for a stuck node after their deadlines. Further ones are not sent."""
@@ -113,7 +113,7 @@ class LocalRuntime(Runtime):
     def __init__(self, **arguments: Any) -> None:
         super().__init__(**arguments)
         self._answered: list[LocalCall] = []
-        self._last_response: tuple[int, PeerResponse] | None = None
+        self._last_response: tuple[int, AppendEntriesResponse] | None = None
         self._repeat_at = 0.0
         self.answer, self.is_writable = self._answer, self._is_writable
 
@@ -131,7 +131,7 @@ class LocalRuntime(Runtime):
         """Close the port, also if the node could not start."""
         self._stop_listening()
 
-    def send_response(self, peer: int, message: PeerResponse | ReadIndexResponse) -> None:
+    def send_response(self, peer: int, message: SentResponse) -> None:
         if type(message) is AppendEntriesResponse:
             self._last_response = (peer, message) if message.success else None
         super().send_response(peer, message)

@@ -34,6 +34,7 @@ _NEEDED: Final = {
         _READ_WRITE,
     ),
     data_files.ADDRESSES: os.R_OK,
+    data_files.REVOKED: os.R_OK,
     data_files.SETTINGS: os.R_OK,
     data_files.TLS: os.R_OK,
 }

@@ -19,6 +19,7 @@ The components share one `ReplicaContext` (`component.py`). They reach the outsi
     requests/     answers clients: writes, the read index, watches, locks, and keys that expire
     leadership/   the failure detector, and leadership transfer
     membership/   the members, their addresses, and who may connect
+    revocations/  the list of revoked certificates and tokens that the members share
     snapshots/    takes and sends snapshots, retains the past, and repairs damaged files
     reporting/    status and events
     levels.py     feature levels, for members of older versions

@@ -1,7 +1,8 @@
-"""Checks what a caller may do, before the node acts on its request. No other code checks this.
+"""Checks what a caller may do, before the node acts on its request.
 
 A client without TLS has no name, and may do everything if the node admits it. Every other client has only the rights
 and the key prefixes of its certificate or token. A request type that declares no right is refused.
+No other code checks rights, except that `requests/revocations.py` decides who may revoke what.
 """
 
 from collections.abc import Hashable, Sequence
@@ -10,18 +11,20 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from raftnode.core.types import EntryKind
+from raftnode.core.types import EntryKind, NodeRole
 from raftnode.machine.kv.scope import ALL_KEYS
 from raftnode.machine.protocol import CommandRefused, KeyedMachine
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine
 from raftnode.quoting import quote
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.reporting.audit import ADMIN_REQUESTS, Audit
+from raftnode.replica.requests.queued import QueuedRequests
 from raftnode.replica.requests.replies import Replies, refusal
+from raftnode.replica.revocations.spreading import Spreading
 from raftnode.wire import client as wire
 from raftnode.wire.client import AnyRequest, ErrorCode, EventRecord, Failed
 from raftnode.wire.entries import stamp_of
-from raftnode.wire.identity import PREFIX_BYTES_MAX, ROLES, Caller, Identity, Right
+from raftnode.wire.identity import NODE, PREFIX_BYTES_MAX, ROLES, Caller, Identity, Right
 from raftnode.wire.kv import printable
 from raftnode.wire.slots import slot_keys, slots_over_limit
 
@@ -38,6 +41,10 @@ _ACTIONS: Final = {
 }
 
 _OVER_CLUSTER: Final = Right.OPERATE | Right.DUMP
+
+_OF_MONITORS: Final = ROLES["monitor"]
+_OF_OUTSIDERS: Final = ROLES["operator"]
+"""The rights of a node that is not a member. It needs them to join."""
 
 _MEANINGS: Final = {
     "monitor": "see the status and the events",
@@ -68,8 +75,19 @@ class Denial(NamedTuple):
 class Access(Component):
     """Checks the requests of callers that have a name. A refused request is answered and has no effect."""
 
-    def __init__(self, context: ReplicaContext, *, machine: SessionMachine, replies: Replies, audit: Audit) -> None:
+    def __init__(
+        self,
+        context: ReplicaContext,
+        *,
+        machine: SessionMachine,
+        replies: Replies,
+        audit: Audit,
+        spreading: Spreading,
+        postponed: QueuedRequests,
+    ) -> None:
+        """`postponed` gets the requests that arrive before this node knows whether their callers were revoked."""
         super().__init__(context)
+        self._spreading, self._postponed = spreading, postponed
         self._machine = machine
         self._keyed = machine.inner if isinstance(machine.inner, KeyedMachine) else None
         self._caller = context.transport.caller
@@ -82,7 +100,7 @@ class Access(Component):
         return "" if caller is None else str(caller.identity)
 
     def allows(self, client: Hashable, request: AnyRequest, caller: Caller | None) -> bool:
-        """Return whether the client may make this request. If not, answer it."""
+        """Return whether the client may make this request. If not, answer or postpone it."""
         if caller is None:
             return True
         identity = caller.identity
@@ -91,6 +109,9 @@ class Access(Component):
             return False
         if not has_right(identity, type(request)):
             self._deny(client, request, _missing_right(caller, request))
+            return False
+        is_unusual = self._spreading.waits_until or self._address_book.shut_out or identity.kind == NODE
+        if is_unusual and not self._allows_now(client, request, identity):
             return False
         if not identity.prefixes:
             return True
@@ -105,17 +126,45 @@ class Access(Component):
                 return False
         return True
 
+    def _allows_now(self, client: Hashable, request: AnyRequest, identity: Identity) -> bool:
+        """Apply the rules that depend on the members, and on whether this node knows all revocations."""
+        if request.right & _OF_MONITORS or type(request) is wire.FollowRevocations or self._is_for_leader(request):
+            return True
+        needs_data = not request.right & _OF_OUTSIDERS
+        if needs_data and self._is_outsider(identity):
+            self._deny(client, request, Denial(f"{identity} is not a member, so it may not use the data"))
+        elif needs_data and self._address_book.shut_out:
+            # It learns of no more revocations. With this code, the client tries another node.
+            self._replies.fail(client, request.id, ErrorCode.NO_LEADER, self._address_book.shut_out)
+        elif self._spreading.is_waiting():
+            self._postponed.enqueue(client, request, "the members' revocations")
+        else:
+            return True
+        return False
+
+    def _is_for_leader(self, request: AnyRequest) -> bool:
+        """Return whether this node only redirects the request. The leader decides, because it knows all members."""
+        is_linearizable = type(request) is wire.Read and request.consistency is not wire.Consistency.LOCAL
+        return (request.leader_only or is_linearizable) and self._node.role is not NodeRole.LEADER
+
+    def _is_outsider(self, identity: Identity) -> bool:
+        book = self._address_book
+        return identity.kind == NODE and identity.name not in book.members and identity.name != book.own_name
+
     def shown(self, client: Hashable, events: list[EventRecord]) -> list[EventRecord]:
         """Return the events without the keys that the client may not read.
 
         Events contain keys that were denied to other clients.
         """
         caller = self._caller(client)
-        if caller is None or Right.DUMP in caller.identity.rights:
+        if caller is None:
+            return events
+        is_outsider = self._is_outsider(caller.identity)
+        if Right.DUMP in caller.identity.rights and not is_outsider:
             return events
         return [
             replace(event, data={name: value for name, value in event.data.items() if name != "key"})
-            if "key" in event.data and not _may_read(caller.identity, str(event.data["key"]))
+            if "key" in event.data and (is_outsider or not _may_read(caller.identity, str(event.data["key"])))
             else event
             for event in events
         ]

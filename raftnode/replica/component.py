@@ -12,7 +12,10 @@ from raftnode.replica.timers import Timers
 from raftnode.wire.client import Answer
 from raftnode.wire.identity import Caller
 from raftnode.wire.limits import Limit
-from raftnode.wire.peer import PeerRequest, PeerResponse, ReadIndexRequest, ReadIndexResponse
+from raftnode.wire.peer import (
+    SentRequest,
+    SentResponse,
+)
 from raftnode.wire.progress import Progress
 
 
@@ -24,10 +27,10 @@ class Transport(Protocol):
     A client is any value that `answer` accepts. `str(client)` is the address that it connects from.
     """
 
-    def send_request(self, peer: NodeId, message: PeerRequest | ReadIndexRequest) -> bool:
+    def send_request(self, peer: NodeId, message: SentRequest) -> bool:
         """Send on the connection that was dialed to `peer`. False: it is down or full; the message is dropped."""
 
-    def send_response(self, peer: NodeId, message: PeerResponse | ReadIndexResponse) -> None:
+    def send_response(self, peer: NodeId, message: SentResponse) -> None:
         """Send on the connection that was accepted from `peer`; dropped if it is gone."""
 
     def answer(self, client: Hashable, answer: Answer) -> None:

@@ -21,9 +21,17 @@ from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.levels import Levels
 from raftnode.replica.readiness import Readiness
 from raftnode.replica.reporting.audit import Refusals
+from raftnode.replica.revocations.spreading import Spreading
 from raftnode.replica.snapshots.catch_up import CatchUp
 from raftnode.replica.snapshots.scheduler import Snapshots
-from raftnode.wire.peer import PeerFrame, PeerResponse, ReadIndexRequest, ReadIndexResponse
+from raftnode.wire.peer import (
+    PeerFrame,
+    PeerResponse,
+    ReadIndexRequest,
+    ReadIndexResponse,
+    ShareRevocations,
+    ShareRevocationsResponse,
+)
 
 REFUSED: Final = "peer_messages_refused"
 
@@ -48,6 +56,7 @@ class Peers(Component):
         levels: Levels,
         readiness: Readiness,
         freshness: Freshness,
+        spreading: Spreading,
         refusals: Refusals,
         heard: MutableMapping[NodeId, float],
     ) -> None:
@@ -59,6 +68,7 @@ class Peers(Component):
         self._levels = levels
         self._readiness = readiness
         self._freshness = freshness
+        self._spreading = spreading
         self._refusals = refusals
         self._heard = heard
         self._fault = ""
@@ -104,6 +114,12 @@ class Peers(Component):
                 return None
             case ReadIndexResponse():
                 self._freshness.handle_response(message)
+                return None
+            case ShareRevocations():
+                self._spreading.handle_request(peer, message)
+                return None
+            case ShareRevocationsResponse():
+                self._spreading.handle_response(peer, message)
                 return None
         return self._node.step(peer, message)
 

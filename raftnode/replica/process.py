@@ -41,6 +41,17 @@ class Process:
         """Return how the node protects its connections."""
         return None
 
+    def enforce_revocations(self, shared: frozenset[str]) -> None:
+        """Refuse the callers that the members' list revokes from now on, and end their connections."""
+
+    def revocations_in_file(self) -> frozenset[str]:
+        """Return the revocations in the node's access.toml."""
+        return frozenset()
+
+    def gateways(self) -> dict[str, str]:
+        """Return the versions of the gateways that are connected with TLS, by the names in their certificates."""
+        return {}
+
     def reload_failures(self) -> list[str]:
         """Return why settings or TLS files on disk are not in use, each with advice."""
         return []

@@ -16,6 +16,7 @@ from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.reporting.events import EventValue
 from raftnode.replica.reporting.outages import FailoverTimer, QuorumWatch, WriteWatch
 from raftnode.replica.requests.router import Router
+from raftnode.replica.revocations.spreading import Spreading
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.replica.stalls import StallDetector
 
@@ -42,6 +43,7 @@ class Transitions(Component):
         failover_timer: FailoverTimer,
         write_watch: WriteWatch,
         stall_detector: StallDetector,
+        spreading: Spreading,
     ) -> None:
         """`settings.priority` is this node's priority in elections while it is not drained."""
         super().__init__(context)
@@ -59,6 +61,7 @@ class Transitions(Component):
         self._failover_timer = failover_timer
         self._write_watch = write_watch
         self._stall_detector = stall_detector
+        self._spreading = spreading
         self._seen: tuple[NodeRole, int, NodeId | None] = (NodeRole.FOLLOWER, 0, None)
         self._configuration: Configuration | None = None
         self._elected_at = 0.0
@@ -101,6 +104,7 @@ class Transitions(Component):
             self._events.emit("leader.changed", term, **data)
             self._quorum_watch.leader_changed(old_leader)
             self._failover_timer.leader_changed(old_leader)
+            self._spreading.leader_changed()
         self._seen = (role, term, leader)
 
     def _role_changed(self, was: NodeRole, now: NodeRole) -> None:
@@ -143,6 +147,7 @@ class Transitions(Component):
         self._connectivity.members_changed(others)
         self._snapshots.members_changed()
         self._write_gate.members_changed()
+        self._spreading.members_changed()
         drained = member_context(self._configuration, self._node.node_id).drained
         if not self._address_book.shut_out:
             self._node.set_priority(DRAINED_PRIORITY if drained else self._priority)

@@ -206,10 +206,10 @@ def _write_new(fs: Filesystem, path: str, identity: NodeIdentity) -> None:
     fs.make_directory(posixpath.join(path, data_files.SNAPSHOTS))
     # The first segment is made now: from here on a missing log is a lost log, never a new one.
     Wal.open(posixpath.join(path, data_files.WAL), fs).close()
-    _write_document(fs, posixpath.join(path, data_files.WATERMARK_BOOT), 0)
+    write_document(fs, posixpath.join(path, data_files.WATERMARK_BOOT), 0)
     # The guard does not notice a late volume whose identity is missing or damaged. Its log must not get this one.
     check_unused(fs, path)
-    _write_document(fs, posixpath.join(path, data_files.IDENTITY), identity)
+    write_document(fs, posixpath.join(path, data_files.IDENTITY), identity)
 
 
 def _format_of(level: int, machine: StoredMachine | None) -> int:
@@ -272,13 +272,13 @@ def _describe_other(fs: Filesystem, path: str, own: NodeIdentity) -> str:
 
 def read_instances(path: StrPath, fs: Filesystem | None = None) -> dict[int, str]:
     """Return the instance ids of the other nodes that this one has met. Raises DataDirError; no lock is needed."""
-    return _read_document(fs or RealFilesystem(), fspath(path), data_files.INSTANCES, dict[int, str], {})
+    return read_document(fs or RealFilesystem(), fspath(path), data_files.INSTANCES, dict[int, str], {})
 
 
 def read_boots(path: StrPath, fs: Filesystem | None = None) -> int:
     """Return how often the node was started. Raises DataDirError; no lock is needed."""
     try:
-        return _read_document(fs or RealFilesystem(), fspath(path), data_files.BOOTS, int, 0)
+        return read_document(fs or RealFilesystem(), fspath(path), data_files.BOOTS, int, 0)
     except DataDirDamaged as error:
         raise DataDirError(error.path, error.reason, "start the node: it rewrites this file") from error
 
@@ -292,7 +292,7 @@ def older_version_ran(path: StrPath, fs: Filesystem | None = None) -> bool:
     fs, path = fs or RealFilesystem(), fspath(path)
     try:
         boots = read_boots(path, fs)
-        return _read_document(fs, path, data_files.WATERMARK_BOOT, int, boots) < boots
+        return read_document(fs, path, data_files.WATERMARK_BOOT, int, boots) < boots
     except DataDirError:
         return False
 
@@ -348,7 +348,7 @@ class DataDir:
         """Keep a node's instance id. It is durable when this returns."""
         if self._instances.get(node_id) != instance_id:
             instances = {**self._instances, node_id: instance_id}
-            _write_document(self.fs, posixpath.join(self.path, data_files.INSTANCES), instances)
+            write_document(self.fs, posixpath.join(self.path, data_files.INSTANCES), instances)
             self._instances = instances
 
     def raise_level(self, level: int) -> None:
@@ -367,7 +367,7 @@ class DataDir:
 
     def _rewrite(self, identity: NodeIdentity) -> None:
         identity = replace(identity, format_version=_format_of(identity.level, identity.machine))
-        _write_document(self.fs, posixpath.join(self.path, data_files.IDENTITY), identity)
+        write_document(self.fs, posixpath.join(self.path, data_files.IDENTITY), identity)
         self.identity = identity
 
     def admit_snapshot(self, wal: Wal, snapshots: SnapshotStore) -> None:
@@ -390,7 +390,7 @@ class DataDir:
         try:
             # The order matters: a crash between the two must not look like a start of an older version.
             for name in (data_files.WATERMARK_BOOT, data_files.BOOTS):
-                _write_document(self.fs, posixpath.join(self.path, name), boots)
+                write_document(self.fs, posixpath.join(self.path, name), boots)
         except NoSpaceError as error:
             self.uncounted = str(error)
         return boots
@@ -401,7 +401,7 @@ class DataDir:
         except DataDirError as error:
             self.uncounted = error.reason
         try:
-            return _read_document(self.fs, self.path, data_files.WATERMARK_BOOT, int, 0)
+            return read_document(self.fs, self.path, data_files.WATERMARK_BOOT, int, 0)
         except DataDirError:
             return 0
 
@@ -491,7 +491,8 @@ def _log_untouched(fs: Filesystem, directory: str) -> bool:
         wal.close()
 
 
-def _write_document(fs: Filesystem, path: str, value: object) -> None:
+def write_document(fs: Filesystem, path: str, value: object) -> None:
+    """Replace a JSON file that has a checksum. Raises StorageError."""
     content = msgspec.json.encode(value)
     write_atomically(fs, path, _ENVELOPE % zlib.crc32(content) + content + b"}\n")
 
@@ -499,7 +500,8 @@ def _write_document(fs: Filesystem, path: str, value: object) -> None:
 _T = TypeVar("_T")
 
 
-def _read_document(fs: Filesystem, path: str, name: str, kind: type[_T], default: _T) -> _T:
+def read_document(fs: Filesystem, path: str, name: str, kind: type[_T], default: _T) -> _T:
+    """Return the content of the file `name` in the directory `path`, or else `default`. Raises DataDirError."""
     if not fs.exists(posixpath.join(path, name)):
         return default
     return _decode(path, name, _read_content(fs, path, name), kind)

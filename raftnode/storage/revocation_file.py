@@ -2,61 +2,45 @@
 
 import posixpath
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, Literal
 
 import msgspec
 
 from raftnode.config import data_files
 from raftnode.core.errors import StorageError
-from raftnode.storage.filesystem import Filesystem, read_whole, write_atomically
-from raftnode.wire.frame import UNREADABLE
-from raftnode.wire.revocations import Revocation, ShownCertificates, digest_of
+from raftnode.storage.data_dir import DataDirError, read_document, write_document
+from raftnode.storage.filesystem import Filesystem
+from raftnode.wire.revocations import Revocation, ShownCertificates
 
-FORMAT: Final = 1
+REPAIR_ADVICE: Final = (
+    f"without its revocations, the node would admit revoked clients; copy {data_files.REVOKED} from the data "
+    "directory of another member; if there is none, delete the file, start the node, and repeat a raftctl tls revoke"
+)
 
 
 class RevocationsDamaged(StorageError):
-    """The file cannot be read. Without it, a node would admit revoked clients."""
+    """The file cannot be read."""
 
 
-class _Format(msgspec.Struct, frozen=True):
-    format: int
+class RevocationFile(msgspec.Struct, frozen=True):
+    """The content of the file."""
 
-
-class RevocationFile(_Format, frozen=True):
-    """The contents of the file."""
-
-    revocations: tuple[Revocation, ...]
-    certificates: tuple[ShownCertificates, ...]
-    digest: str
-    """Of both lists. A changed digit would otherwise end a revocation unnoticed."""
+    format_version: Literal[1]
+    revocations: tuple[Revocation, ...] = ()
+    certificates: tuple[ShownCertificates, ...] = ()
 
 
 def read_revocations(fs: Filesystem, data_dir: str) -> RevocationFile:
-    """Return the contents of a data directory's file; without one, they are empty. Raises StorageError."""
-    path = posixpath.join(data_dir, data_files.REVOKED)
-    if not fs.exists(path):
-        return _contents((), ())
-    data = read_whole(fs, path)
+    """Return the content of a data directory's file; without one, it is empty. Raises RevocationsDamaged."""
     try:
-        if (format := msgspec.json.decode(data, type=_Format).format) != FORMAT:
-            raise RevocationsDamaged(f"{path} has format {format}, and this version reads format {FORMAT}")
-        found = msgspec.json.decode(data, type=RevocationFile)
-    except UNREADABLE as error:
-        raise RevocationsDamaged(f"{path} is damaged: {error}") from error
-    if found != _contents(found.revocations, found.certificates):
-        raise RevocationsDamaged(f"{path} is damaged or was edited: its contents do not match its digest")
-    return found
+        return read_document(fs, data_dir, data_files.REVOKED, RevocationFile, RevocationFile(1))
+    except DataDirError as error:
+        raise RevocationsDamaged(error.reason) from error
 
 
 def write_revocations(
     fs: Filesystem, data_dir: str, revocations: Iterable[str], certificates: Iterable[ShownCertificates] = ()
 ) -> None:
     """Replace a data directory's file. Raises StorageError."""
-    data = msgspec.json.encode(_contents(revocations, certificates))
-    write_atomically(fs, posixpath.join(data_dir, data_files.REVOKED), msgspec.json.format(data, indent=1) + b"\n")
-
-
-def _contents(revocations: Iterable[str], certificates: Iterable[ShownCertificates]) -> RevocationFile:
-    listed, shown = tuple(sorted(set(revocations))), tuple(certificates)
-    return RevocationFile(FORMAT, listed, shown, digest_of((*listed, msgspec.json.encode(shown).decode())))
+    content = RevocationFile(1, tuple(sorted(set(revocations))), tuple(certificates))
+    write_document(fs, posixpath.join(data_dir, data_files.REVOKED), content)

@@ -42,6 +42,12 @@ def gateway_identity(cluster: str, node: str) -> Identity:
     return Identity(cluster, CLIENT, node + GATEWAY_SUFFIX, ("writer",))
 
 
+def node_of_gateway(identity: Identity) -> str:
+    """Return the name of the node whose gateway has this identity; empty: it is not a gateway's."""
+    node = identity.name.removesuffix(GATEWAY_SUFFIX)
+    return node if identity == gateway_identity(identity.cluster, node) else ""
+
+
 def url_prefix(level: int) -> bytes:
     """Return the prefix of the keys with the gateways' URLs, at a feature level."""
     return GATEWAY if level >= LEASE_LEVEL else MEMBER

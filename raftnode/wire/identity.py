@@ -16,6 +16,7 @@ import msgspec
 
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.client import Right as Right
+from raftnode.wire.revocations import by_name, by_serial
 
 BACKDATED_S: Final = 3600
 """How far a new certificate is backdated, for machines whose clocks are behind."""
@@ -88,6 +89,12 @@ SCHEME: Final = "raft://"
 _URI: Final = r"raft://([^/?#]*)/([^/?#]*)/([^/?#]*)(?:\?([^#]*))?"
 _PLAIN: Final = r"[A-Za-z0-9._~/:-]"
 _PREFIX: Final = rf"(?:{_PLAIN}|%[0-9A-Fa-f]{{2}})+"
+
+
+def revocations_of(caller: Caller) -> tuple[str, ...]:
+    """Return the revocations that end a caller's access. A name revokes no node."""
+    serial = by_serial(caller.serial)
+    return (serial,) if caller.identity.kind == NODE else (serial, by_name(caller.identity.name))
 
 
 def parse_identity(uri: str) -> Identity:

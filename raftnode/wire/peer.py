@@ -38,6 +38,7 @@ from raftnode.core.messages import (
 )
 from raftnode.core.types import INDEX_MAX, Number
 from raftnode.wire.frame import FrameError, decode_as
+from raftnode.wire.revocations import Revocation
 
 # The core's types under other names, because the client protocol has requests too.
 PeerRequest: TypeAlias = messages.Request
@@ -58,8 +59,29 @@ class ReadIndexResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, 
     index: Number
 
 
-PeerFrame: TypeAlias = PeerMessage | ReadIndexRequest | ReadIndexResponse
-"""The core's messages, and those of `replica/freshness.py`, which never reach the core."""
+class ShareRevocations(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5):
+    """Some or all of the sender's shared revocations, and the digest of all."""
+
+    digest: str
+    revocations: list[Revocation]
+    is_all: bool = False
+
+
+class ShareRevocationsResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=6):
+    """What the receiver has after it has taken them."""
+
+    stored: str
+    """The digest of its list; empty: that is not on its disk."""
+    wants_all: bool = False
+    """Whether the lists still differ, after a request that did not have all."""
+    missing: list[Revocation] = []
+    """After a request that had all: those that the sender lacks."""
+
+
+SentRequest: TypeAlias = PeerRequest | ReadIndexRequest | ShareRevocations
+SentResponse: TypeAlias = PeerResponse | ReadIndexResponse | ShareRevocationsResponse
+PeerFrame: TypeAlias = SentRequest | SentResponse
+"""The core's messages, and those of `replica/freshness.py` and `replica/revocations/`, which never reach the core."""
 
 SNAPSHOT_INDEX_MAX: Final = 2**62
 
@@ -86,7 +108,7 @@ def decode_message(body: bytes) -> PeerMessage:
     message: close the connection that they came from.
     """
     message = decode_peer_frame(body)
-    if isinstance(message, (ReadIndexRequest, ReadIndexResponse)):
+    if not isinstance(message, PeerMessage):
         raise FrameError(f"{type(message).__name__} is not a message for a RaftNode")
     return message
 

@@ -3,7 +3,8 @@
 The members share one list of them, which only grows: see `raftnode.replica.revocations`.
 """
 
-from collections.abc import Iterable
+import re
+from collections.abc import Collection, Iterable
 from typing import Annotated, Final
 
 import msgspec
@@ -16,13 +17,16 @@ REVOCATIONS_MAX: Final = 10_000
 SERIAL_DIGITS_MAX: Final = 64
 """A certificate's serial number has at most 40 digits (RFC 5280), and a token's 32."""
 
+NAMED_MAX: Final = 3
+"""How many revocations a message names."""
+
 _SERIAL: Final = rf"(?:[0-9A-F]{{2}}){{1,{SERIAL_DIGITS_MAX // 2}}}"
 
 Serial = Annotated[str, msgspec.Meta(pattern=rf"\A{_SERIAL}\Z")]
 Revocation = Annotated[str, msgspec.Meta(pattern=rf"\A(?:serial:{_SERIAL}|name:[a-z0-9][a-z0-9._-]{{0,62}})\Z")]
 
 
-class ShownCertificates(msgspec.Struct, frozen=True):
+class ShownCertificates(msgspec.Struct, frozen=True, array_like=True):
     """The serial numbers that a present or former member and its gateway have shown to a node.
 
     With them, a removal can revoke the certificates without the CA. The last one of each list is the present one.
@@ -60,6 +64,11 @@ class RevocationStatus(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """Why the shared list is not on its disk; empty: it is."""
 
 
+def is_serial(text: str) -> bool:
+    """Return whether a revocation can have this serial number."""
+    return re.fullmatch(_SERIAL, text) is not None
+
+
 def by_serial(serial: str) -> str:
     """Return the revocation of one certificate or token."""
     return f"serial:{serial}"
@@ -79,6 +88,13 @@ def key_and_value(revocation: str) -> tuple[str, str]:
 def subject_of(revocation: str) -> str:
     """Return the serial number or the name, as `raftctl tls revoke` takes it."""
     return key_and_value(revocation)[1]
+
+
+def summary_of(revocations: Collection[str]) -> str:
+    """Return the first few serial numbers or names, and the number of the others."""
+    first = sorted(revocations)[:NAMED_MAX]
+    rest = len(revocations) - len(first)
+    return ", ".join(map(subject_of, first)) + (f" and {rest} more" if rest else "")
 
 
 def digest_of(lines: Iterable[str]) -> str:

@@ -7,12 +7,14 @@ import pytest
 from raftnode.wire.client import (
     ANSWERED_BY,
     Acknowledge,
+    AddRevocations,
     AnyRequest,
     AwaitLock,
     ChangeMembers,
     Consistency,
     ErrorCode,
     EvaluateWrite,
+    FollowRevocations,
     GetCaller,
     GetClients,
     GetDetails,
@@ -21,6 +23,7 @@ from raftnode.wire.client import (
     GetLeases,
     GetLog,
     GetLogDigest,
+    GetRevocations,
     GetStatus,
     GetTtl,
     KeepAlive,
@@ -79,6 +82,9 @@ FIXED: list[tuple[Request[Any], str]] = [
     (GetClients(7, 9), "93250709"),
     (GetLogDigest(7, 1, 9), "952307010900"),
     (GetKeysDigest(7, 9), "93240709"),
+    (GetRevocations(7), "922607"),
+    (FollowRevocations(7, "ab"), "932707a26162"),
+    (AddRevocations(7, ["name:a"], True, 9), "952d0791a66e616d653a61c309"),
 ]
 
 

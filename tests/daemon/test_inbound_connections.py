@@ -30,6 +30,7 @@ def test_the_status_counts_callers_with_and_without_tls(run: Run, files: Files) 
                 renew_at=runtime.security.renew_at,
                 serial=runtime.security.credentials.certificate.serial,
                 trusted=[ca.serial for ca in runtime.security.credentials.trusted],
+                revocations=runtime.security.revocation_status,
             )
             assert status.last_plain.endswith(address(wires[-1]))
             for wire in wires:

@@ -41,6 +41,9 @@ ALLOWED: dict[type[AnyRequest], set[str]] = {
     wire.TransferLeadership: OPERATORS,
     wire.TriggerSnapshot: OPERATORS | {"backup"},
     wire.ReadSnapshot: {"backup", "admin"},
+    wire.GetRevocations: OPERATORS | {"monitor", "backup"},
+    wire.FollowRevocations: KEYS,
+    wire.AddRevocations: OPERATORS,
 }
 """The roles that may make each type of request. One that is missing here fails the test."""
 
@@ -62,6 +65,7 @@ SAMPLES: dict[type[AnyRequest], Callable[[int], AnyRequest]] = {
     wire.GetLogDigest: lambda at: wire.GetLogDigest(at, 1, 1),
     wire.GetKeysDigest: lambda at: wire.GetKeysDigest(at, 1),
     wire.ChangeMembers: lambda at: wire.ChangeMembers(at, [remove(9)], dry_run=True),
+    wire.AddRevocations: lambda at: wire.AddRevocations(at, []),
 }
 
 

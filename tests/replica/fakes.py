@@ -55,6 +55,9 @@ class FakeReplica:
             PROTOCOL_VERSION, CLUSTER, self.node_id, f"i{self.node_id}", f"n{self.node_id}", version=__version__
         )
 
+    def check_removed(self, hello):
+        return None
+
     def check_welcome(self, peer: int, welcome: Welcome) -> Rejected | None:
         return Rejected(REJECT_CLUSTER, "refused by the dialing side") if self.refuse_welcome else None
 
@@ -74,7 +77,7 @@ class FakeReplica:
     def client_gone(self, client: Hashable) -> None:
         self.gone.append(client)
 
-    def peer_connected(self, peer: int) -> None:
+    def peer_connected(self, peer: int, serial: str = "", revocations: str = "") -> None:
         self.connected.append(peer)
 
     def peer_receiving(self, peer: int) -> None:

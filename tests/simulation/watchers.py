@@ -205,6 +205,9 @@ class Auditor(Onlooker):
                 assert self.node in self.world.flipped, f"{self.name}: node {self.node} says: {message}"
                 self.world.happened["damage told"] += 1
                 self._give_up_snapshot()
+            case _, Failed(code=ErrorCode.NO_LEADER) if self.world.cluster.replica(self.node).address_book.shut_out:
+                assert self.world.cluster.with_certificates, "a removed node refuses only callers with TLS"
+                self._give_up_snapshot()
             case wire.Read(), wire.ReadResult():
                 self._check_list(self._list, answer)
             case wire.GetLog() as question, (wire.LogResult() | Failed()):

@@ -66,10 +66,12 @@ from raftnode.wire.identity import NODE, Caller, Identity
 from raftnode.wire.kv import Get, GetResult, Increment, Put, decode_result, encode
 from raftnode.wire.peer import (
     PeerFrame,
-    PeerRequest,
-    PeerResponse,
     ReadIndexRequest,
     ReadIndexResponse,
+    SentRequest,
+    SentResponse,
+    ShareRevocations,
+    ShareRevocationsResponse,
     decode_peer_frame,
     encode_member_context,
 )
@@ -243,6 +245,8 @@ class Node:
         self.id = node_id
         self.fs = fs
         self.settings = settings
+        self.serial = f"AA{node_id:04X}"
+        """That of its certificate, if the cluster is `with_certificates`."""
         self.snapshot_keep = 2
         self.level = FEATURE_LEVEL
         """The newest feature level that its version knows. With 1 it behaves as 0.1.0 does, from the next start on."""
@@ -447,13 +451,13 @@ class _Transport:
         self._node, self._boot = node, boot
         self._cluster = node.cluster
 
-    def send_request(self, peer: int, message: PeerRequest | ReadIndexRequest) -> bool:
+    def send_request(self, peer: int, message: SentRequest) -> bool:
         if not self._node.links.get(peer):
             return False
         self._send(peer, message, response=False)
         return True
 
-    def send_response(self, peer: int, message: PeerResponse | ReadIndexResponse) -> None:
+    def send_response(self, peer: int, message: SentResponse) -> None:
         other = self._cluster.nodes.get(peer)
         if other is not None and other.links.get(self._node.id):
             self._send(peer, message, response=True)
@@ -474,7 +478,7 @@ class _Transport:
         wal = self._node.storage
         assert wal is not None
         match message:
-            case ReadIndexRequest() | ReadIndexResponse():
+            case ReadIndexRequest() | ReadIndexResponse() | ShareRevocations() | ShareRevocationsResponse():
                 return
             case AppendEntriesRequest() | InstallSnapshotRequest() | TimeoutNowRequest():
                 durable = True
@@ -817,7 +821,7 @@ class Cluster:
         hello = decode_hello(unframe(encode_frame(msgspec.structs.replace(sent, level=node.level))))
         caller: Caller | None = None
         if self.with_certificates:
-            caller = Caller(Identity(CLUSTER_NAME, NODE, me.node_name))
+            caller = Caller(Identity(CLUSTER_NAME, NODE, me.node_name), serial=node.serial)
         answers: list[Welcome | Rejected] = []
         other.guard(lambda there: answers.append(there.check_hello(hello, caller)))
         if not answers:
@@ -835,7 +839,8 @@ class Cluster:
             node.rejections += [verdict for verdict in verdicts if verdict is not None]
             return False
         node.links[peer] = True
-        node.guard(lambda here: here.peer_connected(peer))
+        serial = other.serial if self.with_certificates else ""
+        node.guard(lambda here: here.peer_connected(peer, serial, answer.revocations))
         node.schedule_turn(0.0)
         return True
 

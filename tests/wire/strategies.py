@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from msgspec import inspect as mi
 
 from raftnode.core import membership, messages, types
-from raftnode.wire import client, details, hello, kv, leases, limits, peer, progress, replay, txn, usage
+from raftnode.wire import client, details, hello, kv, leases, limits, peer, progress, replay, revocations, txn, usage
 
 WIRE_MODULES = (
     hello,
@@ -23,6 +23,7 @@ WIRE_MODULES = (
     txn,
     leases,
     replay,
+    revocations,
     usage,
     peer,
     messages,
@@ -84,7 +85,7 @@ _STRATEGIES: dict[type[mi.Type], Callable[[Any], st.SearchStrategy[Any]]] = {
     mi.FloatType: lambda info: st.floats(allow_nan=False),
     mi.BoolType: lambda info: st.booleans(),
     mi.NoneType: lambda info: st.none(),
-    mi.StrType: lambda info: st.text(CHARACTERS, max_size=20),
+    mi.StrType: lambda info: st.from_regex(info.pattern) if info.pattern else st.text(CHARACTERS, max_size=20),
     mi.BytesType: lambda info: st.binary(max_size=40),
     mi.EnumType: _enum,
     mi.ListType: lambda info: st.lists(_strategy(info.item_type), max_size=4),

@@ -266,4 +266,5 @@ class InboundConnections:
             renew_at=security.renew_at,
             serial="" if own is None else own.certificate.serial,
             trusted=[] if own is None else [ca.serial for ca in own.trusted],
+            revocations=None if own is None else security.revocation_status,
         )

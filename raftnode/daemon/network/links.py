@@ -117,6 +117,15 @@ class PeerLink:
         if not is_good:
             self.renew()
 
+    def follow_certificate(self, serial: str) -> None:
+        """Redial if the peer has connected to this node with a certificate that it does not show on this link.
+
+        It may have begun to use TLS, or have a new certificate. The old one can be revoked once no link shows it.
+        """
+        connection = self.connection
+        if self.is_plain or (connection is not None and connection.serial not in ("", serial)):
+            self.renew()
+
     def renew(self) -> None:
         """Replace the connection at once. The new one has TLS if both sides can use it."""
         connection, self.connection = self.connection, None

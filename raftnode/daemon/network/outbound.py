@@ -15,7 +15,13 @@ from raftnode.core.messages import (
 from raftnode.daemon.network.connections import HELLO_TIMEOUT, ConnectionHandler, FramedConnection
 from raftnode.wire.frame import FRAME_BYTES_MAX, HELLO_BYTES_MAX, FrameError
 from raftnode.wire.hello import RECEIVING, Hello, Rejected, Welcome, decode_hello_answer
-from raftnode.wire.peer import PeerFrame, PeerRequest, ReadIndexRequest, ReadIndexResponse, decode_peer_frame
+from raftnode.wire.peer import (
+    PeerFrame,
+    ReadIndexResponse,
+    SentRequest,
+    ShareRevocationsResponse,
+    decode_peer_frame,
+)
 from raftnode.wire.tls import Credentials, TlsError, TlsStream
 
 _LAST_DATA_SENT_MS: Final = 44
@@ -98,6 +104,11 @@ class OutboundConnection(FramedConnection):
         if credentials is not None:
             self.tls = TlsStream(credentials.dialing)
 
+    @property
+    def serial(self) -> str:
+        """The serial number of the peer's certificate; empty: it has shown none."""
+        return "" if self.tls is None or self.tls.certificate is None else self.tls.certificate.serial
+
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
         self.watch_closely()
@@ -140,21 +151,23 @@ class OutboundConnection(FramedConnection):
         for body in bodies:
             if body == RECEIVING:
                 self.handler.dialed_receiving(self)
-            elif type(message := decode_peer_frame(body)) in _FROM_FOLLOWER or self._is_heartbeat(message):
+            elif type(message := decode_peer_frame(body)) in _FROM_FOLLOWER or self._is_expected(message):
                 messages.append(message)
             else:
                 raise FrameError(f"{type(message).__name__} on a connection for responses")
         self.handler.peer_messages(self.peer, messages)
 
-    def _is_heartbeat(self, message: PeerFrame) -> bool:
-        """Whether this is the peer's heartbeat, which overtakes its data on a slow link: see `wire/peer.py`."""
+    def _is_expected(self, message: PeerFrame) -> bool:
+        """Whether these are revocations over TLS, or a heartbeat that overtakes the peer's data: see `wire/peer.py`."""
+        if isinstance(message, ShareRevocationsResponse):
+            return self.tls is not None
         return isinstance(message, AppendEntriesRequest) and message.leader_id == self.peer and not message.entries
 
     def round_trip_us(self) -> int | None:
         """Return the round trip to the peer in microseconds; None: unknown, for example if nothing was sent lately."""
         return round_trip_us(self._transport.get_extra_info("socket")) if self.ready and self.is_open else None
 
-    def request(self, request: PeerRequest | ReadIndexRequest) -> bool:
+    def request(self, request: SentRequest) -> bool:
         """Send at once. Returns False, and sends nothing, if the peer is not ready or does not keep up."""
         if not self.ready or not self.is_open or self.unsent_bytes > PEER_OUTGOING_BYTES_MAX:
             return False

@@ -22,7 +22,8 @@ from raftnode.wire.hello import (
     REJECT_TLS_NAME,
     REJECT_TLS_REQUIRED,
 )
-from raftnode.wire.identity import NODE, Caller
+from raftnode.wire.identity import NODE, Caller, revocations_of
+from raftnode.wire.revocations import RevocationStatus, by_name, digest_of
 from raftnode.wire.tls import SOON_S, Certificate, Credentials, TlsError
 
 REQUIRED: Final = "required"
@@ -66,6 +67,9 @@ class Security:
         self.credentials: Credentials | None = None
         """This node's own credentials; None in mode "off"."""
         self._access = AccessList()
+        self._shared: frozenset[str] = frozenset()
+        self.revocation_status = self._compute_status()
+        """The digests of the revocations and tokens in use."""
         self.trust = 0
         """Grows when an authority is no longer trusted. Callers that were identified before must connect again."""
         self.expired_peers: dict[str, float] = {}
@@ -88,7 +92,35 @@ class Security:
     @access.setter
     def access(self, access: AccessList) -> None:
         self._access = access
+        self._revocations_changed()
+
+    @property
+    def shared(self) -> frozenset[str]:
+        """The revocations that the members share. They apply in addition to those of `access`."""
+        return self._shared
+
+    @shared.setter
+    def shared(self, shared: frozenset[str]) -> None:
+        self._shared = shared
+        self._revocations_changed()
+
+    def _revocations_changed(self) -> None:
+        self.revocation_status = self._compute_status()
         self._ending = {key: found for key, found in self._ending.items() if self._is_wanted(found.caller)}
+
+    def _compute_status(self) -> RevocationStatus:
+        shared, unshared = self._shared, self._access.revocations - self._shared
+        digest = digest_of(shared)
+        enforced = digest_of(shared | unshared) if unshared else digest
+        return RevocationStatus(digest, enforced, self._access.tokens_digest, len(shared), len(unshared))
+
+    def _revocation_cause(self, caller: Caller) -> str:
+        """Return DENIED_NAME or DENIED_CERTIFICATE if either source revokes the caller; else an empty string."""
+        if not self._access.is_revoked(caller) and self._shared.isdisjoint(revocations_of(caller)):
+            return ""
+        identity = caller.identity
+        is_name_shared = identity.kind != NODE and by_name(identity.name) in self._shared
+        return DENIED_NAME if is_name_shared or self._access.revokes_name_of(identity) else DENIED_CERTIFICATE
 
     @property
     def until(self) -> str:
@@ -154,8 +186,7 @@ class Security:
         if caller.by == "certificate" and caller.trust != self.trust:
             # Not REJECT_DENIED: a caller with a certificate of a trusted authority is admitted when it connects again.
             raise TlsError(REJECT_BUSY, "this node trusts other CAs now: connect again")
-        if self.access.is_revoked(caller):
-            cause = DENIED_NAME if self.access.revokes_name_of(identity) else DENIED_CERTIFICATE
+        if cause := self._revocation_cause(caller):
             raise TlsError(REJECT_DENIED, f"the {caller.by} of {identity} was revoked", cause=cause)
         if identity.kind == NODE and self.access.names(identity.name):
             self.spared_nodes.add(identity.name)
@@ -194,7 +225,7 @@ class Security:
 
     def _is_wanted(self, caller: Caller) -> bool:
         """Return whether the caller is a client of this cluster whose access was not withdrawn."""
-        if caller.identity.kind == NODE or caller.identity.cluster != self._cluster or self.access.is_revoked(caller):
+        if caller.identity.kind == NODE or caller.identity.cluster != self._cluster or self._revocation_cause(caller):
             return False
         return caller.by != "token" or self.access.has_token(caller)
 

@@ -98,6 +98,11 @@ class AddressBook:
         self._save = save
         self.shut_out = ""
         """Why the members refuse this node: it was removed, or has lost its data; empty: they do not refuse it."""
+        self.is_removed = False
+        """Whether this node has learned of its own removal."""
+        self.revoked = ""
+        """Says that members refuse this node's certificate, and what to do; empty: none has done so lately."""
+        self._members: tuple[Configuration | None, dict[str, NodeId]] = None, {}
 
     @property
     def leader_id(self) -> NodeId | None:
@@ -109,12 +114,27 @@ class AddressBook:
         """Why no leader is known; empty if one is."""
         if self.leader_id is not None:
             return ""
-        return self.shut_out or self._node.status().no_leader_reason
+        return self.shut_out or self.revoked or self._node.status().no_leader_reason
 
     @property
     def own_name(self) -> str:
         """The name of this node."""
         return self.identity.node_name
+
+    @property
+    def members(self) -> dict[str, NodeId]:
+        """The ids of the members by their names, according to the newest configuration in the log."""
+        if self._members[0] is not (configuration := self._node.configuration):
+            ids = {member_context(configuration, node).name: node for node in configuration.members()}
+            self._members = configuration, ids
+        return self._members[1]
+
+    def is_member(self, node: NodeId) -> bool:
+        """Return whether a node is a member, as far as this node knows. It may not have its own addition yet."""
+        configuration = self._node.configuration
+        if node != self.identity.node_id:
+            return configuration.holds(node)
+        return not self.is_removed and (configuration.holds(node) or node > configuration.highest_id)
 
     def name_of(self, node: NodeId | None) -> str | None:
         """Return a member's name; its id as text if its name is not known; None for None."""

@@ -11,8 +11,9 @@ from collections.abc import Set
 from typing import Final
 
 from raftnode.core.types import NodeId
+from raftnode.quoting import quote
 from raftnode.replica.component import Component, ReplicaContext
-from raftnode.wire.hello import REJECT_INSTANCE, REJECT_REMOVED, Rejected, Welcome
+from raftnode.wire.hello import DENIED_CERTIFICATE, REJECT_DENIED, REJECT_INSTANCE, REJECT_REMOVED, Rejected, Welcome
 
 ADVICE: Final = (
     "stop this node if it still runs; it can rejoin only as a new member with an empty data directory: "
@@ -23,6 +24,9 @@ ADVICE_WIPED: Final = (
     "stop this node: it comes back as a new member, raftctl member replace --help; if a majority has lost its data, "
     "save the rest first, raftctl recover --help"
 )
+
+REVOKED_SECONDS: Final = 5.0
+"""For how long a refusal of this node's certificate counts. The node dials each member at least once a second."""
 
 
 class Removals(Component):
@@ -35,8 +39,8 @@ class Removals(Component):
         self._timer = context.timers.timer(self._hang_up)
         # A timer, because a starting node may find its removal while it still reads its log.
         self._leave_timer = context.timers.timer(self._leave)
-        self.is_removed = False
-        """Whether this node has learned of its own removal."""
+        self._revoked_timer = context.timers.timer(self._forget_revocation)
+        self._revoked_until = 0.0
         self._leaving: set[NodeId] = set()
         self._untold: set[NodeId] = set()
         """The removed nodes that were not refused yet. The first refusal tells them of their removal."""
@@ -64,9 +68,28 @@ class Removals(Component):
         elif refusal.code == REJECT_INSTANCE and self._node.last_log_index == 0:
             reason = f"{self._address_book.own_name} has lost its data: the others know it with another data directory"
             self._shut_out("node.wiped", reason, ADVICE_WIPED)
+        elif refusal.code == REJECT_DENIED and refusal.cause == DENIED_CERTIFICATE:
+            self._note_revocation()
+
+    def _note_revocation(self) -> None:
+        address_book = self._address_book
+        if not address_book.revoked:
+            reason = f"the certificate of {address_book.own_name} was revoked"
+            advice = f"give it a new one: raftctl tls renew {quote(address_book.own_name)}"
+            address_book.revoked = f"{reason}; {advice}"
+            self._events.emit("node.revoked", self._node.current_term, reason=reason, advice=advice)
+        self._revoked_until = self._clock() + REVOKED_SECONDS
+        self._revoked_timer.set(self._revoked_until)
+
+    def _forget_revocation(self, now: float) -> None:
+        if now >= self._revoked_until:
+            self._address_book.revoked = ""
+        else:
+            self._revoked_timer.set(self._revoked_until)
 
     def _leave(self, now: float) -> None:
-        address_book, self.is_removed = self._address_book, True
+        address_book = self._address_book
+        address_book.is_removed = True
         reason = f"{address_book.own_name} was removed from cluster {address_book.identity.cluster_name}"
         self._shut_out("node.removed", reason, ADVICE)
 

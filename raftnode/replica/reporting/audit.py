@@ -14,6 +14,7 @@ from raftnode.wire.client import UNKNOWN, Answer, AnyRequest, ErrorCode, Failed,
 from raftnode.wire.hello import Rejected, Welcome
 from raftnode.wire.identity import Right
 from raftnode.wire.peer import PeerFrame
+from raftnode.wire.revocations import summary_of
 
 K = TypeVar("K", bound=Hashable)
 
@@ -170,6 +171,8 @@ class Audit(Component):
                     words += " with force"
             case wire.TransferLeadership(target=target):
                 words = f"transfer the leadership to {self._address_book.name_of(target) if target else 'any voter'}"
+            case wire.AddRevocations(revocations=revocations):
+                words = f"revoke {summary_of(revocations) or 'nothing'}"
             case wire.TriggerSnapshot():
                 words = "take a snapshot"
             case _:

@@ -167,5 +167,7 @@ def _size_of(request: AnyRequest) -> int:
             return len(data) + ENTRY_OVERHEAD_BYTES
         case wire.ChangeMembers(operations=operations):
             return (len(operations) + 1) * ENTRY_OVERHEAD_BYTES
+        case wire.AddRevocations(revocations=revocations):
+            return (len(revocations) + 1) * ENTRY_OVERHEAD_BYTES
         case _:
             return ENTRY_OVERHEAD_BYTES

@@ -31,10 +31,13 @@ from raftnode.replica.requests.queued import PendingAdminRequests, QueuedRequest
 from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.reads import Reads
 from raftnode.replica.requests.replies import Replies
+from raftnode.replica.requests.revocations import RevocationRequests
 from raftnode.replica.requests.searches import Searches
 from raftnode.replica.requests.snapshots import SnapshotFiles, SnapshotRequests
 from raftnode.replica.requests.statuses import Statuses
 from raftnode.replica.requests.writes import Writes
+from raftnode.replica.revocations.shared_list import SharedList
+from raftnode.replica.revocations.spreading import Spreading
 from raftnode.replica.snapshots.healing import Healer
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.storage.snapshots import SnapshotStore
@@ -73,6 +76,8 @@ class Router(Component):
         transferees: TransfereePicker,
         transfers: Transfers,
         freshness: Freshness,
+        revocations: SharedList,
+        spreading: Spreading,
         heard: Mapping[NodeId, float],
     ) -> None:
         super().__init__(context)
@@ -81,7 +86,15 @@ class Router(Component):
         self._freshness = freshness
         self._process = process
         self._audit = audit = Audit(context)
-        self._access = Access(context, machine=machine, replies=replies, audit=audit)
+        self._spreading = spreading
+        self._postponed = QueuedRequests(context, replies, quota.budget.request_bytes)
+        """Requests that arrived before this node had compared its revocations with those of the others."""
+        self._access = Access(
+            context, machine=machine, replies=replies, audit=audit, spreading=spreading, postponed=self._postponed
+        )
+        self._revocations = RevocationRequests(
+            context, shared=revocations, spreading=spreading, process=process, replies=replies
+        )
         self.statuses = Statuses(context, failure_detector=failure_detector, status=status, replies=replies)
         self.searches = Searches(context, statuses=self.statuses, heard=heard, replies=replies)
         self.writes = Writes(
@@ -140,6 +153,8 @@ class Router(Component):
             self.snapshots,
             self._admin_requests,
             self.digests,
+            self._revocations,
+            self._postponed,
         )
         """Requests that are dropped when their client disconnects. Writes and proposed changes go on."""
         self._unanswered: tuple[Sized, ...] = (
@@ -176,6 +191,9 @@ class Router(Component):
             wire.TriggerSnapshot: self.snapshots.trigger,
             wire.ListSnapshots: self.snapshots.list_snapshots,
             wire.ReadSnapshot: self.snapshots.read,
+            wire.GetRevocations: self._revocations.get,
+            wire.FollowRevocations: self._revocations.follow,
+            wire.AddRevocations: self._revocations.add,
         }
 
     def __len__(self) -> int:
@@ -188,9 +206,9 @@ class Router(Component):
             "commit": len(self.writes),
             "read_barrier": len(self.reads),
             "change": len(self.polls) + len(self.locks) + len(self.digests),
-            "members": len(self._admin_requests) + len(self.members),
+            "members": len(self._admin_requests) + len(self.members) + len(self._revocations),
             "leader": len(self._awaiting_leader) + len(self.searches),
-            "restart": len(self._early),
+            "restart": len(self._early) + len(self._postponed),
             "client": len(self.replies),
         }
 
@@ -209,6 +227,8 @@ class Router(Component):
             if self.polls.has_work or self.digests.has_work or self.searches.has_work:
                 return True
             if self._early and self._node.last_applied >= self._complete_at:
+                return True
+            if self._postponed and not self._spreading.waits_until:
                 return True
             wait_for_leader |= bool(self._awaiting_leader)
         return wait_for_leader and (self._closed or self._node.leader_id is not None)
@@ -241,6 +261,8 @@ class Router(Component):
     def _go_on(self) -> None:
         """Go on with the requests that came before those of this turn."""
         self.digests.go_on()
+        if self._postponed and not self._spreading.is_waiting():
+            self._go_on_with(self._postponed.take_all())
         if not self._complete and self._node.last_applied >= self._complete_at:
             self._complete = True
             self._go_on_with(self._early.take_all())
@@ -252,6 +274,8 @@ class Router(Component):
             self._admin_requests.retry()
         if self.statuses:
             self.statuses.retry()
+        if self._revocations:
+            self._revocations.retry()
 
     def _go_on_with(self, waited: list[QueuedRequest]) -> None:
         """Handle requests that had to wait. Check their clients again, because they may have been revoked."""
