@@ -18,6 +18,7 @@ They use these modules:
     schema.py      the fields of each message, for both encodings
     keys.py        ranges of keys
     loading.py     builds a new mirror while the store keeps changing
+    revocations.py fetches the members' revocations
     renewals.py    sends the renewals of leases in batches
     outage.py      ends the streams that require a leader, if there is none
     errors.py      etcd's errors; aborts.py has those for aborted commands

@@ -19,6 +19,7 @@ from raftnode.daemon.network.connection_limit import prepare_open_files
 from raftnode.daemon.network.listener import Listener, listen_addresses, listen_problem
 from raftnode.daemon.notify import Supervisor
 from raftnode.daemon.tls.files import reachable_of
+from raftnode.gateway.revocations import RevocationFollower
 from raftnode.gateway.server import HAS_GRPC, Server
 from raftnode.gateway.service import Service
 from raftnode.gateway.tls import GatewayTls
@@ -56,7 +57,8 @@ def run_gateway(
         tls = None if no_tls or credentials is None else GatewayTls(credentials, log)
         hosts = runner.run(_hosts(listener.address, may_be_reached=no_tls or tls is not None))
         url = _advertised(advertise, listener.address, hosts, "https" if tls else "http")
-        service = Service(lambda: AsyncClient(node, credentials=credentials), node, url, log.line, options)
+        revocations = None if tls is None else RevocationFollower(tls, log.line)
+        service = Service(lambda: AsyncClient(node, credentials=credentials), node, url, log.line, options, revocations)
         with suppress(asyncio.CancelledError):
             runner.run(_serve(service, Server(service, tls, log), listener, url, log))
         log.line("info", "gateway.stopped")

@@ -62,6 +62,8 @@ class Server:
         self._refusals = RefusalCounter(GATEWAY_LIMITS, self._holders, log, time.monotonic)
         self._slots = Slots(self._refusals)
         self._traffic = TrafficTable(time.monotonic)
+        if tls is not None:
+            tls.on_revoked = self._check_connections
 
     def protocol(self) -> asyncio.Protocol:
         """Return the protocol for a new connection."""
@@ -86,6 +88,9 @@ class Server:
         self._slots.forget_replaced()
         if self._tls is not None:
             self._tls.reload()
+        self._check_connections()
+
+    def _check_connections(self) -> None:
         for connection, task in self._connections.items():
             if reason := connection.reason_to_close():
                 self._log_closed(connection, "ended", reason)
@@ -188,19 +193,18 @@ class Server:
             "raftnode_gateway_connections_refused", "Connections refused or ended.", self._refused
         )
         calls = CounterMetricFamily("raftnode_gateway_calls", "Calls that have ended.", labels=("method", "code"))
-        for labels, count in sorted(self._calls.ended.items()):
-            calls.add_metric(labels, count)
+        for call, count in sorted(self._calls.ended.items()):
+            calls.add_metric(call, count)
         yield calls
         yield from self._refusal_metrics()
         if self._tls is not None:
-            files = GaugeMetricFamily(
-                TLS_METRIC, "The TLS files in use.", labels=("cluster", "serial", "trusted", "access")
-            )
-            files.add_metric(self._tls.labels, 1)
+            labels = self._tls.labels
+            files = GaugeMetricFamily(TLS_METRIC, "The TLS files and the revocations in use.", labels=list(labels))
+            files.add_metric(list(labels.values()), 1)
             yield files
             ends = GaugeMetricFamily(CLIENT_END_METRIC, "Expiry of what is due for renewal.", labels=("kind", "client"))
-            for labels, end in sorted(self._ending(self._tls.security).items()):
-                ends.add_metric(labels, end)
+            for owner, end in sorted(self._ending(self._tls.security).items()):
+                ends.add_metric(owner, end)
             yield ends
 
     def _refusal_metrics(self) -> tuple[Metric, Metric]:

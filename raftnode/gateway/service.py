@@ -10,6 +10,7 @@ from raftnode.client import AsyncClient, ClientError, NodeStatus, NotAllowed
 from raftnode.config.gateway_options import DEFAULTS, GatewayOptions
 from raftnode.gateway.errors import etcd_error, gateway_refused, no_leader, still_copying
 from raftnode.gateway.outage import Outage
+from raftnode.gateway.revocations import RevocationFollower
 from raftnode.gateway.store import TIMEOUT_S, Store
 from raftnode.wire.client import GetStatus
 from raftnode.wire.gateway import member_key
@@ -29,7 +30,8 @@ class Service:
     """The cluster of the node at the address `node`.
 
     `connect` returns a new client, because a client accepts only one cluster and a restore makes another. `url` is
-    where clients reach this gateway. `log` takes a level, an event and fields.
+    where clients reach this gateway. `log` takes a level, an event and fields. A gateway without TLS has no
+    `revocations`.
     """
 
     def __init__(
@@ -39,7 +41,9 @@ class Service:
         url: str,
         log: Callable[..., None],
         options: GatewayOptions = DEFAULTS,
+        revocations: RevocationFollower | None = None,
     ) -> None:
+        self._revocations = revocations
         self.options = options
         self.store: Store
         self._connect, self._node, self._url, self._log = connect, node, url, log
@@ -56,18 +60,32 @@ class Service:
         `run()` copies the keys. Raises ClientError or CredentialsError.
         """
         async with AsyncExitStack() as cleanup:
-            client = await cleanup.enter_async_context(self._connect())
-            guard = client._store.dispatcher.network.guard
-            guard.program = GATEWAY_PROGRAM
-            # One gateway serves many clients, and each pause would delay them all.
-            guard.outage.slows_retries = False
+            client = await cleanup.enter_async_context(self._new_client())
             status = (await client.call(GetStatus(0), timeout=TIMEOUT_S)).status
             if status.cluster_id == unless:
                 return False
             self._member_address = status.address or self._node
-            self.store = await Store.open(client, status, self._member(status, status.node_id), self._url, self.options)
+            store = await Store.open(client, status, self._member(status, status.node_id), self._url, self.options)
+            if self._revocations is not None:
+                # The gateway's own node may have missed some.
+                await self._revocations.fetch(client, client._store.dispatcher.leader or self._node)
+            self.store = store
             cleanup.pop_all()
         return True
+
+    def _new_client(self) -> AsyncClient:
+        client = self._connect()
+        guard = client._store.dispatcher.network.guard
+        guard.program = GATEWAY_PROGRAM
+        # One gateway serves many clients, and each pause would delay them all.
+        guard.outage.slows_retries = False
+        return client
+
+    def _members(self) -> tuple[str, set[str]]:
+        """Return the cluster's id, and the addresses at which this gateway reaches the members."""
+        status = self.store.status
+        others = {member.address for member in status.members} - {self._member_address, ""}
+        return status.cluster_id, {self._node, *others}
 
     async def wait_for_copy(self) -> None:
         """Return when `run()` has copied the keys."""
@@ -85,6 +103,8 @@ class Service:
                 tasks.create_task(self._repeat(self._restore_url, URL_CHECK_S))
                 tasks.create_task(self._repeat(self._confirm, CHECK_S))
                 tasks.create_task(self._repeat(self._check_health, CHECK_S / 4))
+                if self._revocations is not None:
+                    tasks.create_task(self._revocations.run(self._new_client, self._members))
         finally:
             await self.store.close()
 
@@ -100,6 +120,9 @@ class Service:
             # A client that has seen /health succeed must not wait for the next check.
             self.outage.update(bool(self.store.why_cut_off()))
         try:
+            if self.is_refused:
+                # It learns of no more revocations, so it must not answer from its mirror either.
+                raise gateway_refused()
             if self.store.is_replaced or (needs_leader and self.outage.has_begun):
                 raise no_leader()
             if needs_copy and not self.store.copied.is_set():

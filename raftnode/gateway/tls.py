@@ -1,19 +1,18 @@
 """The gateway's files for TLS. A node's `Security` decides who is admitted, so both follow the same rules."""
 
 import ssl
+import time
+from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import Final
 
-from raftnode.config.access_file import ACCESS_FILE, AccessList
-from raftnode.config.settings import SettingsError
 from raftnode.daemon.log import LogWriter
-from raftnode.daemon.tls.files import UnusableFiles, stamp_of
+from raftnode.daemon.tls.files import CredentialFiles, UnusableFiles
+from raftnode.daemon.tls.loader import Loader
 from raftnode.daemon.tls.security import Security
-from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
+from raftnode.wire.gateway import node_of_gateway
 from raftnode.wire.identity import CLIENT
-from raftnode.wire.tls import CA_FILE, Context, Credentials, CredentialsError
-
-_FILES: Final = (CA_FILE, "client.crt", "client.key", ACCESS_FILE)
+from raftnode.wire.tls import Context, Credentials, CredentialsError
 
 SESSIONS_MAX: Final = 32
 """With more cached sessions, the listener gets a new context.
@@ -27,61 +26,82 @@ class GatewayTls:
 
     def __init__(self, directory: Path, log: LogWriter) -> None:
         """Load the files. Raises UnusableFiles."""
-        self._directory, self._log = directory, log
-        self._stamp = self._read_stamp()
-        credentials, access = self._load()
-        self.context = credentials.accepting
+        files = _GatewayFiles(directory, "client.crt", "client.key")
+        credentials = files.load_credentials()
         self.security = Security(credentials.certificate.identity.cluster)
-        self.security.credentials, self.security.access = credentials, access
+        self.security.credentials, self.security.access = credentials, files.load_access()
+        self.on_revoked: Callable[[], None] = lambda: None
+        """Called when the members' list has grown."""
+        self._log = log
+        self._loader = Loader(self.security, files, time.time, self._log_failure)
 
     @property
-    def labels(self) -> tuple[str, str, str, str]:
-        """The cluster's name, the serial numbers of the certificate and of the CAs, and the SHA-256 of access.toml."""
-        credentials = self.security.credentials
-        assert credentials is not None
-        trusted = " ".join(authority.serial for authority in credentials.trusted)
-        own = credentials.certificate
-        return own.identity.cluster, own.serial, trusted, self.security.access.digest
+    def _credentials(self) -> Credentials:
+        assert self.security.credentials is not None
+        return self.security.credentials
+
+    @property
+    def context(self) -> Context:
+        """The context for new connections."""
+        return self._credentials.accepting
+
+    @property
+    def serial(self) -> str:
+        """The serial number of the gateway's certificate."""
+        return self._credentials.certificate.serial
+
+    @property
+    def labels(self) -> dict[str, str]:
+        """The labels of TLS_METRIC."""
+        revocations = self.security.revocation_status
+        return {
+            "cluster": self._credentials.certificate.identity.cluster,
+            "serial": self.serial,
+            "trusted": " ".join(authority.serial for authority in self._credentials.trusted),
+            "access": self.security.access.digest,
+            "shared": revocations.shared,
+            "revocations": revocations.enforced,
+            "tokens": revocations.tokens,
+        }
+
+    def revoke(self, revocations: Collection[str]) -> None:
+        """Add to the members' list."""
+        if not self.security.shared.issuperset(revocations):
+            self.security.shared = self.security.shared.union(revocations)
+            self._log.line("info", "gateway.revocations_fetched", count=len(self.security.shared))
+            self.on_revoked()
 
     def reload(self) -> None:
         """Load the files again if they have changed. If they are unusable, the former ones stay in use."""
-        stamp = self._read_stamp()
-        has_changed, self._stamp = stamp != self._stamp, stamp
-        if not has_changed and self.context.session_stats()["number"] <= SESSIONS_MAX:
-            return
-        try:
-            credentials, access = self._load()
-        except UnusableFiles as error:
-            if has_changed:
-                self._log.line("error", "gateway.tls_not_reloaded", reason=str(error.__context__ or error))
-            return
-        trusted = set(credentials.accepting.get_ca_certs(binary_form=True))
-        if not trusted.issuperset(self.context.get_ca_certs(binary_form=True)):
-            self.security.trust += 1
-        self.context, self.security.credentials, self.security.access = credentials.accepting, credentials, access
-        if has_changed:
+        before = self._loader.in_force
+        if self._loader.is_due() or self.context.session_stats()["number"] > SESSIONS_MAX:
+            self._loader.load()
+        if self._loader.in_force != before:
             self._log.line("info", "gateway.tls_reloaded", until=self.security.until)
 
-    def _read_stamp(self) -> list[object]:
-        return [stamp_of(self._directory / name) for name in _FILES]
+    def _log_failure(self, reason: str) -> None:
+        self._log.line("error", "gateway.tls_not_reloaded", reason=reason)
 
-    def _load(self) -> tuple[Credentials, AccessList]:
+
+class _GatewayFiles(CredentialFiles):
+    def load_credentials(self) -> Credentials:
         try:
-            credentials = Credentials(self._directory)
+            credentials = Credentials(self.directory)
             if credentials.is_anonymous or credentials.certificate.identity.kind != CLIENT:
                 raise CredentialsError("it needs its own client.crt and client.key, and never uses a node's key")
-            owner = credentials.certificate.identity
-            if owner != gateway_identity(owner.cluster, owner.name.removesuffix(GATEWAY_SUFFIX)):
+            if not node_of_gateway(owner := credentials.certificate.identity):
                 raise CredentialsError(f"this is the certificate of {owner}, not of a writer NODE-gateway for all keys")
-            access = AccessList.load(self._directory / ACCESS_FILE)
-        except (CredentialsError, SettingsError, OSError) as error:
-            raise UnusableFiles(
-                f"the gateway cannot use the files in {self._directory}",
-                str(error),
-                "give --credentials the gateway's own directory, which `raftctl tls gateway NODE` makes",
-            ) from error
+        except (CredentialsError, OSError) as error:
+            raise self.unusable(str(error)) from error
         _adapt_to_etcd_clients(credentials.accepting)
-        return credentials, access
+        return credentials
+
+    def unusable(self, reason: str, next_step: str = "") -> UnusableFiles:
+        return UnusableFiles(
+            f"the gateway cannot use the files in {self.directory}",
+            reason,
+            next_step or "give --credentials the gateway's own directory, which `raftctl tls gateway NODE` makes",
+        )
 
 
 def _adapt_to_etcd_clients(context: Context) -> None:

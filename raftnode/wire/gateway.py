@@ -21,7 +21,10 @@ GATEWAY_SUFFIX: Final = "-gateway"
 """A gateway's name is that of its node with this suffix."""
 
 TLS_METRIC: Final = "raftnode_gateway_tls_info"
-"""Its labels `serial`, `trusted` and `access` identify the TLS files that a gateway uses."""
+"""Its labels `serial`, `trusted` and `access` identify the TLS files that a gateway uses.
+
+`shared`, `revocations` and `tokens` are the digests of its `RevocationStatus`.
+"""
 
 HEALTHY_METRIC: Final = "raftnode_gateway_healthy"
 LEVEL_METRIC: Final = "raftnode_gateway_feature_level"

@@ -75,8 +75,17 @@ class Onlooker:
     def _on_answer(self, answer: Answer) -> None:
         if answer.id == self._request:
             self._request = 0
-            self.check(answer)
+            if isinstance(answer, Failed) and answer.code is ErrorCode.NO_LEADER and self._is_refused_by_removed_node():
+                self.lose()
+            else:
+                self.check(answer)
             self._later()
+
+    def _is_refused_by_removed_node(self) -> bool:
+        """A removed node gives callers with TLS no data. It may have ended since it answered."""
+        cluster = self.world.cluster
+        replica = cluster.nodes[self.node].replica
+        return cluster.with_certificates and (replica is None or replica.is_removed)
 
     def _on_lost(self, request_id: int) -> None:
         if request_id == self._request:
@@ -204,9 +213,6 @@ class Auditor(Onlooker):
             case _, Failed(message=message) if DAMAGED.search(message):
                 assert self.node in self.world.flipped, f"{self.name}: node {self.node} says: {message}"
                 self.world.happened["damage told"] += 1
-                self._give_up_snapshot()
-            case _, Failed(code=ErrorCode.NO_LEADER) if self.world.cluster.replica(self.node).address_book.shut_out:
-                assert self.world.cluster.with_certificates, "a removed node refuses only callers with TLS"
                 self._give_up_snapshot()
             case wire.Read(), wire.ReadResult():
                 self._check_list(self._list, answer)

@@ -1,6 +1,7 @@
 """Reads a node's files for TLS, and decides whether the node must use TLS."""
 
 import os
+from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -22,7 +23,6 @@ from raftnode.wire.tls import CA_FILE, Credentials, CredentialsError
 
 CERTIFICATE: Final = "node.crt"
 KEY: Final = "node.key"
-_FILES: Final = (CA_FILE, CERTIFICATE, KEY, ACCESS_FILE)
 
 
 class UnusableFiles(CommandError):
@@ -32,8 +32,37 @@ class UnusableFiles(CommandError):
     code = "E_TLS_FILES"
 
 
-class TlsFiles:
-    """The directory with the TLS files of one node. Each call reads the files again."""
+class CredentialFiles(ABC):
+    """The directory with the TLS files of a node or a gateway. Each call reads the files again."""
+
+    def __init__(self, directory: Path, certificate: str, key: str) -> None:
+        self.directory = directory
+        self._names = (CA_FILE, certificate, key, ACCESS_FILE)
+
+    @property
+    def stamp(self) -> tuple[object, ...]:
+        """A value that differs when a file was changed, replaced or removed."""
+        return tuple(stamp_of(self.directory / name) for name in self._names)
+
+    def load_access(self) -> AccessList:
+        """Return the list of tokens and revocations. Raises UnusableFiles."""
+        try:
+            return AccessList.load(self.directory / ACCESS_FILE)
+        except (SettingsError, OSError) as error:
+            reason = str(error)
+        raise self.unusable(reason, "correct it, or copy access.toml from the CA's directory again")
+
+    @abstractmethod
+    def load_credentials(self) -> Credentials:
+        """Return the owner's credentials after a successful test handshake. Raises UnusableFiles."""
+
+    @abstractmethod
+    def unusable(self, reason: str, next_step: str = "") -> UnusableFiles:
+        """Return the error for files that cannot be used."""
+
+
+class TlsFiles(CredentialFiles):
+    """The TLS files of one node."""
 
     def __init__(
         self,
@@ -49,7 +78,7 @@ class TlsFiles:
         Advice names the `settings_file`; None: the file in the data directory. The files are in `directory`; None: in
         the data directory's `tls`. A node that writes into its data directory gives `DataDir.fs`.
         """
-        self.directory = directory or Path(data_dir) / data_files.TLS
+        super().__init__(directory or Path(data_dir) / data_files.TLS, CERTIFICATE, KEY)
         self.data_dir = Path(data_dir)
         self._fs = fs or RealFilesystem()
         self.legacy_plaintext = LegacyPlaintext(data_dir, self._fs)
@@ -60,11 +89,6 @@ class TlsFiles:
     def exist(self) -> bool:
         """Whether any file for TLS exists. If some files are missing, a node must not run without TLS by accident."""
         return any(stamp_of(self.directory / name) is not None for name in (CA_FILE, CERTIFICATE, KEY))
-
-    @property
-    def stamp(self) -> tuple[object, ...]:
-        """A value that differs when a file was changed, replaced or removed."""
-        return tuple(stamp_of(self.directory / name) for name in _FILES)
 
     def load_credentials(self) -> Credentials:
         """Return the node's credentials after a successful test handshake. Raises UnusableFiles."""
@@ -85,14 +109,6 @@ class TlsFiles:
                 f"this is node {self.node} of cluster {self.cluster}"
             )
         return found
-
-    def load_access(self) -> AccessList:
-        """Return the list of tokens and revocations. Raises UnusableFiles."""
-        try:
-            return AccessList.load(self.directory / ACCESS_FILE)
-        except (SettingsError, OSError) as error:
-            reason = str(error)
-        raise self.unusable(reason, "correct it, or copy access.toml from the CA's directory again")
 
     def record_directory(self, *, in_use: bool) -> None:
         """Write into the data directory where the files are, or remove that record. Raises StorageError."""

@@ -7,21 +7,20 @@ from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
 from raftnode.cli_common.errors import CommandError
-from raftnode.cli_common.text import quote
-from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import reload_command
 from raftnode.config.settings import NodeSettings
 from raftnode.config.values import rfc3339
 from raftnode.core.clock import BOOT_CLOCK
 from raftnode.core.errors import StorageError
-from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles, UnusableFiles, is_inherited
+from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles, is_inherited
+from raftnode.daemon.tls.loader import Loader
 from raftnode.daemon.tls.security import OFF, REQUIRED, Security
 from raftnode.replica.reporting.audit import RateLimiter
 from raftnode.replica.reporting.events import EventValue
-from raftnode.wire.tls import CA_FILE, Certificate, Credentials, TlsError
+from raftnode.wire.tls import CA_FILE, Certificate
 
 FILE_CHECK_SECONDS: Final = 5.0
-"""How often to check the files. Changed files are loaded if the next check finds no newer change: copying is over."""
+"""How often to check the files."""
 
 LOOKS_PER_CHECK: Final = 12
 """After how many checks to check the open connections too, because their certificates and tokens may have ended."""
@@ -58,11 +57,8 @@ class TlsWatch:
         self._listener, self._clock = listener, clock
         self._mode = security.mode
         """The mode that the settings ask for."""
-        self._seen: tuple[object, ...] = ()
-        self._taken: tuple[object, ...] = ()
-        """The stamps of the files at the last check and at the last load; empty at the start."""
-        self._failures: dict[str, tuple[str, str]] = {}
-        """What is not in use (credentials, access list or mode): the kind of reason, and text for operators."""
+        self._loader = Loader(security, files, clock, self._tell_failure)
+        self._failures = self._loader.failures
         self._warned: dict[Certificate, float] = {}
         """The stage of WARNING_DAYS at the last check. It rises again if the clock is set back."""
         self._useless: set[str] = set()
@@ -83,7 +79,7 @@ class TlsWatch:
                 self._failures.pop("watch", None)
             except Exception as error:
                 # Go on, because without this watch the node would ignore new revocations.
-                self._failed("watch", f"this program has a bug: {error!r}", "restart the node, and report this")
+                self._loader.failed("watch", f"this program has a bug: {error!r}", "restart the node, and report this")
             await asyncio.sleep(FILE_CHECK_SECONDS)
 
     def look(self) -> None:
@@ -91,11 +87,8 @@ class TlsWatch:
         if self._mode == OFF:
             return
         self._end_legacy_plaintext()
-        stamp = self._files.stamp
-        # A failure may end without a change of the files: a certificate becomes valid, or files can be opened again.
-        if stamp == self._seen and (stamp != self._taken or self._failures):
+        if self._loader.is_due():
             self._load()
-        self._seen = stamp
         self._looks += 1
         if self._looks % LOOKS_PER_CHECK == 0:
             self._listener.security_changed()
@@ -115,7 +108,7 @@ class TlsWatch:
         except CommandError as error:
             reload = reload_command(self._files.data_dir.absolute())
             advice = f"{error.next_step}; then reload the settings: {reload}"
-            self._failed("mode", f"{error.what}: {error.why}", advice)
+            self._loader.failed("mode", f"{error.what}: {error.why}", advice)
             return
         if self._mode != OFF:
             self._load(asked=True)
@@ -125,26 +118,15 @@ class TlsWatch:
             self._listener.security_changed()
 
     def _load(self, *, asked: bool = False) -> None:
-        """Load the certificates and the access list, each if it is usable, and then apply the mode.
-
-        Logs a change, a recovery, or any result that an operator `asked` for.
-        """
+        """Load the files, and apply the mode. Log a change, a recovery, or any result that an operator `asked` for."""
         security = self._security
         has_news = asked or bool(self._failures)
-        self._taken = self._files.stamp
-        credentials, access = self._load_credentials(), self._load_access()
-        old = security.credentials
-        if old is None and (credentials is None or access is None):
-            return  # The node had no TLS until now, so it begins only with a complete set.
-        before = self._in_force()
-        if credentials is not None:
-            if old is not None and not set(old.trusted) <= set(credentials.trusted):
-                security.trust += 1
-            security.credentials = credentials
-        if access is not None:
-            security.access = access
+        before = self._loader.in_force
+        self._loader.load()
+        if security.credentials is None:
+            return
         security.mode = self._mode
-        has_changed = self._in_force() != before
+        has_changed = self._loader.in_force != before
         if has_changed or (has_news and not self._failures):
             self._listener.emit("tls.reloaded", mode=security.mode, until=security.until, access=security.access.digest)
         if has_changed:
@@ -157,52 +139,14 @@ class TlsWatch:
         try:
             self._files.legacy_plaintext.end()
         except StorageError as error:
-            self._failed("past", str(error), "remove that file: with it, the node would start without its certificates")
+            self._loader.failed(
+                "past", str(error), "remove that file: with it, the node would start without its certificates"
+            )
         else:
             self._failures.pop("past", None)
 
-    def _in_force(self) -> tuple[object, ...]:
-        """Return the part of the security that callers can notice."""
-        credentials = self._security.credentials
-        certificates = () if credentials is None else (credentials.certificate, *credentials.trusted)
-        return self._security.mode, self._security.access.digest, certificates
-
-    def _load_credentials(self) -> Credentials | None:
-        old = self._security.credentials
-        try:
-            found = self._files.load_credentials()
-            if old is not None and found.certificate != old.certificate:
-                found.certificate.check_dates(self._clock())
-        except UnusableFiles as error:
-            self._failed("credentials", error.why, error.next_step)
-            return None
-        except TlsError as error:
-            advice = f"if that clock is right, renew it: raftctl tls renew {quote(self._files.node)}"
-            self._failed("credentials", error.reason, advice, kind=error.code)
-            return None
-        self._failures.pop("credentials", None)
-        return found
-
-    def _load_access(self) -> AccessList | None:
-        try:
-            found = self._files.load_access()
-        except UnusableFiles as error:
-            self._failed("access", error.why, error.next_step)
-            return None
-        if self._security.access.digest and not found.digest:
-            self._failed(
-                "access", "access.toml is missing", "copy it there again; to clear all revocations, copy an empty file"
-            )
-            return None
-        self._failures.pop("access", None)
-        return found
-
-    def _failed(self, what: str, reason: str, advice: str, *, kind: str = "") -> None:
-        """Report that the old files stay in use, once for the same `kind`, or for the same reason if that is ""."""
-        kind = kind or reason
-        if self._failures.get(what, ("", ""))[0] != kind:
-            self._failures[what] = kind, f"{reason}; {advice}"
-            self._listener.emit("tls.reload_failed", reason=reason, mode=self._security.mode)
+    def _tell_failure(self, reason: str) -> None:
+        self._listener.emit("tls.reload_failed", reason=reason, mode=self._security.mode)
 
     def _tell(self) -> None:
         credentials, now = self._security.credentials, self._clock()
