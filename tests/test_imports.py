@@ -185,13 +185,6 @@ RULES = (
         lazily=_own("daemon"),
         forbidden=EVENT_LOOP | {"cryptography"},
     ),
-    # It makes the nodes load a revocation at once, as `raftnode config reload` does.
-    Rule(
-        "raftctl.pki.local_revocation",
-        _own("wire", "cli_common", "config") | {"raftctl"},
-        lazily=_own("daemon"),
-        forbidden=EVENT_LOOP | {"cryptography"},
-    ),
     # It alone makes certificates, with a library that is slow to load.
     Rule("raftctl.pki.certificates", _own("wire")),
 )

@@ -36,6 +36,11 @@ def read_removals(cluster: Cluster, view: View, successor: Member) -> Removals:
     return found
 
 
+def removed_nodes(cluster: Cluster) -> list[RemovedNode]:
+    """Return the removed nodes that the members' events still show, with the highest id first."""
+    return removals_in([event for history in _read_histories(cluster) for event in history.events if event]).nodes
+
+
 def removals_in(events: Sequence[EventRecord]) -> Removals:
     """Return the removals and promotions in the events of any members, in any order.
 

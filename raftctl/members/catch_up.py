@@ -12,6 +12,7 @@ from raftctl.cluster.fetch import LEADER_S, POLL_S, as_leader_sees
 from raftctl.cluster.view import Member, View
 from raftctl.members.advance import Advance
 from raftctl.members.change import FOLLOW, MemberChange
+from raftctl.members.revocation import ADDRESS_PROBE_S, check_not_revoked
 from raftctl.output.text import format_bytes
 from raftnode.cli_common.advice import Advice, ShellCommand, advise, advise_shell, keep_option, raftctl
 from raftnode.cli_common.errors import (
@@ -41,8 +42,6 @@ from raftnode.wire.counted import counted
 if TYPE_CHECKING:
     from raftnode.client.connections.tls import TlsConfig
 
-ADDRESS_PROBE_S: Final = 1.0
-"""How long to wait for an answer from a new member's address, where usually nothing listens yet."""
 SLICE_S: Final = 1.0
 """How long the leader waits per request, so that progress can be shown in between."""
 ANSWER_MARGIN_S: Final = 0.2
@@ -260,6 +259,7 @@ def _find_obstacle(ctx: CommandContext, cluster: Cluster, member: Member) -> Com
         view = as_leader_sees(cluster)
         if not member.up:
             check_foreign_node(view, member.address, ctx.trust, member.id)
+            check_not_revoked(ctx, cluster, view, member.name, member.address)
     except (NoLeaderError, Unreachable, RefusedError) as error:
         return error
     return None

@@ -15,8 +15,9 @@ from raftctl.cluster.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
 from raftctl.cluster.health import build_view, view_of
 from raftctl.cluster.quota import falling_quota
 from raftctl.cluster.view import View
+from raftctl.members.revocation import Revocation
 from raftctl.output.report import Report
-from raftnode.cli_common.advice import advise, raftctl
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import (
     CommandError,
     NoLeaderError,
@@ -74,17 +75,29 @@ class MemberChange(NamedTuple):
     objection: Callable[[], RefusedError | None] = lambda: None
     """Returns why the change must no longer be made. `make()` asks before each proposal."""
 
-    def is_wanted(self, question: str, *, yes: bool, dry_run: bool, besides: str = "", **more: Any) -> bool:
+    def is_wanted(
+        self,
+        question: str,
+        *,
+        yes: bool,
+        dry_run: bool,
+        besides: str = "",
+        revocation: Revocation | None = None,
+        **more: Any,
+    ) -> bool:
         """Return whether to make the change. A dry run only prints the leader's evaluation, and `more` in JSON.
 
         Without `yes`, this asks at the terminal and shows the effect. Afterwards --timeout starts again.
+        Both say what the `revocation` of a removal does.
         """
         if yes and not dry_run:
             return True
         effect = self.evaluate()
         if dry_run:
-            emit_evaluation(self.ctx, self.schema, self.member, effect, **more)
+            emit_evaluation(self.ctx, self.schema, self.member, effect, revocation, **more)
             return False
+        if revocation is not None:
+            question = revocation.added_to(question)
         confirm(f"{question}: {effect_text(effect)}{besides}?")
         self.cluster.deadline = Deadline(self.ctx.timeout)
         return True
@@ -245,7 +258,9 @@ def emit_change(ctx: CommandContext, schema: str, member: str, *, changed: bool,
     ctx.output.emit(Report(schema, {"member": member, **record, **more}, line, names=[member]))
 
 
-def emit_evaluation(ctx: CommandContext, schema: str, member: str, result: MembersChanged, **more: Any) -> None:
+def emit_evaluation(
+    ctx: CommandContext, schema: str, member: str, result: MembersChanged, revocation: Revocation | None, **more: Any
+) -> None:
     """Print what a change would do, as the leader evaluated it."""
     record, line = ctx.changed(result.changed)
     text = (
@@ -256,6 +271,11 @@ def emit_evaluation(ctx: CommandContext, schema: str, member: str, result: Membe
     )
     if falls := falling_quota(result.quota_before, result.quota_after):
         text += f"\n  quota      {falls}"
+    if revocation is not None:
+        revocation.warn()
+        if revocation.action:
+            text += "\n  " + printable(f"it would {revocation.action}")
+        more |= revocation.record()
     data = {"member": member, **record, **effect_record(result), **more}
     ctx.output.emit(Report(schema, data, text, names=[member]))
     if result.tolerates_after < 0:
@@ -293,15 +313,6 @@ def tolerance_text(effect: MembersChanged) -> str:
         for number in (effect.tolerates_before, effect.tolerates_after)
     )
     return f"{before} -> {after}" + (" more failures" if effect.tolerates_after >= 0 else "")
-
-
-def say_how_to_revoke(ctx: CommandContext, name: str) -> None:
-    """Say that a removed member's certificate stays valid, and how to revoke it."""
-    if ctx.trust is not None:
-        ctx.note(
-            f"the certificate of {name} gives full access until it is revoked or expires; unless {name} joins again, "
-            "revoke it" + ctx.at_authority(raftctl("tls revoke", name))
-        )
 
 
 def say_if_access_differs(ctx: CommandContext, view: View) -> None:

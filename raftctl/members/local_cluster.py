@@ -2,7 +2,6 @@
 
 import os
 from dataclasses import replace
-from pathlib import Path
 from typing import Self
 
 from raftctl.cli.context import CommandContext
@@ -20,7 +19,7 @@ from raftnode.cli_common.errors import CommandError, NoLeaderError, NotFound, Un
 from raftnode.client.dispatch.dispatcher import EXPLAIN_S
 from raftnode.client.dispatch.leader_search import settled_leader
 from raftnode.client.errors import WrongCluster
-from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.config.cluster_file import ClusterFile
 from raftnode.storage.data_dir import IF_REPLACED, MOUNT
 from raftnode.wire.files import expand_home
 
@@ -117,16 +116,6 @@ class LocalCluster:
         found, *_ = ask_details(self.cluster, routes.values(), self.patience.capped(ROUND_S))
         details = {member: found[route].details for member, route in routes.items() if route in found}
         return [*running, *known_directories(details).values()]
-
-    def members_here(self, view: View) -> list[ClusterNode]:
-        """Return the members that have a directory in the file or beside it, or run on this machine."""
-        members = {member.id: member for member in view.members}
-        found = own_directories([*self.nodes, *unlisted_nodes(self.file)], self.id).items()
-        return [
-            ClusterNode(member.id, member.name, member.address, Path(path), member.kind)
-            for path, identity in found
-            if (member := members.get(identity.node_id)) is not None
-        ]
 
     def no_leader(self) -> CommandError:
         """Return the error after a `look()` that has found no leader."""

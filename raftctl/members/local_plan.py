@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from raftctl.cluster.connection import Cluster
+from raftctl.cluster.revocations import survey
 from raftctl.cluster.view import Member, View
 from raftctl.local.atomic_write import check_target
 from raftctl.local.cluster_edit import text_with_node, text_without_node
@@ -33,13 +34,14 @@ from raftctl.members.kinds import final_kind
 from raftctl.members.local_cluster import LocalCluster
 from raftctl.members.operations import change_of, swap_of
 from raftctl.members.replacement import Removals, absence_warning, check_swap, excuse_absence
+from raftctl.members.revocation import Revocation
 from raftctl.output.text import with_article
+from raftctl.pki import pki_beside
 from raftctl.pki.local_cluster import needs_certificate, needs_tls_off
-from raftctl.pki.local_revocation import Revocation
 from raftnode.cli_common.advice import join
 from raftnode.cli_common.errors import ConflictError, NotFound, RefusedError
 from raftnode.config import data_files
-from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.config.cluster_file import ClusterNode
 from raftnode.config.settings import NodeSettings
 from raftnode.provisioning.format import check_writable
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation
@@ -78,9 +80,13 @@ class Plan:
     asked: str = "voter"
     """The kind that the options ask for."""
     turns_tls_off: bool = False
+    revoked: frozenset[str] = frozenset()
+    """The members' list of revocations, if a node without data joins."""
     leaver: Leaver | None = None
     outgoing: Member | None = None
     """The leaver, if it is still a member."""
+    revocation: Revocation | None = None
+    """That of the leaver, as it is before the first step."""
 
     def text_of(self, steps: Sequence[str]) -> str:
         return ", ".join(STEPS[step].format(old=self.leaver and self.leaver.node.name) for step in steps)
@@ -101,7 +107,7 @@ def plan_removal(local: LocalCluster, name: str) -> Plan:
     """Plan `cluster remove`."""
     view = local.with_leader()
     leaver, outgoing = _find_leaver(local, view, name)
-    steps = cleanup_steps(local.file, leaver, revocation_of(local, view, leaver))
+    steps, revocation = cleanup_steps(local, view, leaver)
     change = None
     if outgoing is not None:
         change, steps = change_of(local.ctx, local.cluster, outgoing, MemberAction.REMOVE), ["remove", *steps]
@@ -112,7 +118,8 @@ def plan_removal(local: LocalCluster, name: str) -> Plan:
     # The leader itself refuses to remove the last voter.
     if "table" in steps and any(member.kind == "voter" and member.name != name for member in view.members):
         text_without(local, view, name)
-    return Plan(name, steps, local.advice.remove(name, "--yes"), view, change, leaver=leaver, outgoing=outgoing)
+    again = local.advice.remove(name, "--yes")
+    return Plan(name, steps, again, view, change, leaver=leaver, outgoing=outgoing, revocation=revocation)
 
 
 def plan_replacement(
@@ -143,14 +150,15 @@ def plan_replacement(
     plan = _plan_join(local, view, name, "voter")
     assert plan.newcomer is not None, "a node joins"
     node, change = plan.newcomer.node, None
-    steps = cleanup_steps(local.file, leaver, revocation_of(local, view, leaver))
+    steps, revocation = cleanup_steps(local, view, leaver)
     if outgoing is not None:
         joins = _operation(node, is_member=plan.newcomer.is_member)
         change, steps = swap_of(local.ctx, local.cluster, old, outgoing, node.name, joins), ["remove", *steps]
     if "table" in steps:
         check_target(str(local.file.path), replace=True)
     again = advice.replace(old, node.name)
-    return replace(plan, steps=[*plan.steps, *steps], again=again, change=change, leaver=leaver, outgoing=outgoing)
+    plan = replace(plan, steps=[*plan.steps, *steps], again=again, change=change)
+    return replace(plan, leaver=leaver, outgoing=outgoing, revocation=revocation)
 
 
 def _in_order(needs: Mapping[str, bool]) -> list[str]:
@@ -191,12 +199,15 @@ def _plan_join(local: LocalCluster, view: View | None, name: str | None, asked: 
         if not found.is_member and file.node(node.name) is not None:
             node = replace(node, id=_next_id(local, node))
 
+    revocations = frozenset[str]()
+    if view is not None and view.has_certificates and not found.has_data:
+        revocations = survey(local.cluster, view).shared
     is_stopped = not lock_held(node.data_path)
     turns_tls_off = is_stopped and needs_tls_off(file, Path(node.data_path))
     # Without a leader, the kind may be out of date. A new table is still better than none.
     may_write = view is not None or file.node(node.name) is None
     needs = {
-        "certificate": is_stopped and needs_certificate(file, node, is_new=not found.has_data),
+        "certificate": is_stopped and needs_certificate(file, node, revocations, is_new=not found.has_data),
         "join": not found.has_data,
         "file": may_write and text_with_node(file, local.id, node) is not None,
         "start": is_stopped,
@@ -212,7 +223,8 @@ def _plan_join(local: LocalCluster, view: View | None, name: str | None, asked: 
             return any((member.name, member.kind) == (node.name, kind) for member in view.members)
 
         change = MemberChange(local.ctx, local.cluster, "cluster.add", node.name, what, [joins], holds, waits=True)
-    return Plan(node.name, _in_order(needs), again, view, change, found._replace(node=node), asked, turns_tls_off)
+    newcomer = found._replace(node=node)
+    return Plan(node.name, _in_order(needs), again, view, change, newcomer, asked, turns_tls_off, revocations)
 
 
 def _operation(node: ClusterNode, *, is_member: bool) -> MemberOperation:
@@ -278,26 +290,21 @@ def _find_leaver(local: LocalCluster, view: View, name: str) -> tuple[Leaver, Me
     return leaver, next((member for member in view.members if member.name == name), None)
 
 
-def cleanup_steps(file: ClusterFile, leaver: Leaver, revocation: Revocation) -> list[str]:
-    """Return the steps after a node has left the members. Raises CommandError if one of them cannot be taken."""
+def cleanup_steps(local: LocalCluster, view: View, leaver: Leaver) -> tuple[list[str], Revocation]:
+    """Return the steps after a node has left the members, and its revocation. Raises CommandError if one would fail."""
+    file = local.file
     running = leaver.running(file)
     needs = {
         "stop": bool(running),
-        "revoke": revocation.is_needed(),
         "rename": bool(leaver.new_place(file)),
         "table": file.node(leaver.node.name) is not None,
     }
     check_processes_seen(running, "then repeat the command")
-    if needs["revoke"]:
-        revocation.check()
     if needs["rename"]:
         check_target(leaver.new_place(file), replace=False)
-    return _in_order(needs)
-
-
-def revocation_of(local: LocalCluster, view: View, leaver: Leaver) -> Revocation:
-    name = leaver.node.name
-    return Revocation(local.file, name, [node for node in local.members_here(view) if node.name != name])
+    pki = pki_beside(str(file.path))
+    revocation = Revocation(local.ctx, local.cluster, view, leaver.node, pki=pki, is_thorough=any(needs.values()))
+    return _in_order(needs | {"revoke": revocation.is_needed}), revocation
 
 
 def text_without(local: LocalCluster, view: View, name: str) -> str:

@@ -29,10 +29,10 @@ from raftctl.members.catch_up import change_when_caught_up, progress_text
 from raftctl.members.change import MemberChange, say_if_access_differs, wait_everywhere
 from raftctl.members.kinds import final_kind
 from raftctl.members.local_cluster import LocalCluster
-from raftctl.members.local_plan import Plan, cleanup_steps, revocation_of, text_without
+from raftctl.members.local_plan import Plan, cleanup_steps, text_without
 from raftctl.members.operations import change_of, is_removal_wanted, is_swap_wanted, swap_of, swap_question
 from raftctl.output.progress import reported
-from raftctl.pki.local_cluster import give_certificate, turn_off
+from raftctl.pki.local_cluster import give_access_file, give_certificate, turn_off
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import EXIT_UNKNOWN, CommandError, ConflictError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted, tell_if_interrupted
@@ -68,11 +68,12 @@ class Steps:
         if plan.outgoing is None or yes:
             change.evaluate()
             return
+        assert plan.revocation is not None, "a node leaves"
         if self.node is None:
-            is_removal_wanted(change, plan.view, plan.outgoing, yes=False, dry_run=False)
+            is_removal_wanted(change, plan.view, plan.outgoing, plan.revocation, yes=False, dry_run=False)
         else:
             question = swap_question(plan.view, plan.outgoing, self.node.name)
-            is_swap_wanted(change, question, plan.again, yes=False, dry_run=False)
+            is_swap_wanted(change, question, plan.again, yes=False, dry_run=False, revocation=plan.revocation)
         self._local.restart_timeout()
 
     @contextmanager
@@ -100,7 +101,7 @@ class Steps:
         if self.node is None:
             return
         if "certificate" in steps:
-            give_certificate(self._ctx, local.file, self.node, is_new="join" in steps)
+            give_certificate(self._ctx, local.file, self.node, self._plan.revoked, is_new="join" in steps)
             self.done.append("certificate")
         if "join" in steps:
             self.node = self._join(self.node)
@@ -215,6 +216,7 @@ class Steps:
         if not lock_held(node.data_path):
             if self._plan.turns_tls_off:
                 turn_off(Path(node.data_path))
+            give_access_file(local.file, node)
             children.append(
                 start_node(node.name, node.data_path, raftnode_command("run", "--data-dir", node.data_path))
             )
@@ -273,17 +275,17 @@ class Steps:
         if any(member.name == node.name for member in view.members):
             why = "another command has added a node with that name"
             raise ConflictError(f"{node.name} is a member again", why, advise("see the members", "member list"))
-        revocation = revocation_of(local, view, leaver)
-        steps = cleanup_steps(file, leaver, revocation)
-        if "stop" in steps:
+        if leaver.running(file):
             self._stop(leaver)
             self.done.append("stop")
         self._wait_until_silent(node)
+        # Only now, because a node that waited without data would have kept its certificates.
+        steps, revocation = cleanup_steps(local, view, leaver)
         if "revoke" in steps:
-            revocation.revoke()
+            revocation.make()
             self.done.append("revoke")
-        if steps or self.done:
-            revocation.put_in_force(self._ctx, view)
+        elif steps or self.done:
+            revocation.warn()
         if "rename" in steps:
             rename(node.data_path, leaver.new_place(file))
             self.done.append("rename")

@@ -13,6 +13,7 @@ from raftctl.cluster.problems import SETTLED_MS, is_out_of_reach
 from raftctl.cluster.view import Member, View
 from raftctl.members.catch_up import check_foreign_node
 from raftctl.members.change import ALL_CHECKS, Checks, MemberChange, wait_everywhere
+from raftctl.members.revocation import Revocation
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError, Unreachable
 from raftnode.cli_common.interrupts import tell_if_interrupted
@@ -71,7 +72,9 @@ def removal_question(view: View, member: Member) -> str:
     return f"remove {member.name} (id {member.id}, {member.role}) from cluster {view.name}"
 
 
-def is_removal_wanted(change: MemberChange, view: View, member: Member, *, yes: bool, dry_run: bool) -> bool:
+def is_removal_wanted(
+    change: MemberChange, view: View, member: Member, revocation: Revocation, *, yes: bool, dry_run: bool
+) -> bool:
     """Ask before a removal, as `MemberChange.is_wanted()` does. Raises UsageError if it cannot ask."""
     require_yes(
         yes or dry_run,
@@ -79,7 +82,9 @@ def is_removal_wanted(change: MemberChange, view: View, member: Member, *, yes: 
         "see what it would do with --dry-run; then pass --yes",
     )
     leads = "; it is the leader, so another voter takes over" if member.role == "leader" else ""
-    return change.is_wanted(removal_question(view, member), yes=yes, dry_run=dry_run, besides=leads)
+    return change.is_wanted(
+        removal_question(view, member), yes=yes, dry_run=dry_run, besides=leads, revocation=revocation
+    )
 
 
 def swap_of(

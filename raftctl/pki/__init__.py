@@ -6,7 +6,6 @@ rules.py              lifetimes, due dates, hosts, and the guard against a locko
 admins.py             chooses the administrator's name, which changes if it is revoked
 rotation.py           the steps that replace the CA
 local_cluster.py      sets up TLS for a cluster on this machine
-local_revocation.py   revokes the certificates of a node that leaves it
 """
 
 import os

@@ -1,7 +1,7 @@
 """TLS for a cluster on this machine: certificates and a context that uses them, or a setting that turns TLS off."""
 
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -14,16 +14,20 @@ from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError
 from raftnode.config import data_files
+from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
 from raftnode.config.settings import read_file, template
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.format import formatting
+from raftnode.storage.data_dir import read_boots
 from raftnode.wire.gateway import gateway_identity
 from raftnode.wire.identity import CLIENT, NODE, Identity
+from raftnode.wire.revocations import by_serial
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
+    from raftnode.wire.tls import Certificate
 
 ADMIN: Final = "admin"
 
@@ -61,43 +65,54 @@ def _issue_node(pki: "Pki", node: ClusterNode) -> None:
     pki.issue(Identity(pki.cluster, NODE, node.name), NODE_DAYS, pki.signer, node.address.rpartition(":")[0])
 
 
-def needs_certificate(file: ClusterFile, node: ClusterNode, *, is_new: bool) -> bool:
+def needs_certificate(file: ClusterFile, node: ClusterNode, revocations: Set[str], *, is_new: bool) -> bool:
     """Return whether a node lacks the certificate that its cluster needs. Raises CommandError if it cannot get one.
 
     A node that `is_new` may have the revoked or expired certificate of a former member, which does not count. A member
     keeps such a certificate, because it may have been locked out on purpose. The same goes for its gateway's.
+    `revocations` are those of the running cluster, which the CA's directory may lack.
     """
     if not tls_data_dirs(file):
         return False
     directory, pki = tls_dir_of(node.data_path), open_pki_beside(str(file.path))
-    installed = directory / f"{NODE}.crt"
-    if is_new and pki.exists and _has_revoked_gateway(pki, node) and pki.can_sign:
+    if is_new and pki.exists and _has_revoked_gateway(pki, node, revocations) and pki.can_sign:
         return True
-    if exists(installed) and not (is_new and pki.exists and not pki.is_usable(pki.certificates_in(installed)[0])):
-        return False
-    if pki.exists and _is_issued(pki, node):
+    is_revoked = False
+    if exists(installed := directory / f"{NODE}.crt"):
+        if not is_new:
+            return False
+        certificate = pki.certificates_in(installed)[0]
+        is_revoked = by_serial(certificate.serial) in revocations
+        if not is_revoked and (not pki.exists or pki.is_usable(certificate)):
+            return False
+    if pki.exists and _is_issued(pki, node, revocations):
         return True
     if not pki.exists or not pki.can_sign:
+        is_revoked = is_revoked or (pki.exists and node.name in pki.current)
         raise RefusedError(
-            f"{node.name} needs a certificate, and {pki.directory} has no CA with its key",
-            "the other nodes use TLS",
+            f"{node.name} needs a {'new ' * is_revoked}certificate, and {pki.directory} has no CA with its key",
+            "its last one is revoked or has expired" if is_revoked else "the other nodes use TLS",
             f"put its TLS files into {directory}, and repeat the command with its name; "
-            + advise("the machine that has the CA makes them", "tls node", node.name),
+            + advise("the machine that has the CA makes them", "tls renew" if is_revoked else "tls node", node.name),
         )
     pki.check_can_sign()
     return True
 
 
-def _has_revoked_gateway(pki: "Pki", node: ClusterNode) -> bool:
+def _is_revoked(pki: "Pki", certificate: "Certificate", revocations: Set[str]) -> bool:
+    return pki.is_revoked(certificate) or by_serial(certificate.serial) in revocations
+
+
+def _has_revoked_gateway(pki: "Pki", node: ClusterNode, revocations: Set[str]) -> bool:
     current = pki.gateways.get(gateway_identity(pki.cluster, node.name).name)
-    return current is not None and pki.is_revoked(current)
+    return current is not None and _is_revoked(pki, current, revocations)
 
 
 def _issue_gateway(pki: "Pki", node: ClusterNode) -> None:
     pki.issue(gateway_identity(pki.cluster, node.name), NODE_DAYS, pki.signer, node.address.rpartition(":")[0])
 
 
-def _is_issued(pki: "Pki", node: ClusterNode) -> bool:
+def _is_issued(pki: "Pki", node: ClusterNode, revocations: Set[str]) -> bool:
     """Return whether the CA's directory has a usable certificate for a node. Raises if another holder has its name."""
     current = pki.current.get(node.name)
     if current is None:
@@ -106,20 +121,30 @@ def _is_issued(pki: "Pki", node: ClusterNode) -> bool:
     if current.identity != Identity(pki.cluster, NODE, node.name):
         why = f"{pki.directory / node.name} has the credentials of a {current.identity.kind} with that name"
         raise RefusedError(f"a node cannot be called {node.name}", why, "choose another name", code="E_EXISTS")
-    return pki.is_usable(current)
+    return pki.is_usable(current) and not _is_revoked(pki, current, revocations)
 
 
-def give_certificate(ctx: CommandContext, file: ClusterFile, node: ClusterNode, *, is_new: bool) -> None:
+def give_certificate(
+    ctx: CommandContext, file: ClusterFile, node: ClusterNode, revocations: Set[str], *, is_new: bool
+) -> None:
     """Put a certificate into the data directory of a node that `needs_certificate()`."""
     pki = open_pki_beside(str(file.path))
     with pki.changing(), formatting(Path(node.data_path)):
-        if is_new and _has_revoked_gateway(pki, node) and pki.can_sign:
+        if is_new and _has_revoked_gateway(pki, node, revocations) and pki.can_sign:
             _issue_gateway(pki, node)
-        if not _is_issued(pki, node):
-            if (old := pki.current.get(node.name)) is not None and pki.is_revoked(old):
+        if not _is_issued(pki, node, revocations):
+            if (old := pki.current.get(node.name)) is not None and _is_revoked(pki, old, revocations):
                 ctx.output.warn(f"warning: the last certificate of {node.name} was revoked, so it gets a new one")
             _issue_node(pki, node)
         pki.install(node.name, Path(node.data_path, data_files.TLS))
+
+
+def give_access_file(file: ClusterFile, node: ClusterNode) -> None:
+    """Give a node that has never run the CA's present access.toml, which may have changed since its certificate."""
+    pki, directory = open_pki_beside(str(file.path)), tls_dir_of(node.data_path)
+    is_first_start = exists(directory / f"{NODE}.crt") and read_boots(node.data_path) == 0
+    if is_first_start and pki.exists and pki.cluster == file.name and pki.access.digest:
+        pki.write(directory / ACCESS_FILE, pki.read(pki.access_file))
 
 
 def gateway_credentials(file: ClusterFile, nodes: Sequence[ClusterNode]) -> Mapping[str, str]:

@@ -41,6 +41,7 @@ from raftnode.client.errors import (
     WrongCluster,
 )
 from raftnode.config import data_files
+from raftnode.config.access_file import AccessList
 from raftnode.config.cluster_file import move_away
 from raftnode.config.paths import exists
 from raftnode.core.membership import Configuration, make_configuration
@@ -64,11 +65,13 @@ from raftnode.wire.client import (
     MemberOperation,
     MemberStatus,
     NodeStatus,
+    TlsStatus,
     have_certificates,
 )
 from raftnode.wire.codes import Refusal
 from raftnode.wire.hello import DENIED_CERTIFICATE
 from raftnode.wire.peer import encode_member_context
+from raftnode.wire.revocations import digest_of
 
 if TYPE_CHECKING:
     from raftnode.client.connections.tls import TlsConfig
@@ -123,8 +126,8 @@ class Joined(NamedTuple):
     changed: bool
     is_member: bool
     """False: the node joined earlier, but no leader answered to say whether it was removed later."""
-    access: str = ""
-    """The SHA-256 of the leader's access.toml; "": it has none, or did not answer."""
+    tls: TlsStatus | None = None
+    """That of the leader; None: it did not answer."""
     is_embedded: bool = False
     """Whether a program runs the node, and not `raftnode run`."""
     listed_address: str = ""
@@ -138,7 +141,7 @@ def join(request: JoinRequest) -> Joined:
     if identity is not None:
         leader = _check_same(request, trust, identity)
         listed, is_embedded = _listed_address(leader, identity), identity.machine is not None
-        return Joined(identity.node_id, False, leader is not None, access_of(leader), is_embedded, listed)
+        return Joined(identity.node_id, False, leader is not None, leader.tls if leader else None, is_embedded, listed)
     # Check now, because a member without a directory would degrade the cluster.
     if not has_data(request.data_dir):
         check_writable(request.data_dir)
@@ -177,7 +180,7 @@ def join(request: JoinRequest) -> Joined:
         except CommandError as error:
             what = f"{request.name} is a member now, but {request.data_dir} is not formatted"
             raise errors.UnknownOutcomeError(what, f"{error.what}: {error.why}", _again(request)) from None
-    return Joined(node_id, True, True, access_of(status), status.machine is not None)
+    return Joined(node_id, True, True, status.tls, status.machine is not None)
 
 
 def _again(request: JoinRequest) -> str:
@@ -186,17 +189,23 @@ def _again(request: JoinRequest) -> str:
     )
 
 
-def access_of(leader: NodeStatus | None) -> str:
-    """Return the digest of the leader's access.toml; empty: it has none, or did not answer."""
-    return "" if leader is None or leader.tls is None else leader.tls.access
+def access_warning(name: str, own: AccessList, leaders: TlsStatus | None) -> tuple[str, str] | None:
+    """Return a warning and advice if a new node lacks something that only the leader's access.toml has.
 
-
-def access_warning(name: str, own: str, leaders: str) -> tuple[str, str] | None:
-    """Return a warning and advice if a new node lacks the leader's access.toml. The files are given by digest."""
-    if leaders in ("", own):
+    The node gets the shared revocations from the members.
+    """
+    if leaders is None or leaders.access in ("", own.digest):
+        return None
+    # An earlier version shares nothing, and reports only the digest of its whole file.
+    known, effects = leaders.revocations, []
+    if known is None or (known.unshared_count and known.enforced != digest_of(own.revocations)):
+        effects.append("revoked clients may be able to connect to it")
+    if known is not None and known.tokens != own.tokens_digest:
+        effects.append("it accepts other tokens")
+    if not effects:
         return None
     return (
-        "this node does not have the access.toml of the others: revoked clients may be able to connect to it",
+        f"this node does not have the access.toml of the others: {', and '.join(effects)}",
         f"to see how to copy it, run on the machine that has the CA: raftctl tls node {quote(name)}",
     )
 

@@ -129,6 +129,10 @@ def test_only_members_beyond_the_replicas_are_removed_and_the_last_one_first() -
     assert [removals[weight] for weight in sorted(removals)] == ["db-6", "db-5"]
 
 
+def test_a_removal_keeps_the_certificate_for_the_pods_return() -> None:
+    assert "--keep-certificate" in pod_of(render()["Job/db-remove-3"])["containers"][0]["command"]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(("override", "name"), [("", "db"), ("locks", "locks")])
 @pytest.mark.parametrize(("replicas", "leaving"), [(3, [3, 4]), (5, []), (6, [])])

@@ -15,10 +15,13 @@ import pytest
 from raftnode import commands
 from raftnode.cli_common.errors import ConflictError, NotAllowedError, RefusedError, UnknownOutcomeError, UsageError
 from raftnode.client.dispatch.discovery import KnownNodes
-from raftnode.provisioning.join import JoinRequest, join
+from raftnode.config.access_file import AccessList, Token, render_revoked, render_token
+from raftnode.provisioning.join import JoinRequest, access_warning, join
 from raftnode.storage.data_dir import DataDir, format_data_dir, origin_of, read_identity, restored_index_of
 from raftnode.storage.filesystem import NoSpaceError
 from raftnode.wire import client as wire
+from raftnode.wire.identity import Identity
+from raftnode.wire.revocations import RevocationStatus, digest_of
 from raftnode.wire.tls import Credentials
 from tests.support.certificates import authority
 from tests.support.fake_node import CLUSTER_ID, FakeCluster
@@ -150,6 +153,23 @@ def test_a_node_that_joins_without_the_others_access_toml_is_warned(
             file.write_bytes(content)
         commands.join(cluster.endpoints, "n4", "127.0.0.1:1", tmp_path / "data")
         assert ("revoked clients may be able to connect to it" in capsys.readouterr().err) == warned
+
+
+@pytest.mark.parametrize(
+    ("own", "unshared", "effect"),
+    [
+        ("", 0, None),
+        ("", 1, "revoked clients may be able to connect to it"),
+        (render_revoked("name", "dev"), 1, None),
+        (render_token(Token(Identity("", "client", "ci"), "0" * 64)), 0, "it accepts other tokens"),
+    ],
+)
+def test_another_access_toml_matters_only_for_tokens_and_unshared_revocations(own, unshared, effect) -> None:
+    enforced = digest_of(["name:dev"])
+    known = RevocationStatus("", enforced, AccessList().tokens_digest, 1 - unshared, unshared)
+    leaders = wire.TlsStatus("required", access="another", revocations=known)
+    warning = access_warning("n4", AccessList.parse(Path("access.toml"), own.encode()), leaders)
+    assert (warning and warning[0].partition(": ")[2]) == effect
 
 
 def test_a_removed_member_is_refused_through_a_follower(cluster: FakeCluster, tmp_path: Path) -> None:

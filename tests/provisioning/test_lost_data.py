@@ -82,7 +82,10 @@ def test_the_commands_have_the_credentials_of_the_node(tmp_path: Path) -> None:
     found = lost_data(file.cluster, file.node, tmp_path, {}, [StatusResult(0, status) for status in statuses])
     assert "raftctl tls node n3" in found.way_back
     (tmp_path / "tls").mkdir()
-    assert f"machine: raftctl member remove n3 --yes -e h1:1,h2:2 --credentials {tmp_path}/tls; " in found.way_back
+    assert (
+        f"machine: raftctl member remove n3 --yes --keep-certificate -e h1:1,h2:2 --credentials {tmp_path}/tls; "
+        in found.way_back
+    )
 
 
 @pytest.mark.parametrize("peer_records", [[], [peer_record(1, has_data=False)], [peer_record(1, known={**MET, 3: ""})]])

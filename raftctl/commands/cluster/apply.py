@@ -4,6 +4,7 @@ A step begins when every member that is up has seen the previous one.
 """
 
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -21,7 +22,7 @@ from raftctl.local.file_advice import FileAdvice
 from raftctl.local.removed_nodes import former_member, outlives_removal
 from raftctl.local.roster import unlisted_nodes
 from raftctl.members.catch_up import certificate_hint, change_when_caught_up
-from raftctl.members.change import effect_text, say_how_to_revoke, say_if_access_differs
+from raftctl.members.change import MemberChange, effect_text, say_if_access_differs
 from raftctl.members.operations import (
     Reach,
     change_of,
@@ -36,9 +37,11 @@ from raftctl.members.operations import (
     wait_for_new_leader,
 )
 from raftctl.members.plan import Action, Step, by_member_name, plan_steps, wrong_names_and_ids
+from raftctl.members.revocation import Revocation, all_unfinished
 from raftctl.members.silence import check_dead, refusal_unless_dead
 from raftctl.output.report import Report
 from raftctl.output.text import duration, escape_text, format_bytes
+from raftctl.pki import pki_beside
 from raftnode.cli_common.advice import advise, command_lines, keep_option, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.text import printable, quote
@@ -260,6 +263,9 @@ def apply(
 
     Repeating the command continues where it stopped. Removing a member needs confirmation, but a demotion does not.
 
+    With TLS, a removal revokes certificates as `raftctl member remove` does, unless the file still has that name. The
+    command also revokes those of each former member that the file lacks, so a node that is to return must stay in it.
+
     Use --dead-after if a program writes the file, and its list may be stale. Each member to remove, demote or move must
     then be down or rejected, and the present leader must have led for that long without hearing from it. So an election
     restarts the count. The command checks all steps first, and each again before it takes it. It also waits for a new
@@ -276,7 +282,6 @@ def apply(
     cluster_file = path or cluster_file
     file = open_cluster_file(ctx, cluster_file)
     done: list[Step] = []
-    to_revoke: list[str] = []
     with ctx.cluster() as cluster:
         if dry_run:
             _emit_evaluation(ctx, cluster, file, *_plan(ctx, cluster, file, dead_after))
@@ -285,7 +290,13 @@ def apply(
         # Look before the removal, after which a node may exit.
         removes = any(step.action is Action.REMOVE for step in steps)
         unlisted = {node.id: node for node in unlisted_nodes(file)} if removes else {}
+        revocations = _left_revocations(ctx, cluster, file, view)
+        for revocation in revocations:
+            revocation.confirm(yes=yes)
         try:
+            for revocation in revocations:
+                if not revocation.revokes_caller:
+                    revocation.make()
             while steps:
                 _check(ctx, file, view, steps)
                 if any(step.action is Action.REMOVE for step in steps):
@@ -295,7 +306,7 @@ def apply(
                         advise("see the steps", "cluster plan -f", cluster_file) + "; then pass --yes",
                     )
                 _warn_of_demotion(ctx, file, view, steps[0])
-                _take(ctx, cluster, file, view, steps[0], dead_after, yes=yes)
+                revocations += _take(ctx, cluster, file, view, steps[0], dead_after, yes=yes)
                 done.append(steps[0])
                 ctx.note(f"done: {steps[0]}")
                 if steps[0].action is Action.REMOVE:
@@ -305,8 +316,11 @@ def apply(
                         ctx.note(f"to stop {removed.name}, and clean up after it: " + clean_up)
                     else:
                         _say_if_it_runs(ctx, file, removed, unlisted.get(removed.id))
-                        to_revoke.append(removed.name)
                 view, steps = _plan_after_joins(ctx, cluster, file, dead_after)
+            # The steps have needed the caller's certificate.
+            for revocation in revocations:
+                if revocation.revokes_caller:
+                    revocation.make()
         except CommandError as error:
             if done:
                 error.details = (f"done before: {', '.join(map(str, done))}", *error.details)
@@ -316,11 +330,27 @@ def apply(
             # A node with a new address may still listen at the old one, and a new node may not have been started.
             ctx.note(advise(f"{member.name} does not answer at {member.address}; see why", "doctor"))
     names = [str(step) for step in done]
-    record, line = ctx.changed(bool(done), plan_text(ctx, file, view, steps), done=names)
+    changed = bool(done) or any(revocation.changed for revocation in revocations)
+    record, line = ctx.changed(changed, plan_text(ctx, file, view, steps), done=names, **_revoked(view, revocations))
     ctx.output.emit(Report("cluster.apply", {**plan_record(ctx, file, view, steps), **record}, line, names=names))
     say_if_access_differs(ctx, view)
-    for name in to_revoke:
-        say_how_to_revoke(ctx, name)
+
+
+def _revocation(ctx: CommandContext, cluster: Cluster, file: ClusterFile, view: View, member: Member) -> Revocation:
+    """Return the revocation for the removal of a member."""
+    keep = f"{file.path} still has it" if member.name in by_member_name(file.nodes, view) else ""
+    return Revocation(ctx, cluster, view, member, pki=pki_beside(str(file.path)), keep=keep)
+
+
+def _left_revocations(ctx: CommandContext, cluster: Cluster, file: ClusterFile, view: View) -> list[Revocation]:
+    """Return the revocations that earlier removals have left."""
+    return all_unfinished(ctx, cluster, view, [node.name for node in file.nodes], pki_beside(str(file.path)))
+
+
+def _revoked(view: View, revocations: Sequence[Revocation]) -> dict[str, Any]:
+    """Return the field for JSON with the serial numbers; none without TLS."""
+    serials = sorted(serial for revocation in revocations for serial in revocation.revoked)
+    return {"revoked": serials} if view.has_certificates else {}
 
 
 def _warn_of_demotion(ctx: CommandContext, file: ClusterFile, view: View, step: Step) -> None:
@@ -385,8 +415,11 @@ def _take(
     dead_after: float | None,
     *,
     yes: bool,
-) -> None:
-    """Take a step, and wait until every member that answers has the change."""
+) -> list[Revocation]:
+    """Take a step, and wait until every member that answers has the change.
+
+    Return the revocation of a removal. It is made already, unless it revokes the caller.
+    """
     member = find_one_member(view, step.member)
 
     def objection() -> RefusedError | None:
@@ -411,9 +444,18 @@ def _take(
     else:
         change = change_of(ctx, cluster, member, MemberAction(step.action.value))._replace(objection=objection)
         if step.action is Action.REMOVE:
-            change.is_wanted(removal_question(view, member), yes=yes, dry_run=False)
+            return [_remove(change, view, member, _revocation(ctx, cluster, file, view, member), yes=yes)]
         change.make(view)
         change.wait_everywhere()
+    return []
+
+
+def _remove(change: MemberChange, view: View, member: Member, revocation: Revocation, *, yes: bool) -> Revocation:
+    change.is_wanted(removal_question(view, member), yes=yes, dry_run=False, revocation=revocation)
+    change.make(view)
+    with nullcontext() if revocation.revokes_caller else revocation.afterward():
+        change.wait_everywhere()
+    return revocation
 
 
 def _move(
@@ -460,7 +502,14 @@ def _emit_evaluation(
         would_change = effect.changed
         which = "up to the first new address" if any(s.action is Action.UPDATE for s in steps) else "of all steps"
         text += f"\n\nthe leader's evaluation {which}: {effect_text(effect)}"
-    change, line = ctx.changed(would_change, text)
+    left = _left_revocations(ctx, cluster, file, view)
+    leavers = [find_one_member(view, step.member) for step in steps if step.action is Action.REMOVE]
+    revocations = [*left, *(_revocation(ctx, cluster, file, view, member) for member in leavers)]
+    for revocation in revocations:
+        revocation.warn()
+        if revocation.action:
+            text += "\n" + printable(f"it would {revocation.action}")
+    change, line = ctx.changed(would_change or bool(left), text, **_revoked(view, revocations))
     ctx.output.emit(Report("cluster.apply", {**record, **change}, line, names=[str(step) for step in steps]))
 
 

@@ -99,9 +99,9 @@ def remove(
     The node may be the leader, or dead. The command needs a leader, and asks and refuses as `raftctl member remove`
     does. It finds the nodes, and updates the contexts, as `raftctl cluster add` does.
 
-    It also stops the node's gateway, and revokes the certificates of both. The other nodes get the new access.toml, and
-    reload it with their settings. No data is deleted: the directory is renamed to NAME.removed-ID, unless it is a mount
-    point, or the file does not know it. The name can return as a new member.
+    It also stops the node's gateway, and revokes the certificates of both. No data is deleted: the directory is renamed
+    to NAME.removed-ID, unless it is a mount point, or the file does not know it. With `raftctl cluster add`, the name
+    can return as a new member, with new certificates.
 
     Repeating the command continues where it stopped. If the member is already gone, the command only cleans up, and
     does not ask. If no directory or event on this machine shows that NAME ever was a member, the exit code is 3. If it
@@ -161,6 +161,8 @@ def _outcome(plan: Plan, node: ClusterNode | None) -> str:
 
 def _emit_plan(local: LocalCluster, plan: Plan, steps: Steps) -> None:
     effect, node = None if plan.change is None else plan.change.evaluate(), steps.node
+    if plan.revocation is not None and plan.steps:
+        plan.revocation.warn()
     if plan.view is not None:
         members = [member.address for member in plan.view.members if member != plan.outgoing]
         steps.follow([*members, *([node.address] if node else [])], dry_run=True)

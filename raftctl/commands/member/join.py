@@ -21,6 +21,7 @@ from raftctl.members.change import (
     say_if_access_differs,
 )
 from raftctl.members.kinds import LEARNER, OBSERVER, asked_kind, final_kind
+from raftctl.members.revocation import check_not_revoked
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import raftctl
 from raftnode.wire.client import MemberAction, MemberOperation
@@ -63,6 +64,8 @@ def add(
         member = existing(view, name, address)
         if member is None:
             check_newcomer(view, name, address, ctx.trust)
+        if member is None or (member.kind != "voter" and not member.up):
+            check_not_revoked(ctx, cluster, view, name, address)
         kind = asked if member is None else final_kind(name, member.kind, asked, removal_to_return(view, name))
 
         def change(operation: MemberOperation) -> MemberChange:

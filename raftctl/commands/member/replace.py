@@ -1,5 +1,6 @@
 """raftctl member replace: a new member takes a voter's place."""
 
+from contextlib import nullcontext
 from functools import partial
 from typing import Annotated
 
@@ -17,7 +18,7 @@ from raftctl.cluster.view import (
     only_member,
     with_addresses,
 )
-from raftctl.events.removals import read_removals
+from raftctl.events.removals import read_removals, removed_nodes
 from raftctl.local.contexts import check_member_address
 from raftctl.members.catch_up import (
     access_explained,
@@ -35,11 +36,11 @@ from raftctl.members.change import (
     DRY_RUN,
     FOLLOW,
     MemberChange,
-    say_how_to_revoke,
     say_if_access_differs,
 )
 from raftctl.members.operations import is_swap_wanted, swap_of, swap_question
 from raftctl.members.replacement import absence_warning, check_swap, excuse_absence
+from raftctl.members.revocation import Revocation, check_not_revoked, unfinished
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NoLeaderError, UsageError
 from raftnode.wire.client import MemberAction, MemberOperation
@@ -72,6 +73,8 @@ def replace(
     raftnode join, before or after this command. If the cluster is still starting, the command waits for it. After a
     timeout, repeat the command to continue. OLD may also be a joining node that has not had its vote yet.
 
+    After the swap, it revokes the certificates of OLD and its gateway, as `raftctl member remove` does.
+
     If OLD is not a member, the exit code is 3. But the command only warns if NEW has joined, and the events record the
     removal of OLD. It also only warns if NEW already votes, and the events of its promotion are missing. An IP address
     as OLD never names NEW.
@@ -98,6 +101,8 @@ def replace(
         replaced = None if leaver is None else {"id": leaver.id, "name": leaver.name}
         if member is None:
             check_newcomer(view, new, address, ctx.trust)
+        if member is None or (member.kind != "voter" and not member.up):
+            check_not_revoked(ctx, cluster, view, new, address)
         exchange = partial(swap_of, ctx, cluster, old, leaver, new)
 
         def swap(learner: Member) -> MemberChange:
@@ -106,7 +111,14 @@ def replace(
         addition = MemberOperation(MemberAction.ADD_VOTER, name=new, address=address)
         asked = exchange(addition) if member is None else swap(member)
         question = "" if leaver is None else swap_question(view, leaver, new)
-        if not is_swap_wanted(asked, question, again, yes=yes or leaver is None, dry_run=dry_run, replaced=replaced):
+        if leaver is not None:
+            revocation: Revocation | None = Revocation(ctx, cluster, view, leaver)
+        elif revocation := unfinished(ctx, cluster, view, old, removed_nodes):
+            revocation.confirm(yes=yes or dry_run)
+        yes = yes or leaver is None
+        if not is_swap_wanted(
+            asked, question, again, yes=yes, dry_run=dry_run, revocation=revocation, replaced=replaced
+        ):
             if dry_run and leaver is not None:
                 ctx.note(f"it would {question} at {address}")
             return
@@ -126,13 +138,14 @@ def replace(
                     return
                 _, changed = swap(member).make(view)
         last = swap(member)
-        if wait:
-            view = last.wait_everywhere()
+        with nullcontext() if revocation is None else revocation.afterward():
+            if wait:
+                view = last.wait_everywhere()
+    revoked = {} if revocation is None else revocation.record()
     text = f"{new} at {member.address} is a voter" + (f" in place of {leaver.name}" if leaver is not None else "")
-    last.emit(changed or added, text, id=member.id, address=member.address, replaced=replaced, done=True)
+    changed = changed or added or (revocation is not None and revocation.changed)
+    last.emit(changed, text, id=member.id, address=member.address, replaced=replaced, done=True, **revoked)
     say_if_access_differs(ctx, view)
-    if leaver is not None:
-        say_how_to_revoke(ctx, leaver.name)
 
 
 def _emit_begun(

@@ -42,7 +42,7 @@ from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles
 from raftnode.daemon.tls.security import OFF, Security
 from raftnode.daemon.tls.watch import reload_failures
 from raftnode.provisioning.format import check_writable, formatting, has_data, leave_template
-from raftnode.provisioning.join import CHANGE_TIMEOUT_S, JoinRequest, access_of, access_warning, format_member
+from raftnode.provisioning.join import CHANGE_TIMEOUT_S, JoinRequest, access_warning, format_member
 from raftnode.storage.data_dir import format_data_dir
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.client import MemberStatus, NodeStatus
@@ -365,6 +365,6 @@ class WaitingNode:
             if former.name == node.name and former.id != node_id:
                 fields["removed_id"] = former.id
         self._log.line("info", "node.joined", cluster=leader.cluster_name, **fields)
-        if warning := access_warning(node.name, self._security.access.digest, access_of(leader)):
+        if warning := access_warning(node.name, self._security.access, leader.tls):
             reason, advice = warning
             self._log.line("warn", "tls.access_differs", reason=reason, advice=advice)

@@ -15,14 +15,46 @@ from raftctl.local.contexts import config_path, load_contexts
 from raftctl.pki.directory import Pki
 from raftctl.pki.local_cluster import issue_all
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
-from raftnode.daemon.reload import Reloaded
 from raftnode.storage.data_dir import format_data_dir
 from raftnode.storage.event_files import EventFiles, StoredEvent
 from raftnode.storage.filesystem import RealFilesystem
+from raftnode.wire import client as wire
 from raftnode.wire.client import ChangeMembers, ErrorCode, Failed
+from raftnode.wire.revocations import ShownCertificates
 from tests.support.fake_node import FakeCluster
 
 FILE = Path("demo/cluster.toml")
+
+
+class TlsNodes(FakeCluster):
+    """Nodes with the certificates in demo/pki, which have all seen each other's. They take every revocation."""
+
+    def __init__(self, count, cluster_id):
+        pki = Pki("demo/pki")
+        numbers = range(1, count + 1)
+        super().__init__(count, cluster_id=cluster_id, credentials={i: pki.directory / f"n{i}" for i in numbers})
+        self._trusted = [authority.serial for authority in pki.authorities]
+        self.shown = {i: ShownCertificates(i, f"n{i}", (pki.current[f"n{i}"].serial,)) for i in numbers}
+        self.shared = set()
+        self.unsaved = set()
+        """The ids of the nodes that cannot store the list."""
+        self.old = set()
+        """The ids of the nodes that do not know these requests."""
+
+    def status(self, node_id):
+        tls = wire.TlsStatus("required", "2099-01-01T00:00:00.000Z", trusted=self._trusted)
+        return replace(super().status(node_id), tls=tls)
+
+    def _answer(self, node_id, request):
+        if not isinstance(request, wire.GetRevocations | wire.AddRevocations):
+            return super()._answer(node_id, request)
+        if node_id in self.old:
+            return Failed(0, ErrorCode.BAD_REQUEST, "unknown request", version="0.13.0")
+        if isinstance(request, wire.AddRevocations) and not request.dry_run:
+            self.shared.update(request.revocations)
+        stored_by = sorted(self.nodes.keys() - self.stopped - self.unsaved - self.old)
+        unsaved = "the disk is full" * (node_id in self.unsaved)
+        return wire.Revocations(0, sorted(self.shared), [], unsaved, stored_by, list(self.shown.values()))
 
 
 class ScriptedDemo(ExitStack):
@@ -31,7 +63,7 @@ class ScriptedDemo(ExitStack):
     def __init__(self, monkeypatch, count=4, *, learners=0, tls=False):
         super().__init__()
         self.patch = monkeypatch.setattr
-        self.locks, self.signals, self.reloaded = {}, [], []
+        self.locks, self.signals = {}, []
         # Commands see the locks of all tests that run at the same time.
         self.id = uuid4().hex
         numbers = range(1, count + 1)
@@ -41,8 +73,7 @@ class ScriptedDemo(ExitStack):
             (FILE.parent / node.data_dir).mkdir(parents=True)
         if tls:
             issue_all(Pki("demo/pki"), ClusterFile(FILE, "demo", self.id, self.id, tuple(nodes)))
-        credentials = {i: Path(f"demo/pki/n{i}") for i in numbers if tls}
-        self.nodes = self.enter_context(FakeCluster(count, cluster_id=self.id, credentials=credentials))
+        self.nodes = self.enter_context((TlsNodes if tls else FakeCluster)(count, cluster_id=self.id))
         self.nodes.name = "demo"
         self.nodes.members = [replace(member, kind=kinds[member.id]) for member in self.nodes.members]
         tables = [ClusterNode(n.id, n.name, self.address(n.id), n.data_dir, n.kind) for n in nodes]
@@ -53,7 +84,6 @@ class ScriptedDemo(ExitStack):
         self.callback(lambda: [lock.close() for lock in self.locks.values()])
         monkeypatch.setattr("raftctl.members.local_steps.send_signal", self._signal)
         monkeypatch.setattr("raftctl.members.local_steps.start_node", self._start)
-        monkeypatch.setattr("raftnode.daemon.reload.request_reload", self._reload)
 
     def address(self, number):
         return self.nodes.nodes[number].address
@@ -92,10 +122,6 @@ class ScriptedDemo(ExitStack):
         self.signals.append((os.path.relpath(directory), number))
         if number == signal.SIGTERM:
             self.stop(directory)
-
-    def _reload(self, directory, _seconds):
-        self.reloaded.append(directory.name)
-        return Reloaded()
 
     def make_read_only(self, directory):
         access, denied = os.access, os.path.abspath(directory)

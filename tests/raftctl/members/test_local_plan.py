@@ -16,12 +16,12 @@ from raftctl.local.atomic_write import locked
 from raftctl.local.contexts import config_path
 from raftctl.members import local_steps
 from raftctl.pki.directory import Pki
-from raftnode.cli_common.errors import CommandError, Unreachable
+from raftnode.cli_common.errors import CommandError
 from raftnode.config.access_file import AccessList, render_revoked
-from raftnode.daemon.reload import Reloaded
 from raftnode.wire import client as wire
 from raftnode.wire.client import ChangeMembers, MemberStatus
 from raftnode.wire.details import NodeDetails
+from raftnode.wire.revocations import by_serial
 from tests.raftctl.members.scripted_demo import FILE, ScriptedDemo
 from tests.support.printed_commands import commands_in
 
@@ -593,18 +593,17 @@ def secure(cli, start):
     return demo
 
 
-def test_both_certificates_are_revoked_on_every_node_and_gateway_at_once(cli, secure):
+def test_both_certificates_are_revoked_in_the_members_list_and_in_the_cas_file(cli, secure):
     secure.stop("demo/data/n3")
     secure.remove_by_hand(4)
     done = take(cli, "cluster remove demo n4")
-    assert (done["steps"], "warnings" in done) == (["stop", "revoke", "rename", "table"], False)
-    for place in ("pki", "pki/n1-gateway", "data/n1/tls", "data/n2/tls", "data/n3/tls"):
-        assert revoked_at(place) == {serial("n4"), serial("n4-gateway")}
-    assert secure.reloaded == ["n1", "n2"]
-    assert (take(cli, "cluster remove demo n4")["changed"], secure.reloaded) == (False, ["n1", "n2"])
-    Path("demo/data/n2/tls/access.toml").unlink()
-    assert take(cli, "cluster remove demo n4")["steps"] == ["revoke"]
-    assert Path("demo/data/n2/tls/access.toml").read_text().count("[[revoked]]") == 2
+    assert done["steps"] == ["stop", "revoke", "rename", "table"]
+    assert done["warnings"] == ["the revocation of n4 keeps spreading: n3 is down or listening on another address"]
+    both = {serial("n4"), serial("n4-gateway")}
+    assert (revoked_at("pki"), secure.nodes.shared) == (both, set(map(by_serial, both)))
+    assert take(cli, "cluster remove demo n4")["changed"] is False
+    Path("demo/pki/access.toml").unlink()
+    assert (take(cli, "cluster remove demo n4")["steps"], revoked_at("pki")) == (["revoke"], both)
 
 
 def test_a_client_with_a_gateways_name_is_not_revoked(cli, secure):
@@ -629,16 +628,13 @@ def test_a_name_that_returns_gets_both_certificates_and_a_member_gets_none(cli, 
     assert valid & {"n1", "n1-gateway", "n4", "n4-gateway"} == {"n1", "n4", "n4-gateway"}
 
 
-def test_the_copy_locks_no_member_out_unless_the_others_refuse_it_already(cli, secure):
-    Pki("demo/pki").add_access(render_revoked("serial", serial("n3")))
-    check_refusal(cli, secure, "cluster remove demo n4", "E_REFUSED", "tls renew n3")
-    shutil.copy("demo/pki/access.toml", "demo/data/n1/tls")
-    assert "revoke" in take(cli, "cluster remove demo n4 --yes")["steps"]
-
-
-def test_the_copy_ends_no_revocation(cli, secure):
-    Path("demo/data/n2/tls/access.toml").write_text(render_revoked("serial", "0123456789abcdef"))
-    check_refusal(cli, secure, "cluster remove demo n4", "E_REFUSED", "tls revoke")
+def test_a_name_returns_with_a_new_certificate_if_only_the_members_know_of_the_revocation(cli, secure, monkeypatch):
+    take(cli, "cluster remove demo n4 --yes")
+    Path("demo/pki/access.toml").unlink()
+    old = {serial("n4"), serial("n4-gateway")}
+    monkeypatch.setattr(local_steps.Steps, "_join", Mock(side_effect=KeyboardInterrupt))
+    assert cli("cluster add demo n4").code == 130
+    assert old.isdisjoint({serial("n4"), serial("n4-gateway")})
 
 
 def test_without_the_admins_credentials_those_of_a_node_that_stays_are_used(cli, secure, monkeypatch):
@@ -647,41 +643,10 @@ def test_without_the_admins_credentials_those_of_a_node_that_stays_are_used(cli,
     assert "RAFTCTL_CREDENTIALS=" + os.path.abspath("demo/data/n2/tls") in cli("cluster remove demo n1 --yes").err
 
 
-def no_ca(*_):
-    shutil.rmtree("demo/pki")
-
-
-def unreachable_node(_, monkeypatch):
-    monkeypatch.setattr("raftnode.daemon.reload.request_reload", Mock(side_effect=Unreachable("", "it is busy", "")))
-
-
-def refusing_node(_, monkeypatch):
-    monkeypatch.setattr("raftnode.daemon.reload.request_reload", lambda *_: Reloaded(["a=1"], failures=["no key"]))
-
-
-def hidden_member(demo, _):
-    demo.locks.pop(os.path.abspath("demo/data/n3")).close()
-    shutil.rmtree("demo/data/n3")
-
-
-def damaged_record(*_):
+def test_it_warns_of_a_damaged_record(cli, secure):
     Path(f"demo/pki/issued/{serial('n4-gateway')}.crt").write_text("damaged")
-
-
-@pytest.mark.parametrize(
-    ("cause", "warning"),
-    [
-        (no_ca, "has no certificate of n4, so none was revoked"),
-        (unreachable_node, "n1 has not confirmed the new access.toml: it is busy"),
-        (refusing_node, "n1 has also loaded its changed settings: a=1\nwarning: n1 does not use all its files: no key"),
-        (hidden_member, "n3 still accepts the certificates of n4"),
-        (damaged_record, "a certificate of n4 may not be revoked"),
-    ],
-)
-def test_it_warns_of_whatever_may_still_accept_the_certificates(cli, secure, monkeypatch, cause, warning):
-    cause(secure, monkeypatch)
     done = cli("cluster remove demo n4 --yes")
-    assert (done.code, warning in done.err, secure.tables()) == (0, True, ["n1", "n2", "n3"]), done.err
+    assert (done.code, "a certificate of n4 may stay valid" in done.err) == (0, True), done.err
 
 
 # The advice of other commands.
