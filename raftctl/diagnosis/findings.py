@@ -37,7 +37,7 @@ AT_AUTHORITY: Final = "run the next command on the machine that has the CA, next
 
 
 def renew_before_joining(name: str) -> str:
-    """Return the advice for a removed node with a certificate, which `member remove` advises to revoke."""
+    """Return the advice for a removed node with a certificate, which `member remove` may have revoked."""
     return (
         "if its certificate was revoked, first find out why; if its machine can be trusted, issue a new one on the "
         "machine that has the CA: " + raftctl("tls renew", name)

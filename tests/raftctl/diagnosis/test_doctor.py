@@ -1124,7 +1124,7 @@ def test_a_path_beside_the_cluster_file_is_not_that_of_another_machine(tmp_path:
 
 @pytest.mark.parametrize("until", ["", "2099-01-01T00:00:00.000Z"])
 def test_a_removed_node_may_need_a_certificate_to_join_again(until: str) -> None:
-    """`member remove` advises to revoke the certificate, and `raftnode join` is refused with a revoked one."""
+    """`member remove` revokes the certificate, and `raftnode join` is refused with a revoked one."""
     status = make_status(7, [], tls=wire.TlsStatus("required" if until else "off", until))
     facts = replace(healthy(), removed={"10.0.0.7:1": (status, NodeReport(describe("n7")))})
     (finding,) = (found for found in diagnose(facts) if found.code == "node.removed")
