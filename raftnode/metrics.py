@@ -135,8 +135,8 @@ class NodeMetrics(Collector):
         )
         yield self._gauge(
             "raftnode_tls_info",
-            "Always 1 for a node with TLS. The label has the SHA-256 of the access.toml in use.",
-            ("access",),
+            "Always 1 for a node with TLS. The labels identify its access.toml, revocations and tokens.",
+            ("access", "revocations", "tokens"),
             _tls_info,
         )
         yield self._gauge("raftnode_finding", "1 if the node has this finding, otherwise 0.", ("code",), _findings)
@@ -254,7 +254,10 @@ def _info(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str],
 
 def _tls_info(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float]]:
     tls = status.tls
-    return [] if tls is None or tls.mode == "off" else [((tls.access or "none",), 1)]
+    if tls is None or tls.mode == "off":
+        return []
+    digests = ("", "") if tls.revocations is None else (tls.revocations.enforced, tls.revocations.tokens)
+    return [((tls.access or "none", *digests), 1)]
 
 
 def _findings(status: NodeStatus, details: NodeDetails) -> list[tuple[Sequence[str], float]]:

@@ -24,6 +24,6 @@ Showing the view:
     gateway_summary.py   the gateways in both reports
     clients_report.py    the report of `clients`
 
-problems.py, split.py, waiting.py, certificates.py, quota.py and gateway_health.py find the problems that `status` and
-`doctor` both report.
+problems.py, split.py, waiting.py, certificates.py, access.py, quota.py and gateway_health.py find the problems that
+`status` and `doctor` both report.
 """

@@ -101,48 +101,6 @@ def client_problems(
             yield Problem(f"client.{kind}-{code}", name, fact, "issue a new one", make)
 
 
-def present_access(authority: str) -> str:
-    """Return the SHA-256 of the access.toml in the authority's directory; "" if either is not known."""
-    if not authority:
-        return ""
-    import hashlib
-    from pathlib import Path
-
-    from raftnode.config.access_file import ACCESS_FILE
-    from raftnode.config.settings import read_file
-
-    known = read_file(Path(authority, ACCESS_FILE), missing_ok=True)
-    if known is None:
-        return ""
-    return hashlib.sha256(known).hexdigest()
-
-
-def access_problem(statuses: Iterable[NodeStatus], present: str = "") -> Problem | None:
-    """Return the problem that nodes have different or old copies of access.toml; None: all copies are right.
-
-    `present` is the result of `present_access()`.
-    """
-    found = {escape_text(s.node_name): s.tls.access for s in statuses if s.tls is not None and s.tls.mode != "off"}
-    late = [name for name, digest in found.items() if digest != present] if present else []
-    missing = [name for name, digest in found.items() if not digest]
-    if late:
-        text = f"{', '.join(late)} {'has' if len(late) == 1 else 'have'} not loaded the CA's current access.toml"
-    elif present or len(set(found.values())) < 2:
-        return None
-    elif missing:
-        late = missing
-        text = f"{', '.join(late)} {'has' if len(late) == 1 else 'have'} no access.toml, but other nodes have one"
-    else:
-        late = list(found)
-        text = f"the copies of access.toml differ on {', '.join(late)}"
-    text += (
-        ": revoked clients may still be accepted there, and tokens may be refused (a node loads a new copy within 10 s)"
-    )
-    return Problem(
-        "access.differs", "", text, "see how to copy it there", raftctl("tls node", *late), members=tuple(late)
-    )
-
-
 def tls_record(tls: TlsStatus | None) -> dict[str, Any] | None:
     """Return a node's TLS status as JSON; None: it gave none."""
     if tls is None:

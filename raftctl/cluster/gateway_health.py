@@ -7,9 +7,10 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
 from raftctl.cluster.problems import Problem
-from raftctl.cluster.view import DOWN, HEALTHY, View
+from raftctl.cluster.view import DOWN, HEALTHY
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import raftctl
+from raftnode.wire.revocations import RevocationStatus
 
 UNHEALTHY: Final = "unhealthy"
 UNREACHABLE: Final = "unreachable"
@@ -34,6 +35,8 @@ class Gateway(NamedTuple):
     """Whether any program has answered at its URL."""
     refusals: tuple[tuple[str, int], ...] = ()
     """Each of its limits, with the number of recent refusals; empty: unknown."""
+    revocations: RevocationStatus | None = None
+    """None as for `access`, or if its version shares no revocations."""
 
     @property
     def is_silent(self) -> bool:
@@ -55,29 +58,10 @@ def gateway_problems(gateways: Sequence[Gateway]) -> Iterator[Problem]:
     for each in gateways:
         if not each.member:
             fact = f"the node with id {each.member_id} was removed, but its gateway still runs at {each.url}"
-            yield Problem(REMOVED, "", escape_text(fact), "stop it, and revoke its certificate if it has one")
+            yield Problem(REMOVED, "", escape_text(fact), "stop it")
         elif each.state not in (HEALTHY, UNKNOWN):
             fact = escape_text(f"the gateway of {each.member} at {each.url} is {each.state}: {each.reason}")
             problem = Problem(f"gateway.{each.state}", each.member, fact)
             forget = raftctl("member forget-gateway", each.member)
             advice = "start it; or if it was retired" if each.state == DOWN else "if it was retired"
             yield problem if each.answers else problem._replace(advice=advice, command=forget)
-
-
-def gateway_access_problem(view: View, gateways: Sequence[Gateway], present: str) -> Problem | None:
-    """Return the problem that gateways use another access.toml, or None. Such a gateway still counts as up.
-
-    `present` is the result of `present_access()`. Without it, a gateway must have the same file as one of the nodes.
-    """
-    of_nodes = (member.status.tls for member in view.members if member.status is not None)
-    expected = {present} if present else {tls.access for tls in of_nodes if tls is not None and tls.mode != "off"}
-    names = tuple(each.member for each in gateways if each.member and each.access not in (None, *expected))
-    if not expected or not names:
-        return None
-    subject = f"the gateway of {names[0]} has" if len(names) == 1 else f"the gateways of {', '.join(names)} have"
-    if present:
-        fact = f"{subject} not loaded the CA's current access.toml: revoked clients may still be accepted there"
-    else:
-        fact = f"{subject} another access.toml than the nodes: the older copy may still admit revoked clients"
-    advice, command = "see how to copy the CA's file there", raftctl("tls gateway", *names)
-    return Problem("gateway.access-differs", "", escape_text(fact), advice, command, members=names)

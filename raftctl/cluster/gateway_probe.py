@@ -16,6 +16,7 @@ from raftnode.config.values import rfc3339
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.gateway import CLIENT_END_METRIC, HEALTHY_METRIC, LEVEL_METRIC, RECENT_REFUSALS_METRIC, TLS_METRIC
 from raftnode.wire.kv import RANGE_LEVEL
+from raftnode.wire.revocations import RevocationStatus
 
 ONLY_LOCAL: Final = "it serves only its own machine"
 
@@ -108,7 +109,9 @@ def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
         samples = read_metrics(gateway.url, authorities)
         ends = (sample for sample in samples if sample.name == CLIENT_END_METRIC)
         ending = tuple((end.labels["kind"], end.labels["client"], rfc3339(end.value)) for end in ends)
-        access = next((sample.labels["access"] for sample in samples if sample.name == TLS_METRIC), None)
+        tls = next((sample.labels for sample in samples if sample.name == TLS_METRIC), {})
+        access = tls["access"] if tls else None
+        digests = RevocationStatus(tls["shared"], tls["revocations"], tls["tokens"]) if "shared" in tls else None
         refusals = tuple((s.labels["limit"], int(s.value)) for s in samples if s.name == RECENT_REFUSALS_METRIC)
     except ConnectionRefusedError:
         return gateway._replace(state=DOWN, reason="nothing listens there, or a firewall rejects the connection")
@@ -123,4 +126,6 @@ def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
     state, reason = (HEALTHY, "") if healthy else (UNHEALTHY, "it reaches no leader, or is still copying the store")
     if next((sample.value for sample in samples if sample.name == LEVEL_METRIC), RANGE_LEVEL) < level:
         state, reason = UNHEALTHY, f"its version is too old for feature level {level}: upgrade and restart it"
-    return gateway._replace(state=state, reason=reason, ending=ending, access=access, refusals=refusals)
+    return gateway._replace(
+        state=state, reason=reason, ending=ending, access=access, refusals=refusals, revocations=digests
+    )

@@ -3,9 +3,7 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
-from raftctl.cluster.certificates import access_problem
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.problems import Problem
 from raftctl.cluster.view import HEALTHY, View
 from raftctl.output.report import Report
 from raftnode.wire.counted import counted
@@ -24,16 +22,6 @@ def gateways_of(cluster: Cluster, view: View, within_s: float = GATEWAYS_S) -> l
     from raftctl.cluster.gateway_probe import ask_gateways
 
     return ask_gateways(view, cluster.authorities, within_s)
-
-
-def access_problems(view: View, gateways: Sequence["Gateway"], present: str) -> list[Problem]:
-    """Return the problems of access.toml on nodes and gateways. `present` is the result of `present_access()`."""
-    problems = [access_problem((member.status for member in view.members if member.status is not None), present)]
-    if gateways:
-        from raftctl.cluster.gateway_health import gateway_access_problem
-
-        problems.append(gateway_access_problem(view, gateways, present))
-    return [problem for problem in problems if problem is not None]
 
 
 def with_gateways(report: Report, gateways: Sequence["Gateway"]) -> Report:

@@ -15,7 +15,6 @@ from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.named_file import open_cluster_file
 from raftctl.cli.options import CHECK, CLUSTER_FILE
-from raftctl.cluster.certificates import present_access
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.errors import has_waiting_nodes
 from raftctl.cluster.fetch import UNKNOWN_DIR
@@ -94,7 +93,7 @@ def doctor(
 
     def ask(cluster: Cluster) -> Facts:
         deployment = str(file.path) if file and is_deployment(file.path.parent) else ctx.deployment
-        return gather(cluster, file, present_access(ctx.authority), _unstopped(ctx, cluster_file), deployment)
+        return gather(cluster, file, ctx.authority, _unstopped(ctx, cluster_file), deployment)
 
     if check:
         run_check(ctx, ask)

@@ -68,6 +68,7 @@ CHECKS: Final[tuple[Check, ...]] = (
     settings.find_wrong_cluster_file,
     nodes.find_versions,
     settings.find_plain_connections,
+    settings.find_differing_access,
     gateways.find_missed_revocations,
     settings.find_ending_clients,
     votes.find_unchecked_replaced,

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from raftctl.cluster.access import KnownAccess
 from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
 from raftctl.cluster.status_report import headline, verdict
 from raftctl.cluster.view import Member, View
@@ -113,8 +114,7 @@ class Facts:
     gone: Collection[str] = ()
     """The ids of removed nodes that were refused a moment ago but no longer run."""
     cluster_file: ClusterFile | None = None
-    access: str = ""
-    """The SHA-256 of the authority's access.toml; empty: not known."""
+    access: KnownAccess = field(default_factory=KnownAccess)
     gateways: Sequence["Gateway"] = ()
     replaced: Mapping[str, NodeStatus] = field(default_factory=dict)
     """The running nodes of a cluster that this one has replaced, by their addresses."""

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
+from raftctl.cluster.access import GATEWAY_FILE_DIFFERS, GATEWAY_MISSING, access_problems
 from raftctl.cluster.gateway_health import (
     REMOVED,
     UNHEALTHY,
     UNKNOWN,
     UNREACHABLE,
-    gateway_access_problem,
     gateway_problems,
 )
 from raftctl.cluster.view import DOWN, HEALTHY
@@ -27,7 +27,7 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
         code, name, fact = problem.code, problem.subject, problem.fact
         if code == REMOVED:
             stop = facts.remedies.stop_removed_gateway(gateway.url)
-            revoke = "it can still read and write all keys: revoke its certificate, if it has one"
+            revoke = "unless the removal has revoked its certificate, it can still read and write all keys"
             yield Finding(Severity.WARNING, code, name, fact, evidence=(revoke,)).with_step(stop)
             continue
         is_down = code == f"gateway.{DOWN}"
@@ -60,13 +60,18 @@ def find_unchecked_gateways(facts: Facts) -> Iterator[Finding]:
 
 
 def find_missed_revocations(facts: Facts) -> Iterator[Finding]:
-    """Gateways whose access.toml differs. A gateway checks its clients itself, so the nodes cannot refuse them."""
-    problem = gateway_access_problem(facts.view, facts.gateways, facts.access)
-    if problem is None:
-        return
-    evidence = ["a gateway reads its own copy, in the directory of its --credentials"]
-    if not facts.access:
-        names = [member.name for member in facts.view.members]
-        evidence.append(advise("if that copy equals the CA's, the nodes need the file", "tls node", *names))
-    finding = Finding(Severity.WARNING, problem.code, "", problem.fact, evidence=tuple(evidence))
-    yield finding.with_step(facts.remedies.send_gateway_files(Step(problem.command)))
+    """Gateways that lack a revocation, or have other tokens."""
+    for problem in access_problems(facts.view, facts.gateways, facts.access):
+        if problem.code == GATEWAY_MISSING:
+            evidence = ["a gateway fetches the members' list four times a second, unless its version is too old"]
+            step = facts.remedies.examine_gateway(facts.target(problem.members[0]))
+        elif problem.code == GATEWAY_FILE_DIFFERS:
+            evidence = ["a gateway reads its own copy, in the directory of its --credentials"]
+            if facts.access.of_authority is None:
+                names = [member.name for member in facts.view.members]
+                evidence.append(advise("if that copy equals the CA's, the nodes need the file", "tls node", *names))
+            step = facts.remedies.send_gateway_files(Step(problem.command))
+        else:
+            continue
+        finding = Finding(Severity.WARNING, "gateway.access-differs", "", problem.fact, evidence=tuple(evidence))
+        yield finding.with_step(step)

@@ -7,6 +7,7 @@ from datetime import datetime
 from itertools import chain
 from typing import Final, NamedTuple
 
+from raftctl.cluster.access import look_at_access
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, NodeReport, ahead_by_id, ask_details
 from raftctl.cluster.gateway_probe import ask_gateways
@@ -40,14 +41,14 @@ DATES: Final = (REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET)
 def gather(
     cluster: Cluster,
     cluster_file: ClusterFile | None = None,
-    access: str = "",
+    authority: str = "",
     unstopped: Iterable[str] = (),
     deployment: str = "",
     reader: EventReader | None = None,
 ) -> Facts:
     """Ask every node for its status, its details and its events. Raises Unreachable if none answers.
 
-    `access` is that of `Facts`. `unstopped` adds to `NodeDetails.unstopped`, which nodes of 0.4.0 lack.
+    `authority` is the CA's directory. `unstopped` adds to `NodeDetails.unstopped`, which nodes of 0.4.0 lack.
     `deployment` is the caller's cluster file of `raftctl deploy`, which overrides the one that the nodes name.
     """
     begun = cluster.now
@@ -119,7 +120,7 @@ def gather(
         removed={a: (status, found.get(a)) for a, status in removed.items()} if view.leader is not None else {},
         gone=frozenset(refused) - {str(status.node_id) for status in removed.values()},
         cluster_file=cluster_file,
-        access=access,
+        access=look_at_access(cluster, view, authority),
         gateways=() if cluster.is_recorded else ask_gateways(view, cluster.authorities, stopped=stopped_gateways),
         replaced=replaced.running,
         replaced_unchecked=replaced.unchecked,

@@ -22,7 +22,9 @@ from raftnode.storage.data_dir import read_identity
 from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
+from raftnode.storage.revocation_file import read_revocations
 from raftnode.wire.files import open_regular
+from raftnode.wire.revocations import by_serial
 from raftnode.wire.tls import Certificate, Credentials, CredentialsError
 
 
@@ -157,7 +159,7 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
         access = AccessList.load(tls / ACCESS_FILE)
     except (SettingsError, OSError) as error:
         settings_problem = str(error)
-    certificate, certificate_problem = _read_certificate(tls, access)
+    certificate, certificate_problem = _read_certificate(tls, access.revocations | _read_shared(data_dir))
     failure, removed = _read_last_run(data_dir)
     process = find_process(data_dir, checks_data=False)
     obstacle = None
@@ -235,10 +237,18 @@ def _find_foreign(data_dir: str) -> tuple[str, str] | None:
 
 
 REVOKED: Final = "it was revoked"
-"""The problem of a certificate that the node's own access.toml lists."""
+"""The problem of a certificate that the node's own access.toml or revoked.json lists."""
 
 
-def _read_certificate(directory: Path, access: AccessList) -> tuple[Certificate | None, str]:
+def _read_shared(data_dir: str) -> frozenset[str]:
+    try:
+        return frozenset(read_revocations(RealFilesystem(), data_dir).revocations)
+    except StorageError:
+        # The check of the node's start reports this.
+        return frozenset()
+
+
+def _read_certificate(directory: Path, revocations: frozenset[str]) -> tuple[Certificate | None, str]:
     """Return a node's certificate, and why it cannot be used."""
     if not os.path.exists(directory / "node.crt"):
         # If the directory may not be entered, the check of the node's start says so.
@@ -247,7 +257,7 @@ def _read_certificate(directory: Path, access: AccessList) -> tuple[Certificate 
         certificate = Credentials(directory).certificate
     except CredentialsError as error:
         return None, str(error)
-    return certificate, REVOKED if certificate.serial in access.revoked_serials else ""
+    return certificate, REVOKED if by_serial(certificate.serial) in revocations else ""
 
 
 def _read_last_run(data_dir: str) -> tuple[str, str]:

@@ -4,7 +4,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from raftctl.cluster.certificates import access_problem, client_problems, inherited_problem
+from raftctl.cluster.access import FILE_DIFFERS, UNSHARED, access_problems
+from raftctl.cluster.certificates import client_problems, inherited_problem
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.nodes import find_slow_links
 from raftctl.diagnosis.remedies import Step
@@ -151,7 +152,7 @@ def _restart(facts: Facts, name: str) -> Step:
 
 
 def find_plain_connections(facts: Facts) -> Iterator[Finding]:
-    """Nodes that talk to other machines without TLS, and copies of access.toml that differ."""
+    """Nodes that talk to other machines without TLS."""
     statuses = [m.status for m in facts.view.members if m.status is not None]
     if text := inherited_problem(statuses):
         yield Finding(Severity.WARNING, "tls.inherited", "", text, "man raft-operations")
@@ -164,9 +165,18 @@ def find_plain_connections(facts: Facts) -> Iterator[Finding]:
         verb = "admits" if len(plain) == 1 else "admit"
         text = f"{', '.join(plain)} {verb} clients without TLS: anyone who can reach the port has full access"
         yield Finding(Severity.NOTE, "tls.plain", "", text, raftctl("tls status"))
-    if (problem := access_problem(statuses, facts.access)) is not None:
-        finding = Finding(Severity.WARNING, "tls.access-differs", "", problem.fact)
-        yield finding.with_step(facts.remedies.send_files(problem.members, Step(problem.command)))
+
+
+def find_differing_access(facts: Facts) -> Iterator[Finding]:
+    """Nodes that lack a revocation or have other tokens, and revocations that are only in files."""
+    for problem in access_problems(facts.view, (), facts.access):
+        if problem.code == FILE_DIFFERS:
+            finding = Finding(Severity.WARNING, "tls.access-differs", "", problem.fact)
+            yield finding.with_step(facts.remedies.send_files(problem.members, Step(problem.command)))
+        elif problem.code == UNSHARED and not problem.members:
+            yield Finding(Severity.NOTE, "tls.revocations-unshared", "", problem.fact, problem.command)
+        else:
+            yield Finding(Severity.WARNING, "tls.access-differs", problem.subject, problem.fact, problem.command)
 
 
 def find_ending_clients(facts: Facts) -> Iterator[Finding]:
@@ -174,7 +184,7 @@ def find_ending_clients(facts: Facts) -> Iterator[Finding]:
     statuses = (m.status for m in facts.view.members if m.status is not None)
     for problem in client_problems(statuses, facts.now, (end for each in facts.gateways for end in each.ending)):
         reason = f"if {escape_text(problem.subject)} is gone for good, revoke it instead, which ends the alert"
-        revoke = advise(reason, "tls revoke", problem.subject, "--install")
+        revoke = advise(reason, "tls revoke", problem.subject)
         yield Finding(
             Severity.WARNING, problem.code, problem.subject, problem.fact, problem.command, evidence=(revoke,)
         )

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm
-from raftctl.cluster.certificates import access_problem, present_access
+from raftctl.cluster.access import access_problems, read_access
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
 from raftctl.cluster.health import build_view, view_of
@@ -317,6 +317,5 @@ def tolerance_text(effect: MembersChanged) -> str:
 
 def say_if_access_differs(ctx: CommandContext, view: View) -> None:
     """Warn if nodes have different tokens and revocations: the new member may lack some."""
-    statuses = [member.status for member in view.members if member.status is not None]
-    if (problem := access_problem(statuses, present_access(ctx.authority))) is not None:
+    for problem in access_problems(view, (), read_access(ctx.authority)):
         ctx.note("warning: " + problem.text)

@@ -23,6 +23,7 @@ from raftnode.wire import hello
 from raftnode.wire.client import GetStatus, Read, ReadResult, decode_answer
 from raftnode.wire.frame import FRAME_BYTES_MAX, FrameDecoder, encode_frame
 from raftnode.wire.hello import Hello, Rejected, Welcome, decode_hello_answer
+from raftnode.wire.peer import ShareRevocations, ShareRevocationsResponse
 from raftnode.wire.tls import Credentials, TlsError, TlsStream
 from tests.daemon.loop_helpers import Run, client, echo
 from tests.daemon.tls_helpers import Files, TlsWire
@@ -566,6 +567,38 @@ def test_a_revoked_caller_loses_its_open_connections(run: Run, files: Files) -> 
             assert "alice was revoked" in line
             for wire in wires:
                 await wire.close()
+
+    run(main())
+
+
+@pytest.mark.parametrize("mode", [REQUIRED, OFF])
+def test_only_links_with_tls_carry_revocations(run: Run, files: Files, mode: str) -> None:
+    request, response = ShareRevocations("ab", ["name:alice"]), ShareRevocationsResponse("ab", missing=["name:bob"])
+
+    async def main() -> None:
+        async with running(1, security=files.security(1, OPTIONAL)) as one:
+            async with running(2, security=files.security(2, mode)) as two:
+                await linked(one, two)
+                two.runtime.send_request(1, request)
+                await until(lambda: one.replica.messages or one.replica.counters["frames_bad"] == 1)
+                two.runtime.send_response(1, response)
+                await until(lambda: len(one.replica.messages) == 2 or one.replica.counters["frames_bad"] == 2)
+                assert one.replica.messages == ([] if mode == OFF else [(2, request), (2, response)])
+
+    run(main())
+
+
+def test_a_link_is_dialed_again_when_the_peer_has_a_new_certificate(run: Run, files: Files) -> None:
+    """Otherwise the old one would count as the present one, and could not be revoked."""
+
+    async def main() -> None:
+        second = files.security(2)
+        async with running(1, security=files.security(1)) as one, running(2, security=second) as two:
+            await linked(one, two)
+            second.credentials = files.of("raft://demo/node/n2")
+            two.runtime.security_changed()
+            await until(lambda: one.replica.serials[-1] == second.credentials.certificate.serial)
+            assert (one.replica.connected, one.replica.maybe_dead) == ([2, 2], [])
 
     run(main())
 

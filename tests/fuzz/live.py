@@ -3,13 +3,21 @@
 import random
 from types import TracebackType
 
+from raftnode.storage.revocation_file import read_revocations
 from raftnode.wire.client import TriggerSnapshot, decode_request
 from raftnode.wire.frame import FrameError
+from raftnode.wire.gateway import gateway_identity
+from raftnode.wire.identity import CLIENT, Caller, Identity
 from raftnode.wire.peer import decode_peer_frame
-from tests.support.replicas import Client, Cluster, SimulatedConnection, put
+from tests.support.replicas import DATA, Client, Cluster, SimulatedConnection, put
 
 INPUTS_MAX = 500
 """The cluster is replaced after this many inputs, so that what a node was made to believe hides no later bug."""
+
+CALLERS = (
+    Caller(Identity("demo", CLIENT, "root", ("admin",)), serial="01"),
+    Caller(gateway_identity("demo", "n1"), serial="02"),
+)
 
 
 class Listener(Client):
@@ -23,6 +31,10 @@ class Listener(Client):
 
 class LiveReplica:
     """Three nodes, one of which receives the inputs and takes a turn after each."""
+
+    def __init__(self, *, has_tls: bool = False) -> None:
+        """With TLS, the client is an admin or a gateway, and the node's revocations must always be readable."""
+        self._has_tls = has_tls
 
     def __enter__(self) -> "LiveReplica":
         self.reset()
@@ -59,6 +71,10 @@ class LiveReplica:
     def _turn(self) -> None:
         self._cluster.clock.now += 0.001
         self._cluster.replica(self._victim).turn()
+        if self._has_tls:
+            stored = read_revocations(self._cluster.nodes[self._victim].fs, DATA).revocations
+            assert set(stored) == self._cluster.replica(self._victim).revocations.revocations
+            self._connection.client.caller = self._rng.choice(CALLERS)
         self._inputs += 1
         if self._inputs == INPUTS_MAX:
             self._renew()
@@ -66,6 +82,7 @@ class LiveReplica:
     def _renew(self) -> None:
         self._inputs = 0
         self._cluster = Cluster(3, seed=self._rng.getrandbits(32))
+        self._cluster.with_certificates = self._has_tls
         leader = self._cluster.leader()
         client = self._cluster.client()
         for number in range(10):

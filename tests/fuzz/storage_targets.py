@@ -38,7 +38,7 @@ from tests.fuzz.target import Target, decoding
 from tests.support.filesystem import SimulatedFilesystem
 from tests.support.replicas import DATA, first_configuration
 
-DOCUMENTS = ("identity.json", "instances.json", "boots.json", "watermark-boot.json")
+DOCUMENTS = ("identity.json", "instances.json", "boots.json", "watermark-boot.json", "revoked.json")
 
 
 def storage_targets() -> list[Target]:

@@ -15,9 +15,11 @@ from raftnode.replica.reporting.events import EventLog
 from raftnode.storage import watermark
 from raftnode.storage.data_dir import DataDir, DataDirError, format_data_dir
 from raftnode.storage.inspect import DataDirReader
+from raftnode.storage.revocation_file import write_revocations
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
 from raftnode.wire.kv import Put, encode
+from raftnode.wire.revocations import ShownCertificates
 from tests.support.filesystem import SimulatedFilesystem
 from tests.support.replicas import CLUSTER_ID, DATA, SETTINGS, address_of, first_configuration
 
@@ -46,6 +48,7 @@ def data_directory() -> dict[str, bytes]:
     )
     data_dir = DataDir.open(DATA, fs)
     data_dir.remember_instance(2, "cd" * 16)
+    write_revocations(fs, DATA, ["name:billing", "serial:7EAC"], [ShownCertificates(2, "n2", ("0A",), ("0B",))])
     data_dir.next_boot()
     _write_log(fs)
     data_dir.close()

@@ -35,10 +35,11 @@ def targets() -> Iterator[list[Target]]:
         # Nobody writes to these directories: what looks wrong is wrong, without a pause before the next look.
         patch("raftnode.storage.inspect.time", SimpleNamespace(sleep=lambda seconds: None)),
         LiveReplica() as live,
+        LiveReplica(has_tls=True) as secured,
         SayingNode() as node,
     ):
         rooms = (
-            wire_targets(live),
+            wire_targets(live, secured),
             storage_targets(),
             store_targets(),
             command_targets(Path(directory)),

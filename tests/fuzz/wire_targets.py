@@ -15,14 +15,22 @@ from raftnode.daemon.http.probes import Probes
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
+from raftnode.wire import client as wire
 from raftnode.wire.client import StatusResult, decode_answer, decode_request
 from raftnode.wire.details import Durations, NodeDetails, decode_details, encode_details
 from raftnode.wire.entries import decode_entry, decode_level, extreme_times
 from raftnode.wire.frame import FRAME_BYTES_MAX, HEADER_BYTES, HELLO_BYTES_MAX, FrameDecoder, FrameError
 from raftnode.wire.hello import decode_hello, decode_hello_answer
 from raftnode.wire.kv import decode_command, decode_query, decode_result
-from raftnode.wire.peer import decode_member_context, decode_peer_frame, encode_member_context
+from raftnode.wire.peer import (
+    ShareRevocations,
+    ShareRevocationsResponse,
+    decode_member_context,
+    decode_peer_frame,
+    encode_member_context,
+)
 from raftnode.wire.progress import Progress, decode_progress
+from raftnode.wire.revocations import ConnectedGateway, ShownCertificates
 from raftnode.wire.traffic import Traffic, TrafficPage, decode_page, encode_page
 from tests.fuzz.corpus import corpus
 from tests.fuzz.live import LiveReplica
@@ -38,6 +46,26 @@ _DETAILS = NodeDetails(
     log_lines=["a line"],
 )
 
+_REVOKED = ["name:billing", "serial:7EAC04F1", "serial:AA0002"]
+_SHARED = [
+    ShareRevocations("ab", _REVOKED),
+    ShareRevocations("ab", _REVOKED, is_all=True),
+    ShareRevocationsResponse("ab", missing=_REVOKED),
+    ShareRevocationsResponse("", wants_all=True),
+]
+_ASKED = [
+    wire.GetRevocations(1),
+    wire.FollowRevocations(2, "ab"),
+    wire.AddRevocations(3, _REVOKED, dry_run=True),
+    wire.AddRevocations(4, _REVOKED[:2], wait_ms=5),
+]
+_ANSWERED = [
+    wire.NewRevocations(1, "ab", _REVOKED),
+    wire.Revocations(
+        2, _REVOKED, [], "", [1], [ShownCertificates(1, "n1", ("0A",))], [ConnectedGateway("g", "", True)]
+    ),
+]
+
 
 def _page(data: bytes) -> None:
     """An invalid page is refused, and a valid one survives another encoding."""
@@ -48,7 +76,7 @@ def _page(data: bytes) -> None:
     assert decode_page(encode_page(page)) == page
 
 
-def wire_targets(live: LiveReplica) -> list[Target]:
+def wire_targets(live: LiveReplica, secured: LiveReplica) -> list[Target]:
     """Return every target of this room."""
     made = corpus()
     stream = [b"".join(len(body).to_bytes(4, "big") + body for body in made.requests[n : n + 4]) for n in range(40)]
@@ -68,6 +96,13 @@ def wire_targets(live: LiveReplica) -> list[Target]:
         Target("HTTP requests", [b"GET /readyz?lag=1 HTTP/1.1\r\nHost: n1\r\nAccept: */*\r\n\r\n" * 2], _http),
         Target("a replica and its peers", made.peers, live.peer_message, live.reset),
         Target("a replica and its clients", made.requests, live.client_request, live.reset),
+        Target(
+            "revocations between members", [*map(msgspec.msgpack.encode, _SHARED)], secured.peer_message, secured.reset
+        ),
+        Target(
+            "requests about revocations", [*map(msgspec.msgpack.encode, _ASKED)], secured.client_request, secured.reset
+        ),
+        Target("answers about revocations", [*map(msgspec.msgpack.encode, _ANSWERED)], decoding(decode_answer)),
     ]
 
 

@@ -93,6 +93,16 @@ def copies_of_access(node: str, gateway: str) -> list[Series]:
     ]
 
 
+def shared_access(node: str, gateway: str, tokens: str = "t") -> list[Series]:
+    """Return those of versions that share revocations, with these digests of them. The files always differ."""
+    return [
+        series("raftnode_tls_info", "1x1700", f'access="a",revocations="{node}",tokens="t"'),
+        gateway_series(
+            "raftnode_gateway_tls_info", "1x1700", f'access="",revocations="{gateway}",tokens="{tokens}",cluster="c"'
+        ),
+    ]
+
+
 HEALTHY = [
     *(series(name, "1x1700") for name in ("up", "raftnode_has_leader", "raftnode_gateways", "raftnode_data_bytes")),
     *(gateway_series(name, "1x1700") for name in ("up", "raftnode_gateway_healthy")),
@@ -148,6 +158,9 @@ TIMINGS = [
     ),
     ("RaftAccessDiffers", 300, copies_of_access("new", "old")),
     ("RaftAccessDiffers", 300, copies_of_access("new", "")),
+    ("RaftAccessDiffers", 300, shared_access("new", "old")),
+    ("RaftAccessDiffers", 300, shared_access("new", "new", tokens="other")),
+    ("RaftAccessDiffers", 300, [shared_access("new", "")[0], copies_of_access("", "b")[1]]),
     # The gateway has missed the first revocation, and another cluster has had none.
     (
         "RaftAccessDiffers",
@@ -216,6 +229,8 @@ def test_copies_of_access_are_compared_only_within_a_cluster(tmp_path: Path) -> 
         *copies_of_access("a", "a"),
         {"series": 'raftnode_tls_info{cluster="other",access="b"}', "values": "1x9"},
         *in_namespace("without-the-file", copies_of_access("none", "")),
+        *in_namespace("same-revocations", shared_access("new", "new")),
+        *in_namespace("rolling-upgrade", [shared_access("new", "")[0], copies_of_access("", "a")[1]]),
         *in_namespace("nodes-down", [gateway_series("raftnode_gateway_tls_info", "1x9", 'cluster="c"')]),
     ]
     check_alert(tmp_path, "RaftAccessDiffers", inputs, {480: []})

@@ -37,6 +37,7 @@ class FakeReplica:
         self.unreachable: list[tuple[int, str]] = []
         self.refusals: list[Rejected] = []
         self.counters: Counter[str] = Counter()
+        self.serials: list[str] = []
         self.turns = 0
         self.delay = 60.0
         self.on_turn: Callable[[], None] = lambda: None
@@ -79,6 +80,7 @@ class FakeReplica:
 
     def peer_connected(self, peer: int, serial: str = "", revocations: str = "") -> None:
         self.connected.append(peer)
+        self.serials.append(serial)
 
     def peer_receiving(self, peer: int) -> None:
         """This replica never leads, so it has no heartbeat."""

@@ -20,6 +20,7 @@ from rich.table import Table
 from tests.simulation.damage import DamagedWorld
 from tests.simulation.history import write_history
 from tests.simulation.past import PastWorld
+from tests.simulation.revocations import RevocationWorld
 from tests.simulation.runs import Summary, run_everywhere
 from tests.simulation.trace import Trace
 from tests.simulation.world import EVENTS, World
@@ -96,7 +97,11 @@ def main() -> int:
     parser.add_argument("--history", type=Path, help="write what the clients saw to this file, as JSON lines")
     parser.add_argument("--callers", action="store_true", help="one seed whose clients have certificates")
     parser.add_argument("--maintenance", action="store_true", help="one seed with priorities and drained voters")
-    for kind, text in ((DamagedWorld, "running nodes heal damaged files"), (PastWorld, "check the retained past")):
+    for kind, text in (
+        (DamagedWorld, "running nodes heal damaged files"),
+        (PastWorld, "check the retained past"),
+        (RevocationWorld, "an admin revokes clients"),
+    ):
         parser.add_argument(kind.OPTION, dest="kind", action="store_const", const=kind, default=World, help=text)
     parser.add_argument("--scale", type=int, metavar="SEEDS", help="run this many seeds on all cores")
     arguments = parser.parse_args()

@@ -244,7 +244,7 @@ def running_rot(world: World) -> bool:
         # An unfinished snapshot may become the newest: of what is written already, only the head is read again.
         *(path for path in kept if path.startswith(SNAPSHOTS) and path.endswith(PART_SUFFIX)),
     }
-    needed |= {f"{DATA}/{name}" for name in (data_files.IDENTITY, data_files.INSTANCES)}
+    needed |= {f"{DATA}/{name}" for name in (data_files.IDENTITY, data_files.INSTANCES, data_files.REVOKED)}
     path = world.rng.choice(kept)
     if path in needed:
         if victim not in _expendable(world):

@@ -87,7 +87,8 @@ class Intruder:
             if aim == "session":
                 assert answer.code is ErrorCode.DENIED or answer.code in TEMPORARY | {ErrorCode.SESSION_EXPIRED}, answer
             elif aim != "own key":
-                assert answer.code in (ErrorCode.DENIED, ErrorCode.SHUTTING_DOWN), answer
+                # A removed node refuses all data.
+                assert answer.code in (ErrorCode.DENIED, ErrorCode.SHUTTING_DOWN, ErrorCode.NO_LEADER), answer
             if answer.code is ErrorCode.DENIED:
                 assert aim != "own key"
                 assert answer.outcome == NOT_DONE

@@ -210,15 +210,19 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} works, but its setup is unsafe ({{ $labels.code }}): run raftctl doctor."
       - alert: RaftAccessDiffers
-        # A gateway without the file has an empty label.
+        # While a version without the label `revocations` runs, the whole files count. A gateway without the file has an
+        # empty label.
         expr: >
-          count by (namespace, cluster) (count by (namespace, cluster, access) (
+          count by (namespace, cluster) (count by (namespace, cluster, revocations, tokens) (
+            raftnode_tls_info or raftnode_gateway_tls_info
+          )) > 1 unless on (namespace, cluster) {__name__=~"raftnode_(gateway_)?tls_info", revocations=""}
+          or count by (namespace, cluster) (count by (namespace, cluster, access) (
             raftnode_tls_info or label_replace(raftnode_gateway_tls_info, "access", "none", "access", "")
-          )) > 1
+          )) > 1 and on (namespace, cluster) {__name__=~"raftnode_(gateway_)?tls_info", revocations=""}
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "The copies of access.toml in {{ $labels.cluster }} differ, so a node or gateway may admit revoked clients: run raftctl doctor."
+          summary: "A node or gateway of {{ $labels.cluster }} lacks a revocation, or has other tokens: run raftctl doctor."
       - alert: RaftGatewayDown
         expr: up{job="raft-gateway"} == 0 or raftnode_gateway_healthy == 0
         for: 1m

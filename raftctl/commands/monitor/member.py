@@ -6,7 +6,6 @@ from typing import NamedTuple
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.reconnect import repeat
-from raftctl.cluster.certificates import present_access
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.view import Member, find_member, find_one_member, no_member
 from raftctl.diagnosis.diagnose import diagnose
@@ -53,7 +52,7 @@ class Examiner:
     def take(self, cluster: Cluster) -> Examination:
         """Raises Unreachable if no node answers."""
         ctx = self._ctx
-        facts = gather(cluster, access=present_access(ctx.authority), deployment=ctx.deployment, reader=self._reader)
+        facts = gather(cluster, authority=ctx.authority, deployment=ctx.deployment, reader=self._reader)
         return Examination(facts, [finding.completed(ctx.complete) for finding in diagnose(facts)])
 
 

@@ -4,14 +4,15 @@ Once the leader and a majority have answered, the command waits only briefly for
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, NamedTuple
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import WATCH, names_cluster_file, refuse_duration_as_member
 from raftctl.cli.reconnect import repeat
-from raftctl.cluster.certificates import client_problems, inherited_problem, present_access
-from raftctl.cluster.gateway_summary import access_problems, gateways_of, with_gateways
+from raftctl.cluster.access import KnownAccess, access_problems, look_at_access
+from raftctl.cluster.certificates import client_problems, inherited_problem
+from raftctl.cluster.gateway_summary import gateways_of, with_gateways
 from raftctl.cluster.health import view_of
 from raftctl.cluster.problems import Problem
 from raftctl.cluster.quota import quota_problems
@@ -131,11 +132,22 @@ def _show_status(ctx: CommandContext, member: str | None, watch: float | None) -
         repeat(ctx, watch, lambda: show(ctx, fetch(ctx), ctx.output.emit_again))
 
 
-def fetch(ctx: CommandContext) -> tuple[View, list["Gateway"], Report]:
-    """Ask every node and gateway, and return the view, the gateways and the report. Raises Unreachable."""
+class Fetched(NamedTuple):
+    """What `status` has found."""
+
+    view: View
+    gateways: list["Gateway"]
+    access: KnownAccess
+    report: Report
+
+
+def fetch(ctx: CommandContext) -> Fetched:
+    """Ask every node and gateway. Raises Unreachable."""
     with ctx.cluster() as cluster:
         statuses, asked = cluster.statuses()
-    view = view_of(statuses, asked, cluster.now)
+        view = view_of(statuses, asked, cluster.now)
+        has_warnings = ctx.output.format in ("table", "wide")
+        access = look_at_access(cluster, view, ctx.authority) if has_warnings else KnownAccess()
     members = {m.id for m in view.members}
     for status in statuses:
         if view.leader is not None and not view.rivals and status.node_id not in members:
@@ -143,16 +155,16 @@ def fetch(ctx: CommandContext) -> tuple[View, list["Gateway"], Report]:
                 advise(f"warning: {status.node_name} was removed from the cluster, but is still running; see", "doctor")
             )
     gateways = gateways_of(cluster, view)
-    return view, gateways, with_gateways(status_report(view, asked.reasons), gateways)
+    return Fetched(view, gateways, access, with_gateways(status_report(view, asked.reasons), gateways))
 
 
-def show(ctx: CommandContext, fetched: tuple[View, list["Gateway"], Report], emit: Callable[[Report], None]) -> None:
+def show(ctx: CommandContext, fetched: Fetched, emit: Callable[[Report], None]) -> None:
     """Print the report; after a table, standard error says why the cluster is not healthy."""
-    view, gateways, report = fetched
+    view, gateways, access, report = fetched
     emit(report)
     if ctx.output.format in ("table", "wide"):
         statuses = [member.status for member in view.members if member.status is not None]
-        warnings = access_problems(view, gateways, present_access(ctx.authority))
+        warnings = access_problems(view, gateways, access)
         warnings += [*outsider_problems(view.waiting), *quota_problems(view)]
         if view.reasons or warnings:
             _explain(ctx, view, warnings)

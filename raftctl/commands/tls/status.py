@@ -1,16 +1,16 @@
 """raftctl tls status: the use of TLS in a running cluster, or the certificates of an authority."""
 
 import time
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Annotated, Any
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
-from raftctl.cluster.certificates import certificate_problems, client_problems, present_access, reload_problems
+from raftctl.cluster.access import OF_GATEWAYS, KnownAccess, access_problems, differing_nodes, look_at_access
+from raftctl.cluster.certificates import certificate_problems, client_problems, reload_problems
 from raftctl.cluster.fetch import fetch_view
-from raftctl.cluster.gateway_health import Gateway, gateway_access_problem
-from raftctl.cluster.gateway_summary import access_problems, gateways_of
+from raftctl.cluster.gateway_health import Gateway
+from raftctl.cluster.gateway_summary import gateways_of
 from raftctl.cluster.gateways import ASK_S
 from raftctl.cluster.view import View
 from raftctl.commands.tls.issued import certificate_record, grants
@@ -65,16 +65,19 @@ def status(
         return
     with ctx.cluster() as cluster:
         view, now = fetch_view(cluster), cluster.now
+        known = look_at_access(cluster, view, ctx.authority)
     view.warn_if_stale(ctx.output.warn)
-    present = present_access(ctx.authority)
     gateways = gateways_of(cluster, view, ASK_S)
-    ctx.output.emit(nodes_report(view, present, gateways))
+    ctx.output.emit(nodes_report(view, known, gateways))
     for member in view.members:
         if member.is_unforwarded:
             ctx.note(member.absence)
     statuses = [member.status for member in view.members if member.status is not None]
-    problems = [*certificate_problems(statuses, now), *reload_problems(statuses)]
-    problems += access_problems(view, gateways, present)
+    problems = [
+        *certificate_problems(statuses, now),
+        *reload_problems(statuses),
+        *access_problems(view, gateways, known),
+    ]
     for problem in map(ask_remedies(ctx, view, problems).adapt, problems):
         ctx.note(problem.text)
     for problem in client_problems(statuses, now):
@@ -85,37 +88,33 @@ def status(
             ctx.note(escape_text(f"cannot compare the access.toml of the gateway of {each.member}: {each.reason}"))
 
 
-def nodes_report(view: View, present: str = "", gateways: Sequence[Gateway] = ()) -> Report:
-    """Return how each node uses TLS. `present` is the SHA-256 of the authority's access.toml; "": it is not known."""
+def nodes_report(view: View, access: KnownAccess, gateways: Sequence[Gateway] = ()) -> Report:
+    """Return how each node uses TLS."""
     names = {member.id: member.name for member in view.members}
     found = {member.id: member.status.tls for member in view.members if member.status is not None}
-    digests = Counter(tls.access for tls in found.values() if tls is not None and tls.access)
-    most = max(digests.values(), default=0)
-    usual = [present] if present else [digest for digest, count in digests.items() if count == most] or [""]
+    differing = differing_nodes(view, access)
     nodes: list[dict[str, Any]] = []
     for member in view.members:
         tls = found.get(member.id)
-        differs = tls is not None and [tls.access] != usual
         known = {"id": member.id, "name": member.name, "answers": member.id in found}
-        nodes.append({**known, **_tls_record(tls, names), "access_differs": differs})
+        nodes.append({**known, **_tls_record(tls, names), "access_differs": member.name in differing})
     complete = all(node["mode"] in ("required", "optional") and not is_plain(node) for node in nodes)
     data = {
         "cluster": {"id": view.cluster_id, "name": view.name},
         "complete": complete,
         "nodes": nodes,
-        "gateways": _gateway_records(view, gateways, present),
+        "gateways": _gateway_records(view, gateways, access),
     }
     title = f"cluster {view.name}  {_summary(nodes, complete=complete)}"
     rows = [_row(node) for node in nodes]
     return Report("tls.status", data, title, COLUMNS, rows, "nodes", "tls.node", [node["name"] for node in nodes])
 
 
-def _gateway_records(view: View, gateways: Sequence[Gateway], present: str) -> list[dict[str, Any]]:
-    problem = gateway_access_problem(view, gateways, present)
-    differing = problem.members if problem else ()
+def _gateway_records(view: View, gateways: Sequence[Gateway], access: KnownAccess) -> list[dict[str, Any]]:
+    problems = access_problems(view, gateways, access)
+    late = {name for problem in problems if problem.code in OF_GATEWAYS for name in problem.members}
     return [
-        each.record()
-        | {"answers": each.answers, "access": each.access or None, "access_differs": each.member in differing}
+        each.record() | {"answers": each.answers, "access": each.access or None, "access_differs": each.member in late}
         for each in gateways
     ]
 
@@ -133,6 +132,7 @@ def _tls_record(tls: TlsStatus | None, names: Mapping[int, str]) -> dict[str, An
         "last_plain": tls.last_plain or None,
         "access": tls.access or None,
         "authority_until": tls.authority_until or None,
+        "revocations": tls.revocations and tls.revocations.shared_count,
     }
 
 

@@ -13,6 +13,7 @@ from unittest.mock import patch
 
 from msgspec.structs import replace as changed
 
+from raftctl.cluster.access import KnownAccess
 from raftctl.cluster.fetch import NodeReport
 from raftctl.cluster.gateway_health import Gateway
 from raftctl.cluster.health import build_view
@@ -32,8 +33,10 @@ from raftnode.wire.details import BackupStatus, Place
 from raftnode.wire.hello import REJECT_TLS_CA, Waiting
 from raftnode.wire.limits import LimitRefusals
 from raftnode.wire.past import PastLimit
+from raftnode.wire.revocations import RevocationStatus
 from raftnode.wire.tls import Certificate
 from tests.raftctl import facts
+from tests.raftctl.cluster.test_access import HAS, LACKS, A, examined, file, holder
 from tests.raftctl.facts import NAMES, describe, event, healthy, make_view, slow, with_n2
 
 KINDS = ("voter", "learner", "observer", "outgoing")
@@ -80,6 +83,11 @@ def leader(member: int = 3, **fields: Any) -> NodeStatus:
 
 def gateway(state: str = "healthy", member: str = "n2", **fields: Any) -> list[Finding]:
     return cluster(gateways=[Gateway(2, member, "https://n2:2379", state, **fields)])
+
+
+def revocations(*nodes: Any, **details: Any) -> list[Finding]:
+    view, gateways, access = examined(*nodes, **details)
+    return cluster(view=view, gateways=gateways, access=access)
 
 
 def quota(data: int, own: int = 100, memory: int = 1000) -> list[Finding]:
@@ -191,7 +199,16 @@ CASES: dict[str, Callable[[], list[Finding]]] = {
     "limit.reached": lambda: details(refusals={"connections": LimitRefusals(1, 1)}),
     "limit.unchecked": lambda: details(refusals={}),
     "events.unread": lambda: cluster(unread={"n2": "no answer in time"}),
+    "tls.access-differs lacking": lambda: revocations(HAS, LACKS, HAS),
+    "tls.access-differs old": lambda: revocations(HAS, HAS, LACKS, old=[3]),
+    "tls.access-differs unreadable": lambda: cluster(access=KnownAccess(failure="line 1 is invalid")),
+    "tls.access-differs unsaved": lambda: cluster(
+        view=make_view(tls=TlsStatus("required", revocations=RevocationStatus("", "", "", unsaved="no space")))
+    ),
+    "tls.revocations-unshared": lambda: revocations(*[holder([], file(A))] * 3),
+    "tls.revocations-unshared uncounted": lambda: revocations(*[holder([], file(A))] * 3, has_lists=False),
     # Gateways.
+    "gateway.access-differs lacking": lambda: revocations(HAS, HAS, HAS, gateway=LACKS),
     "gateway.down": lambda: gateway("down"),
     "gateway.unreachable": lambda: gateway("unreachable"),
     "gateway.unhealthy": lambda: gateway("unhealthy"),

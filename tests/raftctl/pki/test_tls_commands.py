@@ -570,7 +570,7 @@ def report_of(*nodes: wire.TlsStatus | None) -> Report:
     """Return what `tls status` prints of nodes with these answers."""
     members = [wire.MemberStatus(i, f"n{i}", f"10.0.0.{i}:7001", "voter") for i in range(1, len(nodes) + 1)]
     statuses = [make_status(i, members, cluster_id=CLUSTER_ID, tls=tls) for i, tls in enumerate(nodes, 1)]
-    return status.nodes_report(build_view(statuses))
+    return status.nodes_report(build_view(statuses), status.KnownAccess())
 
 
 def test_a_move_to_tls_is_complete_when_nobody_is_plain() -> None:

@@ -1,0 +1,126 @@
+"""What `status` and `doctor` say about revocations and tokens that nodes and gateways lack."""
+
+import datetime
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from raftctl.cluster.access import KnownAccess, access_problems, differing_nodes, read_access
+from raftctl.cluster.gateway_health import Gateway
+from raftctl.cluster.health import build_view
+from raftctl.cluster.revocations import Survey
+from raftnode.config.access_file import AccessList, Token, render_revocations, render_token
+from raftnode.daemon.tls.security import Security
+from raftnode.wire.client import Revocations, TlsStatus
+from raftnode.wire.identity import CLIENT, Identity
+from raftnode.wire.revocations import ShownCertificates
+from tests.raftctl.facts import make_view
+
+A, B = "name:a", "name:b"
+TOKEN = render_token(Token(Identity("", CLIENT, "ci", ("reader",)), "ab" * 32, datetime.datetime.now(datetime.UTC)))
+
+
+def file(*revocations, more=""):
+    return AccessList.parse(Path("access.toml"), (render_revocations(revocations) + more).encode())
+
+
+def holder(shared=(), access=None):
+    """Return the security of a node or gateway."""
+    security = Security("demo")
+    security.shared, security.access = frozenset(shared), access or AccessList()
+    return security
+
+
+def examined(*nodes, authority=None, gateway=None, old=(), has_lists=True):
+    """Return the view, the gateways and the known access. `old` has those that share no list: ids, or "gateway"."""
+    statuses, answers = [], {}
+    for member, node in zip(make_view().members, nodes, strict=True):
+        revocations = None if member.id in old else node.revocation_status
+        tls = TlsStatus("required", access=node.access.digest, revocations=revocations)
+        statuses.append(replace(member.status, tls=tls))
+        unshared, shown = sorted(node.access.revocations - node.shared), [ShownCertificates(1, "n1", ("01",))]
+        if revocations:
+            answers[member.id] = Revocations(0, sorted(node.shared), unshared, certificates=shown)
+    view, gateways = build_view(statuses), []
+    if gateway is not None:
+        revocations = None if "gateway" in old else gateway.revocation_status
+        gateways = [
+            Gateway(2, "n2", "https://n2:2379", "healthy", access=gateway.access.digest, revocations=revocations)
+        ]
+    return view, gateways, KnownAccess(authority, Survey(view, answers, {}) if has_lists else None)
+
+
+def problems(*nodes, **details):
+    return [(each.code, *each.members) for each in access_problems(*examined(*nodes, **details))]
+
+
+HAS, LACKS = holder([A]), holder()
+
+
+@pytest.mark.parametrize("authority", [None, file(), file(A)])
+def test_files_may_differ_in_revocations_that_the_list_has(authority):
+    nodes = HAS, holder([A], file(A)), holder([A], file(more="# edited"))
+    assert problems(*nodes, authority=authority, gateway=HAS) == []
+    view, _, known = examined(*nodes, authority=authority)
+    assert differing_nodes(view, known) == set()
+
+
+def test_a_node_or_gateway_that_lacks_one_is_named():
+    assert problems(HAS, LACKS, HAS) == [("revocations.missing", "n2")]
+    assert problems(HAS, holder([B]), HAS) == [("revocations.missing", "n1", "n2", "n3")]
+    assert problems(HAS, HAS, HAS, gateway=LACKS) == [("gateway.revocations-missing", "n2")]
+    view, _, known = examined(HAS, LACKS, HAS)
+    assert differing_nodes(view, known) == {"n2"}
+
+
+def test_one_that_has_it_in_its_file_does_not_lack_it():
+    assert problems(HAS, holder([], file(A)), HAS, gateway=holder([], file(A))) == []
+
+
+@pytest.mark.parametrize(
+    ("nodes", "authority", "late", "command"),
+    [
+        ([holder([], file(A, B))] * 3, file(A, B), (), "share them with all members: raftctl tls revoke a"),
+        ([holder([], file(A, B))] * 3, file(A), (), "share each with all members: raftctl tls revoke b"),
+        ([HAS] * 3, file(A, B), ("n1", "n2", "n3"), "share it with all members: raftctl tls revoke b"),
+        ([LACKS, holder([], file(A)), LACKS], None, ("n1", "n3"), "share it with all members: raftctl tls revoke a"),
+    ],
+    ids=["after an upgrade", "the CA's file is old", "after --offline", "a local override"],
+)
+def test_revocations_that_are_only_in_files_get_the_command_that_shares_them(nodes, authority, late, command):
+    (problem,) = access_problems(*examined(*nodes, authority=authority))
+    assert (problem.code, problem.members, problem.remedy) == ("revocations.unshared", late, command)
+
+
+def test_the_certificate_of_a_member_is_not_advised_because_that_would_be_refused():
+    assert problems(LACKS, LACKS, LACKS, authority=file("serial:01")) == []
+
+
+def test_without_the_lists_the_nodes_with_unshared_revocations_are_named():
+    (problem,) = access_problems(*examined(LACKS, holder([], file(A)), LACKS, has_lists=False))
+    assert problem.fact.startswith("n2 has revocations that are only in access.toml")
+
+
+def test_other_tokens_need_a_copy_of_the_file():
+    has_token = holder([], file(more=TOKEN))
+    assert problems(has_token, LACKS, has_token, gateway=LACKS) == [("access.differs", "n2")]
+    assert problems(*[has_token] * 3, gateway=LACKS) == [("gateway.access-differs", "n2")]
+    assert problems(*[has_token] * 3, authority=file()) == [("access.differs", "n1", "n2", "n3")]
+
+
+def test_an_old_version_is_named_until_it_has_a_file_with_every_revocation():
+    installed = holder([A], file(A))
+    assert problems(installed, installed, installed, old=[3, "gateway"], gateway=installed, authority=file(A)) == []
+    assert problems(HAS, HAS, LACKS, old=[3], authority=file(A)) == [("access.differs", "n3")]
+    assert problems(HAS, HAS, LACKS, old=[3], has_lists=False) == [("revocations.missing", "n3")]
+    assert problems(HAS, HAS, HAS, old=["gateway"], gateway=LACKS) == [("gateway.revocations-missing", "n2")]
+    assert problems(LACKS, LACKS, LACKS, old=[3, "gateway"], gateway=LACKS) == []
+
+
+def test_an_invalid_file_of_the_authority_is_reported_and_does_not_end_the_command(tmp_path):
+    assert read_access(str(tmp_path)) == KnownAccess()
+    (tmp_path / "access.toml").write_text("[[revoked]\n")
+    (problem,) = access_problems(examined(HAS, HAS, HAS)[0], (), read_access(str(tmp_path)))
+    assert problem.fact.startswith("the CA's access.toml cannot be compared: ")
+    assert str(tmp_path) in problem.fact
