@@ -33,7 +33,7 @@ from raftctl.cluster.view import (
 )
 from raftctl.cluster.waiting import forming_problems, joining_problems, waiting_member_problem
 from raftctl.output.text import escape_text, human_duration
-from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise
+from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise, raftctl
 from raftnode.client.connections.member_address import forwarding_advice
 from raftnode.client.connections.membership import newest_list
 from raftnode.client.dispatch.discovery import address_of_member
@@ -41,7 +41,7 @@ from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
 from raftnode.wire.client import NodeStatus, StatusResult, have_certificates
 from raftnode.wire.codes import dial_refusal
-from raftnode.wire.hello import Waiting
+from raftnode.wire.hello import REJECT_DENIED, Waiting
 from raftnode.wire.tolerance import MemberState
 
 SAVE_FIRST: Final = "if voters are permanently lost, do not restart the others until you have saved their data"
@@ -306,6 +306,9 @@ def _member_problem(member: Member, attempts: Attempts, found: Sequence[Problem]
     else:
         text = f"{member.name} is {member.condition}" + (f": {explained}" if explained else "")
     problem = Problem(code, member.name, text)
+    if member.state == ISOLATED and member.status and REJECT_DENIED in member.status.cannot_dial_codes.values():
+        advice = f"if the certificate of {member.name} is revoked, find out why; if it is to stay, issue a new one"
+        return problem._replace(advice=advice, command=raftctl("tls renew", member.name))
     if member.state == REJECTED and has_quorum:
         advice = "remove it with --keep-certificate, then" if have_certificates([member.status]) else "remove it, then"
         return problem._replace(advice=advice, command=Advice(ShellCommand("raftnode join --help")))

@@ -4,6 +4,7 @@ import contextlib
 import itertools
 import json
 import shutil
+import subprocess
 import time
 from collections.abc import Callable
 from datetime import datetime
@@ -11,8 +12,9 @@ from pathlib import Path
 
 import pytest
 
+from raftnode.cli_common.errors import EXIT_NOT_ALLOWED
 from tests.compatibility.releases import COMMITS, LAST
-from tests.deployment.machines import host
+from tests.deployment.machines import STEP_SECONDS, host
 from tests.helm.guide import NODES, RAFTCTL, Operator, documented
 from tests.helm.kubernetes import build_image, obstacle, running_node
 from tests.support.paths import ROOT
@@ -126,7 +128,7 @@ class Life(Operator):
     def renew_the_certificates(self) -> None:
         before = self.pods()
         self.type(documented("tls renew"))
-        self.type("raftctl tls client intern --role reader; raftctl tls revoke intern")
+        self.type("raftctl tls client intern --role reader; raftctl tls revoke intern --offline")
         self.type(documented("kubectl create secret"))
         for pod in before:
             self.wait_for(f"kubectl logs {pod} | grep tls.reloaded")
@@ -134,6 +136,53 @@ class Life(Operator):
         assert "revoked" in self.attempt(f"raftctl status -e {self.endpoint('raft-4')} --credentials pki/intern").stderr
         self.settle(5)
         assert self.pods() == before
+
+    def revoke_a_client(self) -> None:
+        """The Secrets never get the revocation. It must outlast all pods, and reach one with a new volume."""
+        self.type("raftctl tls client intern --role reader; raftctl tls client guest --role reader")
+        self.type(f"{RAFTCTL} kv put mark watched")
+        options = f"-e {self.endpoint('raft-1')} --credentials pki/intern"
+        with self.start(f"timeout 5m raftctl kv watch mark {options}", stdout=subprocess.DEVNULL) as watch:
+            self.wait_for(f"{RAFTCTL} clients | grep intern")
+            self.type(documented("--unknown").replace("billing", "intern"))
+            self.check_refused("intern", 3)
+            assert watch.wait(STEP_SECONDS) == EXIT_NOT_ALLOWED
+        self.delete_all_pods()
+        self.check_refused("intern", 3)
+        self.type(documented("--wait=false"))
+        self.settle(3)
+        self.check_refused("intern", 3)
+
+    def check_refused(self, client: str, pods: int) -> None:
+        """Each node and gateway refuses the client, and serves the client guest."""
+        for number in range(pods):
+            node = self.endpoint(f"raft-{number}")
+            etcdctl = f"etcdctl --endpoints https://{node.replace(':7001', ':2379')} --cacert pki/ca.crt get mark"
+            for line in (
+                f"raftctl kv get mark -e {node} --credentials pki/NAME",
+                f"{etcdctl} --cert pki/NAME/client.crt --key pki/NAME/client.key",
+            ):
+                assert self.attempt(line.replace("NAME", client)).returncode != 0
+                self.wait_for(line.replace("NAME", "guest"))
+
+    def retire_two_pods(self) -> None:
+        """The pods that have grown back have the revocation. A certificate is kept until the operator revokes it."""
+        self.check_refused("intern", 5)
+        self.shrink_with_helm()
+        self.type(f"{RAFTCTL} member remove raft-4 --yes")
+        for holder, code in (("raft-3", 0), ("raft-4", EXIT_NOT_ALLOWED), ("raft-4-gateway", EXIT_NOT_ALLOWED)):
+            line = f"raftctl whoami -e {self.endpoint('raft-0')} --credentials pki/{holder}"
+            assert self.attempt(line).returncode == code
+
+    def shrink_with_helm(self) -> None:
+        self.type(self.scale(3))
+        self.type("kubectl wait pod/raft-3 pod/raft-4 --for delete --timeout 5m")
+        self.settle(3)
+
+    def grow_with_the_same_secrets(self) -> None:
+        self.type(documented("pvc data-raft-3"))
+        self.type(self.scale(5))
+        self.settle(5)
 
     def roll_back_to_three(self) -> None:
         history = json.loads(self.type("helm history raft -o json"))
@@ -300,6 +349,9 @@ class Life(Operator):
         self.type(documented("--no-hooks"))
         self.type(documented("pvc data-raft-3"))
         self.settle(3)
+        self.set_values(replicas=5)
+        self.type(documented("--no-hooks"))
+        self.settle(5)
 
 
 def take(operator: Life, step: Callable[[Life], None]) -> None:
@@ -356,6 +408,18 @@ def test_a_cluster_of_the_last_release_is_upgraded_and_survives_a_drain(tmp_path
 
 def test_a_damaged_pod_has_a_way_out_with_and_without_a_quorum(tmp_path: Path) -> None:
     live(tmp_path, Life.install, Life.replace_a_damaged_volume, Life.recover_from_a_damaged_survivor)
+
+
+def test_a_revocation_holds_and_shrinking_locks_no_pod_out(tmp_path: Path) -> None:
+    live(
+        tmp_path,
+        Life.install,
+        Life.revoke_a_client,
+        Life.grow,
+        Life.shrink_with_helm,
+        Life.grow_with_the_same_secrets,
+        Life.retire_two_pods,
+    )
 
 
 def test_the_rendered_chart_can_be_applied_again(tmp_path: Path) -> None:

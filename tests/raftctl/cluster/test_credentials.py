@@ -333,23 +333,11 @@ def test_revocations_that_were_not_copied_are_not_taken_for_true(
     assert "a node loads a new copy within 10 s" in " ".join((got.out + got.err).split())
 
 
-def test_the_certificate_of_a_removed_member_is_named(secured: FakeCluster, cli: Cli, alice: Path) -> None:
-    """It lets in whoever has the machine's disk, for a year."""
-    (alice.parent / "ca.key").touch()
-    for command, gone in (("remove n3", "n3"), ("replace n2 n4 --address 127.0.0.1:1", "n2")):
-        got = cli(f"member {command} --yes --credentials {alice}")
-        assert got.code == 0, got.err
-        assert f"tls revoke {gone} --pki {alice.parent}\n" in got.err
-        assert f"the certificate of {gone} gives full access until it is revoked" in got.err
-
-
 def test_a_command_for_the_authoritys_machine_has_no_path_of_this_one(
     secured: FakeCluster, cli: Cli, alice: Path, tmp_path: Path
 ) -> None:
-    """A member may be removed on a node's machine, with that node's certificate."""
+    """A member may be added on a node's machine, with that node's certificate."""
     own = shutil.copytree(alice, tmp_path / "data" / "tls")
-    got = cli(f"member remove n3 --yes -e {secured.endpoints} --credentials {own}")
-    assert "on the machine that has the CA: raftctl tls revoke n3\n" in got.err
     got = cli(f"member add n4 --address 127.0.0.1:1 --timeout 300ms --credentials {own}")
     assert "on the machine that has the CA: raftctl tls node n4\n" in got.err
 

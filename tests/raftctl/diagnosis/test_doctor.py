@@ -327,7 +327,7 @@ def test_nothing_is_left_to_do_about_a_node_whose_successor_has_its_address() ->
         (
             NodeProcess("/d 3", 3, CLUSTER_ID, "10.0.0.3:1", None, False, damage="bit rot"),
             "its data is damaged: bit rot",
-            "raftctl member remove n3",
+            "raftctl member remove n3 --keep-certificate",
         ),
     ],
 )
@@ -817,7 +817,7 @@ def test_a_member_keeps_its_data_if_the_stranger_has_another_directory(tmp_path:
     assert found.evidence[-1].endswith("raftnode run --data-dir /srv/new")
     assert not any("mv -t" in line for line in found.evidence)
     same = diagnose(replace(facts, foreign_directories={address: "/srv/new"}), HEALTH)[0]
-    assert same.next == "raftctl member remove n3"
+    assert same.next == "raftctl member remove n3 --keep-certificate"
     assert any(line.startswith("if it is not running on /srv/new, ") for line in diagnose(facts, HEALTH)[0].evidence)
 
 

@@ -1,6 +1,7 @@
 """A local cluster in the directory demo, whose nodes are scripted. This process holds their directories' locks."""
 
 import fcntl
+import io
 import os
 import signal
 from contextlib import ExitStack
@@ -24,6 +25,11 @@ from raftnode.wire.revocations import ShownCertificates
 from tests.support.fake_node import FakeCluster
 
 FILE = Path("demo/cluster.toml")
+
+
+class Typed(io.StringIO):
+    def isatty(self):
+        return True
 
 
 class TlsNodes(FakeCluster):

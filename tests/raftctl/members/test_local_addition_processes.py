@@ -276,7 +276,6 @@ def test_a_removed_node_returns_without_its_data_and_its_revoked_certificate(dem
     demo.start("--tls --nodes 1")
     demo.add()
     demo.ask("member remove n2 --yes")
-    demo.ask("tls revoke n2 -f demo")
     removed = demo.refused("n2")
     assert (removed.error, removed.advice[-1]) == ("E_MEMBER_REMOVED", "cluster remove demo n2")
     if is_by_hand:

@@ -1,6 +1,5 @@
 """raftctl cluster remove and cluster add --replace on scripted nodes, and the advice that leads to them."""
 
-import io
 import os
 import re
 import shutil
@@ -22,7 +21,7 @@ from raftnode.wire import client as wire
 from raftnode.wire.client import ChangeMembers, MemberStatus
 from raftnode.wire.details import NodeDetails
 from raftnode.wire.revocations import by_serial
-from tests.raftctl.members.scripted_demo import FILE, ScriptedDemo
+from tests.raftctl.members.scripted_demo import FILE, ScriptedDemo, Typed
 from tests.support.printed_commands import commands_in
 
 REMOVAL = ["remove", "stop", "rename", "table"]
@@ -38,11 +37,6 @@ def start(tmp_path, monkeypatch):
 @pytest.fixture
 def demo(start):
     return start()
-
-
-class Typed(io.StringIO):
-    def isatty(self):
-        return True
 
 
 def take(cli, line):

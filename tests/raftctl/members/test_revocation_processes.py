@@ -11,7 +11,9 @@ import pytest
 
 from raftctl.local.processes import raftnode_command
 from raftctl.members import local_steps
+from raftnode.config.access_file import render_revoked
 from raftnode.config.cluster_file import move_away
+from raftnode.wire.tls import Credentials
 from tests.gateway.processes import wait_until
 from tests.raftctl.members.real_demo import FILE, Demo, kill, running
 
@@ -131,6 +133,17 @@ def test_the_boot_line_and_member_add_say_that_the_certificate_is_revoked(demo):
     assert (refused.code, "tls renew n3" in refused.advice[0], list(demo.members())) == (6, True, ["n1", "n2"])
     renew_as_advised(demo, line)
     check_back(demo)
+
+
+def test_a_member_that_the_others_refuse_gets_the_advice_to_renew(demo):
+    for name in ("n1", "n2"):
+        revocation = render_revoked("serial", Credentials("old").certificate.serial)
+        Path(f"demo/data/{name}/tls/access.toml").write_text(revocation)
+        assert shell(f"raftnode config reload --data-dir demo/data/{name}").returncode == 0
+    wait_until(lambda: "raftctl tls renew n3" in Path(N3, "raftnode.log").read_text())
+    wait_until(lambda: "raftctl tls renew n3" in demo.cli(f"doctor {demo.options}").out)
+    renew_as_advised(demo, demo.cli(f"status {demo.options}").err)
+    demo.ask("wait --voters 3 --health healthy")
 
 
 @pytest.mark.parametrize("is_renewed", [False, True])
