@@ -2,18 +2,24 @@
 
 import os
 import time
+from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.time_range import chosen_moment
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.view import find_one_member
 from raftctl.local.atomic_write import Writer, destination, is_standard_output
 from raftctl.log.batches import warn_if_inside_deletion, warn_of_unchecked
 from raftctl.log.moment import Moment, moment_of, revision_at
 from raftctl.log.reach import Past, from_any_member, past_in
 from raftctl.log.replay import lister, replay_to
 from raftctl.offline.data_dir import Rebuilt, rebuild
+from raftctl.offline.revocations import Gathered
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
+from raftctl.snapshots.nodes import SnapshotUnavailable, view_with_time_left
+from raftctl.snapshots.revocations import from_directories, from_members, warn_of_gaps
 from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.storage.snapshot_file import BlockWriter
@@ -28,6 +34,7 @@ def save_offline(
     file: str,
     data_dir: str,
     entries: str,
+    revocations_from: Sequence[str],
     *,
     accept_damage: bool,
     replace: bool,
@@ -56,7 +63,8 @@ def save_offline(
     origin = f"from {escape_text(state.node)} in {escape_text(data_dir)}"
     for text in _remarks(state):
         ctx.output.warn(text)
-    _save(ctx, state, file, origin, facts, replace=replace, mode=mode, dry_run=dry_run)
+    gathered = from_directories([data_dir, *revocations_from])
+    _save(ctx, state, gathered, file, origin, facts, replace=replace, mode=mode, dry_run=dry_run)
 
 
 def save_past(
@@ -67,6 +75,7 @@ def save_past(
     *,
     member: str | None,
     data_dir: str | None,
+    revocations_from: Sequence[str],
     entries: str,
     replace: bool,
     mode: str | None,
@@ -74,7 +83,7 @@ def save_past(
 ) -> None:
     """Write the state of a time or a revision into `file`, completely or not at all. Raises CommandError.
 
-    `entries` applies only to a data directory.
+    `revocations_from` and `entries` apply only to a data directory.
     """
     time_ = 0.0 if at is None else chosen_moment(ctx, at)
 
@@ -107,6 +116,7 @@ def save_past(
     if data_dir is None:
         with ctx.cluster() as cluster:
             state, moment = from_any_member(ctx, cluster, build, member)
+            gathered = _present_revocations(cluster, state.node)
     else:
         _check_outside(file, data_dir)
         with past_in(data_dir) as found:
@@ -114,11 +124,20 @@ def save_past(
             if entries == ALL:
                 found.source.committed_to = found.source.last_index
             state, moment = build(found)
+        gathered = from_directories([data_dir, *revocations_from])
         if state.index > committed:
             ctx.output.warn(_unconfirmed(state.index - committed))
     origin = f"{moment}, from {escape_text(state.node)}"
     facts = {"index": state.index, "term": state.term, "entries_missing": state.last_index - state.index}
-    _save(ctx, state, file, origin, facts | moment._asdict(), replace=replace, mode=mode, dry_run=dry_run)
+    _save(ctx, state, gathered, file, origin, facts | moment._asdict(), replace=replace, mode=mode, dry_run=dry_run)
+
+
+def _present_revocations(cluster: Cluster, node: str) -> Gathered:
+    view = view_with_time_left(cluster)
+    try:
+        return from_members(cluster, view, find_one_member(view, node))
+    except SnapshotUnavailable as cause:
+        raise cause.error from cause
 
 
 def _check_outside(file: str, data_dir: str) -> None:
@@ -134,6 +153,7 @@ def _check_outside(file: str, data_dir: str) -> None:
 def _save(
     ctx: CommandContext,
     state: Rebuilt,
+    gathered: Gathered,
     file: str,
     origin: str,
     facts: dict[str, Any],
@@ -143,14 +163,15 @@ def _save(
     dry_run: bool,
 ) -> None:
     """Write a state, and print the report. `origin` ends its line, and `facts` are further fields."""
-    facts = {"file": file, "node": state.node, **facts}
+    facts = {"file": file, "node": state.node, **facts, "revocations": len(gathered.revocations)}
+    warn_of_gaps(ctx.output.warn, gathered)
     what = f"{escape_text(file)}: index {state.index}, term {state.term}"
     saved = ""
     if not dry_run:
         # A restore shows this as the age of the data, and needs an id with a later time.
         created_at = state.written_at or rfc3339(time.time())
         with destination(ctx.output, file, replace=replace, mode=mode) as write:
-            size = _write(state, created_at, write)
+            size = _write(state, gathered.revocations, created_at, write)
         facts |= {"size_bytes": size, "sha256": write.sha256, "created_at": created_at}
         saved = f"saved {what}, {format_bytes(size)}, {origin}\nsha256 {write.sha256}"
     record, line = ctx.changed(True, saved, f"would save {what}, {origin}")
@@ -179,7 +200,7 @@ def _unconfirmed(count: int) -> str:
     )
 
 
-def _write(state: Rebuilt, created_at: str, write: Writer) -> int:
+def _write(state: Rebuilt, revocations: Collection[str], created_at: str, write: Writer) -> int:
     """Write the state as a snapshot, and return its size."""
     size = 0
 
@@ -189,7 +210,7 @@ def _write(state: Rebuilt, created_at: str, write: Writer) -> int:
         size += len(data)
 
     blocks = BlockWriter()
-    add(blocks.begin(state.index, state.term, state.members, state.cluster_id))
+    add(blocks.begin(state.index, state.term, state.members, state.cluster_id, revocations=revocations))
     for chunk in filter(None, state.machine.snapshot()):
         add(blocks.block(chunk))
     add(blocks.end(created_at))

@@ -2,6 +2,7 @@
 
 from collections.abc import Collection
 from itertools import chain, count
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from raftctl.local.admin import ADMIN
@@ -31,3 +32,9 @@ def admin_name(pki: "Pki", revocations: Collection[str] = ()) -> str:
         return name not in tokens and not exists(pki.directory / name)
 
     return next(filter(is_usable, chain([ADMIN], (f"{ADMIN}{number}" for number in count(2)))))
+
+
+def revoked_admins(pki: "Pki") -> list[Path]:
+    """Return the resolved directories of those admins that are revoked. Their contexts move on to `admin_name()`."""
+    own = {name: found for name, found in pki.current.items() if name.rstrip("0123456789") == ADMIN}
+    return [(pki.directory / name).resolve() for name, found in own.items() if pki.is_revoked(found)]

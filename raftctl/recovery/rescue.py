@@ -146,6 +146,10 @@ def rescue_steps(
     save = f"raftctl snapshot save {quote(snapshot)} --data-dir {quote(best.data_dir)}"
     if best.state == DAMAGED:
         save += " --accept-damage"
+    for other in survivors:
+        # The node with the longest log may have missed a revocation.
+        if other is not best and other.cluster_id == best.cluster_id and other.revoked.revocations:
+            save += f" --revocations-from {quote(other.data_dir)}"
     nodes = [
         ClusterNode(v.id, v.name, v.address or NO_ADDRESS, Path(data_files.LOCAL_DATA, v.name))
         for v in voters_of(best.members)

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 from raftctl.offline.data_dir import chunks_of, members_record, read_again, with_progress
+from raftctl.offline.revocations import Gathered, revocations_in_directory
 from raftctl.offline.snapshot_contents import read_ttls
 from raftnode.cli_common.errors import UsageError, permission_denied
 from raftnode.storage.data_dir import origin_of, read_instances
@@ -62,6 +63,7 @@ class Survivor:
     is_embedded: bool = False
     can_start: bool = True
     """False if its node is down on a machine with a read-only disk. Only `deploy` finds that out."""
+    revoked: Gathered = field(default_factory=Gathered)
 
     @property
     def usable(self) -> bool:
@@ -103,7 +105,12 @@ def _read(data_dir: str, reader: DataDirReader, reads_ttls: bool) -> Survivor:
     is_newer_format = any(damage.is_newer_format for damage in found.damage)
     files = tuple(damage.file for damage in found.damage)
     survivor = Survivor(
-        data_dir, DAMAGED if reasons else WHOLE, reasons, is_newer_format=is_newer_format, damaged_files=files
+        data_dir,
+        DAMAGED if reasons else WHOLE,
+        reasons,
+        is_newer_format=is_newer_format,
+        damaged_files=files,
+        revoked=revocations_in_directory(data_dir),
     )
     if (identity := found.identity) is not None:
         survivor = replace(
@@ -287,6 +294,7 @@ def voters_of(members: Any) -> list[Voter]:
 def remarks(survivor: Survivor, ranked: Sequence[Survivor]) -> list[str]:
     """Return remarks for the operator: what is undamaged, what is certainly committed, and what may be missing."""
     said = [f"{survivor.state}: {reason}" for reason in survivor.reasons]
+    said += [f"some of its revocations cannot be read: {gap}" for gap in survivor.revoked.gaps]
     if not survivor.usable:
         return said
     if survivor not in ranked:

@@ -235,6 +235,7 @@ def head_record(stored: StoredSnapshot) -> dict[str, Any]:
         "term": stored.term,
         "created_at": stored.created_at,
         "size_bytes": stored.size_bytes,
+        "revocations": len(stored.revocations),
     }
 
 

@@ -5,6 +5,7 @@ The new node begins where the snapshot ends, as if it had taken part in everythi
     snapshots/   the same state, with the new cluster's members as its configuration
     wal/         no entries; compacted to the snapshot's (index, term), which is the log's end
     hard state   the snapshot's term, no vote: a later term follows with the first election
+    revoked.json the revocations of the backup, if it has any
 
 Every member of the new cluster is restored from the same file, so all logs end at the same point and any of
 them may be elected. The instance id names that snapshot, and nodes restored from different ones refuse each other.
@@ -30,6 +31,7 @@ from raftnode.core.membership import make_configuration
 from raftnode.core.types import HardState
 from raftnode.storage.data_dir import DataDirError, NodeIdentity, StoredMachine, format_data_dir
 from raftnode.storage.filesystem import PART_SUFFIX, RealFilesystem, StrPath
+from raftnode.storage.revocation_file import write_revocations
 from raftnode.storage.snapshot_file import FORMAT_EXACT, StoredSnapshot, read_chunks
 from raftnode.storage.snapshots import SnapshotStore
 from raftnode.storage.wal import Wal
@@ -40,7 +42,13 @@ _PART_PREFIX: Final = "restore-"
 _NAMED_MAX: Final = 3
 """How many of the files in a used directory an error names."""
 
-_MADE: Final = (data_files.SNAPSHOTS, data_files.WAL, data_files.WATERMARK_BOOT, data_files.IDENTITY)
+_MADE: Final = (
+    data_files.SNAPSHOTS,
+    data_files.WAL,
+    data_files.WATERMARK_BOOT,
+    data_files.REVOKED,
+    data_files.IDENTITY,
+)
 """The contents of a new directory, in the order in which they are moved there."""
 
 
@@ -104,6 +112,8 @@ def restore_data_dir(
         wal.compact(index, source.term)
         wal.sync()
         wal.close()
+        if source.revocations:
+            write_revocations(fs, part, source.revocations)
         check_unused(path)
         _move(fs, part, path)
         _discard(part)
@@ -143,6 +153,7 @@ def check_unused(path: StrPath) -> None:
 def _move(fs: RealFilesystem, part: str, path: str) -> None:
     """Move the contents of `part` to `path`, all or nothing. If two restores race, one fails at the first name."""
     pairs = [(posixpath.join(part, name), posixpath.join(path, name)) for name in _MADE]
+    pairs = [(made, place) for made, place in pairs if fs.exists(made)]
     try:
         for made, place in pairs:
             fs.rename(made, place)

@@ -12,11 +12,13 @@ machine gave it; the end block is empty. The trailer is the time of the snapshot
 Everything before the trailer depends only on the state, so nodes that take a snapshot after the same entry write the
 same bytes. The end block's crc covers all of them, and is the snapshot's checksum. So another node can finish a
 transfer that one node began.
+
+The head of a backup may also have the cluster's revocations: see `BackupHead`. A node never writes them.
 """
 
 import struct
 import zlib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Final
 
 import msgspec
@@ -27,6 +29,7 @@ from raftnode.storage.damage import DAMAGE_ADVICE
 from raftnode.storage.filesystem import Filesystem
 from raftnode.storage.page_cache import UNCACHE_BYTES
 from raftnode.storage.segment import LATER_ADVICE, FileDamaged
+from raftnode.wire.revocations import Revocation
 
 FORMAT_VERSION: Final = 1
 FORMAT_EXACT: Final = 2
@@ -40,6 +43,8 @@ TIME_BYTES: Final = 24
 _END: Final = struct.Struct(f"<IIII{TIME_BYTES}s")
 """The end block and the trailer, which are the last bytes of every snapshot."""
 _READ_BYTES: Final = 1 << 20
+_CRC_POLYNOMIAL: Final = 0xEDB88320
+_CRC_BYTES: Final = 4
 
 
 class SnapshotDamaged(FileDamaged):
@@ -66,9 +71,11 @@ class StoredSnapshot(msgspec.Struct, frozen=True):
         size_bytes: The file's size.
         created_at: When it was taken, as RFC 3339 in UTC.
         path: The file.
-        checksum: A CRC-32 of everything but `created_at`: files with the same checksum differ only in that.
+        checksum: A CRC-32 of everything but `created_at`: files with the same checksum differ only in that,
+            and in their `revocations`.
         cluster_id: The cluster whose state it is; empty if the node that took it did not record it.
         format_version: The version of the file's format.
+        revocations: The revocations that a backup carries.
     """
 
     index: int
@@ -80,6 +87,7 @@ class StoredSnapshot(msgspec.Struct, frozen=True):
     checksum: int
     cluster_id: str = ""
     format_version: int = FORMAT_VERSION
+    revocations: tuple[str, ...] = ()
 
     @property
     def meta(self) -> SnapshotMeta:
@@ -95,6 +103,18 @@ class SnapshotHead(msgspec.Struct, frozen=True, array_like=True):
     term: int
     configuration: bytes
     cluster_id: str = ""
+
+
+class BackupHead(SnapshotHead, frozen=True, array_like=True):
+    """A head with revocations. Version 0.13.0 skips these fields."""
+
+    revocations: tuple[Revocation, ...] = ()
+    filler: bytes = b""
+    """Gives the block the crc that it has without these fields.
+
+    So all later blocks and the checksum are those of the node's snapshot. The checksum names the origin of a restored
+    node, which must depend neither on the revocations nor on the version that has restored it.
+    """
 
 
 class Malformed(Exception):
@@ -114,11 +134,18 @@ class BlockWriter:
         self._crc = zlib.crc32(MAGIC)
 
     def begin(
-        self, index: int, term: int, configuration: Configuration, cluster_id: str, *, is_exact: bool = False
+        self,
+        index: int,
+        term: int,
+        configuration: Configuration,
+        cluster_id: str,
+        *,
+        is_exact: bool = False,
+        revocations: Collection[str] = (),
     ) -> bytes:
         version = FORMAT_EXACT if is_exact else FORMAT_VERSION
         head = SnapshotHead(version, index, term, configuration.encode(), cluster_id)
-        return MAGIC + self.block(_head_encoder.encode(head))
+        return with_revocations(MAGIC + self.block(_head_encoder.encode(head)), revocations)
 
     def block(self, payload: bytes) -> bytes:
         self._crc = block_crc(payload, self._crc)
@@ -126,6 +153,30 @@ class BlockWriter:
 
     def end(self, created_at: str) -> bytes:
         return self.block(b"") + self.block(created_at.encode("ascii"))
+
+
+def with_revocations(begin: bytes, revocations: Collection[str]) -> bytes:
+    """Return the first bytes of a snapshot with these revocations in its head. They must have all of a checked head."""
+    if not revocations:
+        return begin
+    length, crc = BLOCK.unpack_from(begin, len(MAGIC))
+    start = len(MAGIC) + BLOCK.size
+    head = _head_decoder.decode(begin[start : start + length])
+    head = msgspec.structs.replace(head, revocations=tuple(sorted(revocations)), filler=bytes(_CRC_BYTES))
+    payload = _head_encoder.encode(head)
+    filler = _filler_for(block_crc(payload, zlib.crc32(MAGIC)) ^ crc)
+    return MAGIC + BLOCK.pack(len(payload), crc) + payload[:-_CRC_BYTES] + filler + begin[start + length :]
+
+
+def _filler_for(difference: int) -> bytes:
+    """Return the bytes that flip these bits of a CRC-32, if they replace zeros at the end of its data."""
+    # A CRC is linear, so this runs its shift register backward.
+    for _ in range(8 * _CRC_BYTES):
+        if difference >> 31:
+            difference = (difference ^ _CRC_POLYNOMIAL) << 1 | 1
+        else:
+            difference <<= 1
+    return difference.to_bytes(_CRC_BYTES, "little")
 
 
 class BlockReader:
@@ -136,7 +187,7 @@ class BlockReader:
         self._offset = 0
         self._crc = zlib.crc32(MAGIC)
         self._begun = False
-        self.head: SnapshotHead | None = None
+        self.head: BackupHead | None = None
         self.checksum: int | None = None
         """The end block's crc, once it has arrived."""
         self.created_at = ""
@@ -204,7 +255,7 @@ class BlockReader:
         if len(payload) != TIME_BYTES or not payload.isascii():
             raise Malformed(self._offset - len(payload), "its trailer is not a time")
 
-    def _decode_head(self, payload: bytes) -> SnapshotHead:
+    def _decode_head(self, payload: bytes) -> BackupHead:
         try:
             head = _head_decoder.decode(payload)
             decode_configuration(head.configuration)
@@ -237,7 +288,7 @@ def read_head(path: str, fs: Filesystem) -> StoredSnapshot:
     return _stored(reader.head, size, created_at, path, checksum)
 
 
-def _stored(head: SnapshotHead, size: int, created_at: str, path: str, checksum: int) -> StoredSnapshot:
+def _stored(head: BackupHead, size: int, created_at: str, path: str, checksum: int) -> StoredSnapshot:
     return StoredSnapshot(
         head.index,
         head.term,
@@ -248,6 +299,7 @@ def _stored(head: SnapshotHead, size: int, created_at: str, path: str, checksum:
         checksum,
         head.cluster_id,
         head.format_version,
+        head.revocations,
     )
 
 
@@ -309,4 +361,4 @@ def block_crc(payload: bytes, previous: int) -> int:
 
 
 _head_encoder: Final = msgspec.msgpack.Encoder()
-_head_decoder: Final = msgspec.msgpack.Decoder(SnapshotHead)
+_head_decoder: Final = msgspec.msgpack.Decoder(BackupHead)

@@ -20,6 +20,7 @@ from raftnode.replica.reporting.events import EventLog
 from raftnode.storage.address_overrides import FILE_NAME, AddressOverride, read_overrides
 from raftnode.storage.data_dir import DataDirError, format_data_dir
 from raftnode.storage.event_files import EventFiles
+from raftnode.storage.snapshot_file import BlockReader, Malformed, with_revocations
 from raftnode.storage.snapshots import SnapshotRejected, SnapshotStore
 from raftnode.storage.watermark import FILE_BYTES, Watermark
 from raftnode.wire.client import EventsResult
@@ -153,8 +154,21 @@ def _below_snapshot_checksums(path: str) -> list[Target]:
 
         return Target(name, [blocks[number]], run)
 
+    def run_backup(data: bytes) -> None:
+        sealed, reader = sealed_snapshot([data, *blocks[1:]]), BlockReader()
+        try:
+            reader.feed(sealed)
+        except Malformed:
+            return
+        again = BlockReader()
+        again.feed(with_revocations(sealed, ["serial:0A"]))
+        assert (again.checksum, again.stored(path).revocations) == (reader.checksum, ("serial:0A",))
+
     return [
         block_target("a snapshot's head, sealed", 0),
+        Target(
+            "a backup's head, sealed", [snapshot_blocks(with_revocations(files[path], ["name:billing"]))[0]], run_backup
+        ),
         block_target("a snapshot's first chunk, sealed", 1),
         block_target("a snapshot's time, sealed", len(blocks) - 1),
     ]

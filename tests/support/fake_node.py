@@ -306,6 +306,8 @@ class FakeCluster:
         self.results: dict[tuple[int, int], wire.Written] = {}
         self.sessions = 0
         self.caller = wire.CallerResult(0)
+        self.revocations: set[str] = set()
+        """The list that the nodes share. With an earlier `version`, they do not know its requests."""
         self.stopped: set[int] = set()
         self._reserved: list[socket.socket] = []
         self.nodes = {
@@ -435,6 +437,8 @@ class FakeCluster:
                 return wire.StatusResult(0, self.status(node_id))
             case wire.GetCaller():
                 return self.caller
+            case wire.GetRevocations() | wire.AddRevocations():
+                return self._revoke(request)
             case wire.GetDetails():
                 return wire.DetailsResult(0, encode_details(self._details(node_id)))
             case wire.GetClients():
@@ -460,6 +464,13 @@ class FakeCluster:
             leader = next((m.address for m in self.members if m.id == self.leader), "")
             return wire.Failed(0, wire.ErrorCode.NOT_LEADER, "another node leads", leader_address=leader)
         return self._lead(request)
+
+    def _revoke(self, request: wire.GetRevocations | wire.AddRevocations) -> Reply:
+        if self.version != __version__:
+            return wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "unknown request", version=self.version)
+        if isinstance(request, wire.AddRevocations) and not request.dry_run:
+            self.revocations.update(request.revocations)
+        return wire.Revocations(0, sorted(self.revocations), stored_by=sorted(self.nodes.keys() - self.stopped))
 
     def _lead(self, request: wire.AnyRequest) -> Reply:
         match request:

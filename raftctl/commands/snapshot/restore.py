@@ -14,6 +14,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.recovery.new_id import indexes_to_skip
 from raftctl.snapshots.files import head_record, is_stream, level_of, machine_of, name_of, opened, sha256_of
+from raftctl.snapshots.restored_access import check_certificate, update_authority
 from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import InternalError, RefusedError
@@ -48,6 +49,9 @@ def restore(
     It refuses a node that lost its data after the new cluster's start, and stops if a node of the file refuses to
     answer. It asks with the certificate in the directory's tls, or with that in RAFTCTL_CREDENTIALS.
 
+    The node keeps the backup's revocations, and is refused if they have its own certificate. They are also added to
+    pki/access.toml beside the cluster file. If admin is revoked, pki/ gets admin2, which the contexts then use.
+
     Standard input or a pipe is first checked and copied to TMPDIR or /tmp, which needs as much space as SNAPSHOT.
 
     The new cluster's id must end with the current time, which decides where its log begins. A refusal prints such an
@@ -69,6 +73,8 @@ def restore(
         if skip_indexes and not stored.cluster_id:
             ctx.output.warn("the snapshot does not name its cluster: make sure that the new id is not the old one")
         _check_unused(path)
+        if stored.revocations:
+            check_certificate(cluster, node, path, stored.revocations)
         findings = ask_nodes(cluster, node, Path(path), caller_here(cluster, Path(path)), own_address=True)
         if dry_run and findings.refusals:
             # Scripts check a backup in this way before they put the certificate in place.
@@ -79,10 +85,13 @@ def restore(
         sha256 = sha256_of(source)
         level = level_of(stored, name_of(file))
         machine = machine_of(stored)
-        if dry_run:
+        if dry_run or stored.revocations:
+            # A damaged backup must not change pki/.
             for _ in chunks:
                 pass
-        else:
+        if stored.revocations:
+            update_authority(ctx, cluster, stored.revocations, dry_run=dry_run)
+        if not dry_run:
             restore_node(ctx, stored, cluster, node, path, skipped)
             _leave_settings(path)
     restored = (

@@ -6,7 +6,7 @@ one. Its `entries_missing` is from the longest log that answers, and may include
 
 import os
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from itertools import chain
 from typing import Annotated, Final, NamedTuple, TypeVar
@@ -20,6 +20,7 @@ from raftctl.cluster.view import Member, View, find_one_member
 from raftctl.local.atomic_write import check_target, destination, is_special, is_standard_output, refuse_terminal
 from raftctl.log.moment import AT, require_one
 from raftctl.log.rebuilt_snapshot import ALL, COMMITTED, save_offline, save_past
+from raftctl.offline.revocations import Gathered
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.snapshots.barrier import (
@@ -41,6 +42,7 @@ from raftctl.snapshots.nodes import (
     snapshot_from_any_member,
     view_with_time_left,
 )
+from raftctl.snapshots.revocations import from_members, warn_of_gaps
 from raftctl.snapshots.rotation import Backups, Rotation
 from raftctl.store.revisions import REVISION
 from raftnode.cli_common.advice import advise, join
@@ -53,12 +55,13 @@ from raftnode.cli_common.errors import (
 )
 from raftnode.client.connections.member_address import forwarding_advice
 from raftnode.client.deadline import Deadline
-from raftnode.storage.snapshot_file import BlockReader
+from raftnode.storage.snapshot_file import BlockReader, with_revocations
 from raftnode.wire.client import (
     GetLog,
     ListSnapshots,
     ReadSnapshot,
     SnapshotInfo,
+    SnapshotPiece,
 )
 
 CONFIRM_S: Final = 5.0
@@ -69,13 +72,21 @@ KEEP: Final = (1, 1_000_000)
 T = TypeVar("T")
 
 
+class _Copy(NamedTuple):
+    """What was written: a member's snapshot, and the revocations. The size and the SHA-256 cover both."""
+
+    snapshot: SnapshotInfo
+    gathered: Gathered
+    size_bytes: int
+    sha256: str
+
+
 class _Saved(NamedTuple):
     """A complete backup."""
 
     file: str
     member: str
-    snapshot: SnapshotInfo
-    sha256: str
+    copy: _Copy
     is_complete: bool
     entries_missing: int = 0
     warning: str = ""
@@ -110,6 +121,10 @@ def save(
     accept_damage: Annotated[
         bool, Opt("--accept-damage", "With --data-dir: save the part that is not damaged.", minor=True)
     ] = False,
+    revocations_from: Annotated[
+        tuple[str, ...],
+        Opt("--revocations-from", "With --data-dir: also take this directory's. May be repeated.", "DIR", minor=True),
+    ] = (),
     force: Annotated[bool, REPLACE_FILE] = False,
     mode: Annotated[str | None, FILE_MODE] = None,
     dry_run: Annotated[bool, Opt("--dry-run", "Show what would be saved, and save nothing.")] = False,
@@ -128,6 +143,8 @@ def save(
     With --timeout, each member has that long to take the snapshot, and then to send each piece. Without --from, another
     member takes over if one fails or runs out of time. The copy resumes after a broken connection, but a copy into a
     pipe cannot switch members.
+
+    The backup also has the cluster's present revocations, and those in the node's access.toml. A restore keeps them.
 
     FILE appears only when it is on disk and verified. The report, with the index, term, size and SHA-256, goes to
     standard error if FILE is -.
@@ -169,6 +186,8 @@ def save(
         "--entries and --accept-damage need --data-dir",
         "a running node chooses the entries",
     )
+    if revocations_from and data_dir is None:
+        raise UsageError("--revocations-from needs --data-dir", "running nodes give their revocations", "leave it out")
     entries = entries or ALL
     if at is not None or revision is not None:
         require_one(at=at, revision=revision, existing=existing or None)
@@ -182,6 +201,7 @@ def save(
             revision,
             member=from_,
             data_dir=data_dir,
+            revocations_from=revocations_from,
             entries=entries,
             replace=force,
             mode=mode,
@@ -191,7 +211,15 @@ def save(
     if data_dir is not None:
         assert file is not None, "--to was refused with --data-dir"
         save_offline(
-            ctx, file, data_dir, entries, accept_damage=accept_damage, replace=force, mode=mode, dry_run=dry_run
+            ctx,
+            file,
+            data_dir,
+            entries,
+            revocations_from,
+            accept_damage=accept_damage,
+            replace=force,
+            mode=mode,
+            dry_run=dry_run,
         )
         return
     _save_present(ctx, file, to, keep, from_, existing=existing, force=force, mode=mode, dry_run=dry_run)
@@ -232,18 +260,24 @@ def _save_present(
             _from_any_member(ctx, cluster, member, would_save, existing=existing, only=from_ is not None)
             return
         save_from = partial(
-            _save_from, ctx, cluster, barrier=barrier, target=target, existing=existing, only=from_ is not None
+            _save_from,
+            ctx,
+            cluster,
+            view=view,
+            barrier=barrier,
+            target=target,
+            existing=existing,
+            only=from_ is not None,
         )
-        member, (snapshot, sha256) = _from_any_member(
-            ctx, cluster, member, save_from, existing=existing, only=from_ is not None
-        )
+        member, copy = _from_any_member(ctx, cluster, member, save_from, existing=existing, only=from_ is not None)
+        snapshot = copy.snapshot
         if target.is_file:
             _confirm(ctx, cluster, member, snapshot)
         if barrier is not None and barrier.is_covered_by(snapshot):
-            saved = _Saved(file, member.name, snapshot, sha256, True)
+            saved = _Saved(file, member.name, copy, True)
         else:
             missing, warning = _missing_entries(member, snapshot.index, view, _view_after(ctx, cluster))
-            saved = _Saved(file, member.name, snapshot, sha256, False, missing, warning)
+            saved = _Saved(file, member.name, copy, False, missing, warning)
     if backups is not None and not saved.is_complete and not existing:
         # During an outage, copies of a stale state would displace the good backups.
         backups = backups.keeping_all()
@@ -285,7 +319,7 @@ def _check_file(ctx: CommandContext, file: str, *, is_offline: bool, force: bool
 
 def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None:
     """Remove old backups, and print the result. Raises CommandError after that if one could not be removed."""
-    file, name, snapshot, sha256, is_complete, missing, warning = saved
+    file, name, (snapshot, gathered, size_bytes, sha256), is_complete, missing, warning = saved
     (removed, exception), failure = (
         (Rotation([]), None) if backups is None else backups.remove_old(file, snapshot.index)
     )
@@ -293,13 +327,14 @@ def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None
     record, line = ctx.changed(
         True,
         f"saved {escape_text(file)}: index {snapshot.index}, term {snapshot.term}, "
-        f"{format_bytes(snapshot.size_bytes)}, from {escape_text(name)}\nsha256 {sha256}"
+        f"{format_bytes(size_bytes)}, from {escape_text(name)}\nsha256 {sha256}"
         + "".join(f"\nremoved {escape_text(path)}" for path in removed),
         file=file,
         node=name,
         index=snapshot.index,
         term=snapshot.term,
-        size_bytes=snapshot.size_bytes,
+        size_bytes=size_bytes,
+        revocations=len(gathered.revocations),
         sha256=sha256,
         created_at=snapshot.created_at,
         complete=is_complete,
@@ -309,6 +344,7 @@ def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None
         record["removed"] = removed
         if not os.path.exists(file):
             ctx.output.warn(f"{file} is already removed, probably by a simultaneous command with --keep")
+    warn_of_gaps(ctx.output.warn, gathered)
     if warning:
         ctx.output.warn(warning)
     if exception:
@@ -393,12 +429,13 @@ def _save_from(
     cluster: Cluster,
     member: Member,
     *,
+    view: View,
     barrier: Barrier | None,
     target: _Target,
     existing: bool,
     only: bool,
-) -> tuple[SnapshotInfo, str]:
-    """Have a member take a snapshot, and copy it. Return its description and its SHA-256.
+) -> _Copy:
+    """Have a member take a snapshot, and copy it.
 
     Raises MemberLost, SnapshotUnavailable, CommandError.
     """
@@ -415,18 +452,33 @@ def _save_from(
     pieces = read_pieces(ctx, cluster, member, index, term, can_restart=target.is_file, only=only)
     # Do not open a pipe before there is something to write: until then, another member can give the snapshot.
     first = next(pieces)
+    cluster.deadline = Deadline(ctx.timeout)
+    gathered, size_bytes = from_members(cluster, view, member), 0
     try:
         with destination(
             ctx.output, target.file, replace=target.replace, mode=target.mode, shared=target.shared
         ) as write:
-            for data, _ in checked(ctx, chain([first], pieces), member, BlockReader(), "saving"):
+            for data in _backup_bytes(ctx, chain([first], pieces), member, gathered.revocations):
                 write(data)
+                size_bytes += len(data)
     except SnapshotUnavailable as cause:
         if target.is_file:
             raise
         cause.error.details = ["only part of it was written"]
         raise cause.error from cause
-    return first.snapshot, write.sha256
+    return _Copy(first.snapshot, gathered, size_bytes, write.sha256)
+
+
+def _backup_bytes(
+    ctx: CommandContext, pieces: Iterator[SnapshotPiece], member: Member, revocations: Collection[str]
+) -> Iterator[bytes]:
+    """Give the checked bytes of a member's snapshot, with the revocations in its head."""
+    reader, begin = BlockReader(), b""
+    rest = (data for data, _ in checked(ctx, pieces, member, reader, "saving"))
+    while reader.head is None:
+        begin += next(rest)
+    yield with_revocations(begin, revocations)
+    yield from rest
 
 
 def _confirm(ctx: CommandContext, cluster: Cluster, member: Member, snapshot: SnapshotInfo) -> None:

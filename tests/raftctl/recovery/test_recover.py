@@ -81,6 +81,7 @@ def test_a_snapshot_from_a_directory_is_the_one_that_the_node_would_take(
         "last_log_index",
         "entries_missing",
         "damage",
+        "revocations",
         "size_bytes",
         "sha256",
         "created_at",

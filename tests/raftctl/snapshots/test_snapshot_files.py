@@ -69,6 +69,7 @@ def test_save_writes_the_file_and_says_what_it_is(
         "index": 60,
         "term": 2,
         "size_bytes": len(node.data),
+        "revocations": 0,
         "sha256": hashlib.sha256(node.data).hexdigest(),
         "created_at": node.info.created_at,
         "complete": True,
@@ -100,7 +101,7 @@ def test_save_takes_what_is_there_from_the_named_member(
     """snapshot save --existing --from: no new one is made; a member that does not exist is exit 3."""
     assert cli(f"snapshot save {tmp_path / 'b'} --existing --from n2 -o json").json["node"] == "n2"
     assert cluster.count(wire.TriggerSnapshot) == 0
-    assert all(isinstance(r, wire.GetStatus) for r in cluster.nodes[1].requests)
+    assert all(isinstance(r, wire.GetStatus | wire.GetRevocations) for r in cluster.nodes[1].requests)
     assert cli(f"snapshot save {tmp_path / 'c'} --from n9").code == 3
 
 

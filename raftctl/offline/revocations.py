@@ -1,0 +1,40 @@
+"""Reads the revocations that the node of a data directory enforces."""
+
+from typing import NamedTuple
+
+from raftnode.config.access_file import ACCESS_FILE, AccessList
+from raftnode.config.paths import exists
+from raftnode.config.settings import SettingsError
+from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
+from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.inspect import StorageError
+from raftnode.storage.revocation_file import read_revocations
+
+
+class Gathered(NamedTuple):
+    """The revocations for a backup."""
+
+    revocations: frozenset[str] = frozenset()
+    gaps: tuple[str, ...] = ()
+    """Why some may be missing."""
+
+
+def revocations_in_directory(data_dir: str) -> Gathered:
+    """Return the node's copy of the shared list, and the revocations in its access.toml.
+
+    An unusable file is only a gap, because it must not prevent the rescue of the data.
+    """
+    revocations: set[str] = set()
+    gaps = []
+    try:
+        revocations.update(read_revocations(RealFilesystem(), data_dir).revocations)
+    except StorageError as error:
+        gaps.append(str(error))
+    tls_dir = tls_dir_of(data_dir)
+    try:
+        revocations.update(AccessList.load(tls_dir / ACCESS_FILE).revocations)
+        if recorded_tls_dir(data_dir) and not exists(tls_dir):
+            gaps.append(f"{tls_dir}, where the node has read its {ACCESS_FILE}, does not exist here")
+    except (SettingsError, OSError) as error:
+        gaps.append(str(error))
+    return Gathered(frozenset(revocations), tuple(gaps))

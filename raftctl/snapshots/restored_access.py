@@ -1,0 +1,116 @@
+"""Keeps the revocations of a backup from locking out the restored node, or the new cluster's administrator."""
+
+import os
+from collections.abc import Collection
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from raftctl.cli.context import CommandContext
+from raftctl.local.admin import ADMIN
+from raftctl.local.contexts import changing_contexts, config_path
+from raftctl.pki import open_pki_beside, pki_beside
+from raftctl.pki.admins import admin_name, revoked_admins
+from raftctl.pki.rules import CLIENT_DAYS
+from raftnode.cli_common.advice import advise, advise_shell
+from raftnode.cli_common.errors import CommandError, RefusedError
+from raftnode.cli_common.text import quote_path
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.config.tls_path import tls_dir_of
+from raftnode.wire.counted import counted
+from raftnode.wire.files import expand_home
+from raftnode.wire.identity import CLIENT, NODE, Identity
+from raftnode.wire.revocations import by_name, by_serial
+from raftnode.wire.tls import Credentials, CredentialsError
+
+if TYPE_CHECKING:
+    from raftctl.pki.directory import Pki
+
+
+def check_certificate(file: ClusterFile, node: ClusterNode, data_dir: str, revocations: Collection[str]) -> None:
+    """Raise RefusedError if the certificate that a node is about to use is revoked.
+
+    That is the first one of its name in the data directory, in RAFTCTL_CREDENTIALS, or in the CA's directory.
+    """
+    issued = Path(pki_beside(str(file.path)), node.name)
+    given = expand_home(os.environ.get("RAFTCTL_CREDENTIALS", ""))
+    for directory in (tls_dir_of(data_dir), *([Path(given)] if given else []), issued):
+        if not (serial := _serial_in(directory, node)):
+            continue
+        if by_serial(serial) not in revocations:
+            return
+        advice = advise("renew it on the machine that has the CA", "tls renew", node.name, "-f", file.path)
+        if directory.resolve() != issued.resolve():
+            advice += advise_shell("; then install it", f"cp {quote_path(issued)}/* {quote_path(directory)}")
+        raise RefusedError(
+            f"the backup revokes the certificate of {node.name} in {directory}",
+            "the other nodes would refuse it",
+            advice + "; then repeat this command",
+        )
+
+
+def _serial_in(directory: Path, node: ClusterNode) -> str:
+    """Return the serial number of a node's certificate; "" if the directory has none that the node could use."""
+    try:
+        found = Credentials(directory).certificate
+    except CredentialsError:
+        return ""
+    return found.serial if (found.identity.kind, found.identity.name) == (NODE, node.name) else ""
+
+
+def update_authority(ctx: CommandContext, file: ClusterFile, revocations: Collection[str], *, dry_run: bool) -> None:
+    """Add the revocations to the CA's directory beside a cluster file, and replace an admin that they revoke.
+
+    A failure is only a warning, because the restored nodes have the revocations anyway.
+    """
+    pki = open_pki_beside(str(file.path))
+    try:
+        if os.path.exists(pki.authorities_file):
+            _add_revocations(ctx, pki, revocations, dry_run=dry_run)
+            _replace_admin(ctx, pki, revocations, dry_run=dry_run)
+        elif by_name(ADMIN) in revocations:
+            reason = f"warning: the backup revokes the name {ADMIN}; unless you have another admin, issue one at the CA"
+            ctx.output.warn(advise(reason, "tls client", admin_name(pki, revocations), "--role", "admin"))
+    except CommandError as error:
+        ctx.output.warn(f"warning: {pki.directory} is not up to date with the backup: {error.what}: {error.why}")
+
+
+def _add_revocations(ctx: CommandContext, pki: "Pki", revocations: Collection[str], *, dry_run: bool) -> None:
+    missing = set(revocations) - pki.access.revocations
+    gateways = pki.gateways
+    for name, found in pki.current.items():
+        if found.identity.kind != NODE and name not in gateways:
+            continue
+        # This may be a drill, and production may still use the certificate.
+        missing -= {by_serial(found.serial), by_name(name)}
+        if by_serial(found.serial) in revocations and not pki.is_revoked(found):
+            reason = f"warning: the backup revokes the certificate in {pki.directory / name}; before you use it"
+            ctx.output.warn(advise(reason, "tls renew", name, *pki.option))
+    if missing and not dry_run:
+        pki.add_revocations(missing)
+    if missing:
+        verb = "would add" if dry_run else "added"
+        ctx.note(f"{verb} {counted(len(missing), 'revocation')} of the backup to {pki.access_file}")
+
+
+def _replace_admin(ctx: CommandContext, pki: "Pki", revocations: Collection[str], *, dry_run: bool) -> None:
+    name = admin_name(pki, revocations)
+    if name == ADMIN:
+        return
+    directory = pki.directory / name
+    if name in pki.current:
+        ctx.output.warn(f"{ADMIN} is revoked, so use --credentials {quote_path(directory)}")
+    elif not pki.can_sign:
+        reason = f"warning: {ADMIN} is revoked; unless you have another admin, issue one where the CA's key is"
+        ctx.output.warn(advise(reason, "tls client", name, "--role", "admin", *pki.option))
+        return
+    elif dry_run:
+        ctx.output.warn(f"{ADMIN} is revoked, so {name} would be issued")
+    else:
+        with pki.changing():
+            pki.issue(Identity(pki.cluster, CLIENT, name, ("admin",)), CLIENT_DAYS, pki.signer)
+        ctx.output.warn(f"{ADMIN} is revoked, so {name} was issued: use --credentials {quote_path(directory)}")
+    former = revoked_admins(pki)
+    with changing_contexts(config_path(), dry_run=dry_run) as contexts:
+        for label, context in contexts.saved.items():
+            if context.credentials and Path(expand_home(context.credentials)).resolve() in former:
+                contexts.saved[label] = context._replace(credentials=os.path.abspath(directory))

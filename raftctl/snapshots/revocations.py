@@ -1,0 +1,71 @@
+"""Gathers the revocations that a backup carries. They are the present ones, even for an earlier state."""
+
+from collections.abc import Callable, Sequence
+
+from raftctl.cluster.connection import Cluster
+from raftctl.cluster.revocations import survey
+from raftctl.cluster.view import Member, View
+from raftctl.offline.data_dir import storage_errors
+from raftctl.offline.revocations import Gathered, revocations_in_directory
+from raftctl.output.text import escape_text
+from raftctl.snapshots.nodes import SnapshotUnavailable, ask_member
+from raftnode.cli_common.errors import UsageError
+from raftnode.client.dispatch.discovery import SILENT_S
+from raftnode.config.access_file import ACCESS_FILE
+from raftnode.storage.data_dir import DataDirError, read_identity
+from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.inspect import check_place
+from raftnode.wire.client import GetRevocations
+
+
+def from_members(cluster: Cluster, view: View, source: Member) -> Gathered:
+    """Return the shared list, and the revocations in the access.toml of the member that gives the backup.
+
+    Raises MemberLost, SnapshotUnavailable or CommandError if that member does not give them.
+    """
+    gaps: tuple[str, ...] = ()
+    try:
+        answer = ask_member(cluster, source, GetRevocations(0), SILENT_S)
+        own = [*answer.shared, *answer.unshared]
+    except SnapshotUnavailable as cause:
+        if cause.error.code != "E_VERSION":
+            raise
+        own = []
+        if source.status is None or source.status.tls is not None:
+            gaps = (f"{source.name} is too old to report those in its {ACCESS_FILE}",)
+    # The source may have been cut off from a later revocation.
+    others = view._replace(members=tuple(member for member in view.members if member.id != source.id))
+    return Gathered(survey(cluster, others).shared.union(own), gaps)
+
+
+def from_directories(data_dirs: Sequence[str]) -> Gathered:
+    """Return the revocations of all these data directories. Raises CommandError unless they are one cluster's."""
+    cluster_ids: dict[str, str] = {}
+    for data_dir in data_dirs:
+        with storage_errors():
+            check_place(data_dir, RealFilesystem())
+            if cluster_id := _cluster_id(data_dir):
+                cluster_ids[data_dir] = cluster_id
+    if len(set(cluster_ids.values())) > 1:
+        why = "; ".join(f"{data_dir}: {cluster_id}" for data_dir, cluster_id in cluster_ids.items())
+        raise UsageError("the directories belong to different clusters", why, "pass only those of one cluster")
+    found = [revocations_in_directory(data_dir) for data_dir in data_dirs]
+    revocations = frozenset(each for one in found for each in one.revocations)
+    return Gathered(revocations, tuple(gap for one in found for gap in one.gaps))
+
+
+def _cluster_id(data_dir: str) -> str:
+    """Return the cluster of a data directory; "" if its identity is damaged."""
+    try:
+        return read_identity(data_dir).cluster_id
+    except DataDirError:
+        return ""
+
+
+def warn_of_gaps(warn: Callable[[str], None], gathered: Gathered) -> None:
+    """Say which revocations a backup may lack."""
+    for gap in gathered.gaps:
+        warn(
+            f"warning: the backup may lack revocations: {escape_text(gap)}; give each restored node the access.toml "
+            "of the CA's directory"
+        )
