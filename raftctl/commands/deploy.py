@@ -12,6 +12,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE, YES
 from raftctl.deploy import retrieval
 from raftctl.deploy.adoption import Adoption
+from raftctl.deploy.certificates import admin_credentials
 from raftctl.deploy.facts import Wishes
 from raftctl.deploy.locks import Locks
 from raftctl.deploy.machines import Machines
@@ -276,7 +277,7 @@ def _run(ctx: CommandContext, site: Site, session: DeploySession) -> Plan:
 def _warn_of_context(ctx: CommandContext, site: Site) -> None:
     saved = load_contexts(config_path()).saved.get(site.file.name)
     if saved and saved.cluster_id != site.state.cluster_id and not is_own_context(saved, site.file):
-        options = ("-e", ",".join(site.endpoints), "--credentials", site.pki.directory / "admin")
+        options = ("-e", ",".join(site.endpoints), "--credentials", admin_credentials(site.pki))
         ctx.note(
             advise(f"the context {site.file.name} is another cluster's; save a new one", "context set NAME", *options)
         )

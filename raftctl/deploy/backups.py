@@ -27,6 +27,7 @@ from raftctl.snapshots.files import level_of, machine_of, opened, sha256_of
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, RefusedError, Unreachable
 from raftnode.config import data_files
+from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.settings import read_file
 from raftnode.wire.counted import counted
 from raftnode.wire.kv import SHORT_TTL_MS_MAX
@@ -50,6 +51,7 @@ class Backup(NamedTuple):
     created_at: str
     addresses: tuple[str, ...] = ()
     """The addresses of the members at that time."""
+    revocations: frozenset[str] = frozenset()
 
     @property
     def record(self) -> Deployment | None:
@@ -84,7 +86,10 @@ def read_backup(path: Path) -> Backup:
     sha256 = sha256_of(str(path))
     members = chain.from_iterable(members_record(stored.configuration).values())
     addresses = tuple(member["address"] for member in members if member["address"])
-    return Backup(path, sha256, stored.cluster_id, stored.index, longest, level, keys, stored.created_at, addresses)
+    revoked = frozenset(stored.revocations)
+    return Backup(
+        path, sha256, stored.cluster_id, stored.index, longest, level, keys, stored.created_at, addresses, revoked
+    )
 
 
 def _holders(facts: Facts) -> list[Placement]:
@@ -130,6 +135,7 @@ def survivors(site: Site, facts: Facts) -> Iterator[list[Survivor]]:
                 if error.exit_code == TAR_FAILED:
                     unreadable.append(place.host)
                 raise
+            _add_access_file(target, facts.reports[place.host])
             return str(target)
 
         copies, failures = site.machines.each(holders, copy)
@@ -162,6 +168,14 @@ def has_intact_quorum(site: Site, facts: Facts) -> bool:
         return False
 
 
+def _add_access_file(copy: Path, report: MachineReport) -> None:
+    """Give a copy its node's access.toml. The download leaves out the directory tls, which also has the key."""
+    if not report.credentials:
+        (copy / data_files.TLS_PATH).unlink(missing_ok=True)
+        (copy / data_files.TLS).mkdir()
+        (copy / data_files.TLS / ACCESS_FILE).write_text(report.access, encoding="utf-8")
+
+
 def _read_copy(path: str, report: MachineReport) -> Survivor:
     return replace(read_survivor(path), can_start=report.node.is_running or not report.read_only)
 
@@ -192,10 +206,14 @@ def uncompared(facts: Facts) -> list[str]:
 
 def rescue(site: Site, facts: Facts, target: Path) -> None:
     """Save the whole log of the best directory. The nodes are stopped, so none can acknowledge a later write."""
-    with survivors(site, facts) as (best, *_):
-        if target != site.rescue_file and target.exists() and read_backup(target).last_index >= best.last_index:
-            return
+    with survivors(site, facts) as (best, *others):
+        if target != site.rescue_file and target.exists():
+            saved = read_backup(target)
+            has_revocations = all(each.revoked.revocations <= saved.revocations for each in (best, *others))
+            if saved.last_index > best.last_index or (saved.last_index == best.last_index and has_revocations):
+                return
         options = ["--force", *(["--accept-damage"] if best.state == DAMAGED else [])]
+        options += [f"--revocations-from={other.data_dir}" for other in others]
         run_quietly("snapshot save", str(target), "--data-dir", best.data_dir, *options)
 
 

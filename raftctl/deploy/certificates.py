@@ -10,13 +10,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from raftctl.deploy.clocks import check_signing_clock
-from raftctl.deploy.facts import Facts, IssuedFiles, MachineReport, place_of
+from raftctl.deploy.facts import Facts, IssuedFiles, MachineReport, Wishes, place_of
 from raftctl.deploy.lineage import access_in
 from raftctl.deploy.machines import Machines
 from raftctl.deploy.ssh import MachineError
 from raftctl.deploy.standing import binding_records, related_reports
 from raftctl.deploy.state import Deployment, State
-from raftctl.deploy.steps import ADMIN
+from raftctl.local.admin import ADMIN
+from raftctl.pki.admins import admin_name, revoked_admins
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, is_due, lifetime_days
 from raftnode.cli_common.advice import Advice, advise, completed, join, raftctl
 from raftnode.cli_common.errors import CommandError, UsageError
@@ -35,6 +36,15 @@ def files_of(pki: "Pki", name: str) -> dict[str, bytes]:
     return {file: pki.read(path) for file, path in pki.files_of(name).items()}
 
 
+def with_admin(pki: "Pki", facts: Facts, wishes: Wishes) -> Facts:
+    """Return the facts with the operator's name. Only a new cluster or directory gets an admin for a revoked one."""
+    name = admin_name(pki, facts.backup_revocations | facts.shared_revocations)
+    current = pki.current
+    if name in current or ADMIN not in current or wishes.replaces_cluster:
+        return replace(facts, admin=name, revoked_admins=tuple(revoked_admins(pki)))
+    return facts
+
+
 def with_certificates(pki: "Pki", facts: Facts) -> Facts:
     """Return the facts with what pki/ has, and how the machines differ from it."""
     facts = replace(facts, cannot_sign=_signing_obstacle(pki, facts))
@@ -50,7 +60,7 @@ def with_certificates(pki: "Pki", facts: Facts) -> Facts:
     }
     return replace(
         facts,
-        certificates=issued_files(pki, facts.state.lost_authorities),
+        certificates=issued_files(pki, facts.state.lost_authorities, facts.admin),
         revoked=pki.access.revoked_serials,
         newer={name: place for name, (place, text) in services.items() if _is_newer(pki, name, text)},
         distrusting=tuple(host for host, report in reports.items() if own - _blocks(report.authorities)),
@@ -119,7 +129,8 @@ def rotation_advice(pki: "Pki", state: State, path: Path) -> list[str]:
         return []
     if not pki.can_sign:
         return ["warning: the nodes still trust a CA whose key is lost; finish the rotation where the new CA's key is"]
-    clients = [client for client in pki.absent_clients(state.lost_authorities) if client.name != ADMIN]
+    own = (ADMIN, admin_name(pki))
+    clients = [client for client in pki.absent_clients(state.lost_authorities) if client.name not in own]
     return [
         "warning: the nodes still trust a CA whose key is lost; to finish the rotation:",
         f"  1. give each client the new {pki.authorities_file}, and a new certificate if it uses one",
@@ -129,13 +140,13 @@ def rotation_advice(pki: "Pki", state: State, path: Path) -> list[str]:
     ]
 
 
-def issued_files(pki: "Pki", lost_authorities: Collection[str] = ()) -> dict[str, IssuedFiles]:
+def issued_files(pki: "Pki", lost_authorities: Collection[str] = (), admin: str = ADMIN) -> dict[str, IssuedFiles]:
     """Return the current certificates of nodes, gateways and the administrator, by name."""
 
     def needs_renewal(found: Certificate) -> bool:
         if pki.has_forgotten_ca(found):
             return True
-        if found.identity.name != ADMIN and found.issuer in lost_authorities:
+        if found.identity.name != admin and found.issuer in lost_authorities:
             # The clients may not trust the new CA yet.
             return found.not_after < time.time()
         return is_due(found, authorities, time.time())
@@ -161,7 +172,7 @@ def issued_files(pki: "Pki", lost_authorities: Collection[str] = ()) -> dict[str
     return elsewhere | {
         name: IssuedFiles(found.serial, digests(name), valid_serials(name), needs_renewal(found))
         for name, found in current.items()
-        if found.identity.kind == NODE or name == ADMIN or name in gateways
+        if found.identity.kind == NODE or name == admin or name in gateways
     }
 
 

@@ -3,15 +3,20 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
 
+from raftctl.cluster.revocations import SHARING_VERSION
 from raftctl.cluster.view import View
 from raftctl.deploy.schedule import Schedule
 from raftctl.deploy.state import RESCUE, Deployment, LostKey, Placement, State, decode_deployment
+from raftctl.local.admin import ADMIN
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
+from raftnode.wire.revocations import Revocation
+from raftnode.wire.versions import version_key
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -126,6 +131,8 @@ class MachineReport(msgspec.Struct, frozen=True, dict=True):
     node: ServiceReport = ServiceReport()
     gateway: ServiceReport = ServiceReport()
     access: str = ""
+    shared_revocations: tuple[Revocation, ...] = ()
+    """The node's copy of the members' list."""
     credentials: str = ""
     """The directory of the node's --credentials, which gets no file from `deploy`; "": it has no such directory."""
     record: str = ""
@@ -220,7 +227,7 @@ class RecordedCertificate(NamedTuple):
 
 
 class Inheritance(NamedTuple):
-    """What the directory must take over from the records of other copies: see inheritance.py."""
+    """What the directory must take over from the members' list, a backup or other copies: see inheritance.py."""
 
     revocations: tuple[str, ...] = ()
     lost_authorities: tuple[str, ...] = ()
@@ -233,6 +240,14 @@ class Inheritance(NamedTuple):
     def is_pending(self) -> bool:
         """Whether the directory lacks anything."""
         return bool(self.revocations or self.lost_authorities or self.certificates)
+
+
+class Unshared(NamedTuple):
+    """The revocations of pki/access.toml that the members' list lacks: see sharing.py."""
+
+    ready: frozenset[str] = frozenset()
+    in_use: Mapping[str, str] = {}
+    """Those that would lock out a member or its gateway, each with that name."""
 
 
 @dataclass(frozen=True)
@@ -280,6 +295,12 @@ class Facts:
     inheritance: Inheritance = field(default_factory=Inheritance)
     lost_keys: tuple[LostKey, ...] = ()
     """The certificates that a restore must revoke because of a record: see lost_keys.py."""
+    unshared: Unshared = field(default_factory=Unshared)
+    backup_revocations: frozenset[str] = frozenset()
+    """Those in the backup to restore."""
+    admin: str = ADMIN
+    """The name of the operator's certificate."""
+    revoked_admins: tuple[Path, ...] = ()
     now: float = 0.0
     """The machines' time at the survey, in seconds since 1970."""
 
@@ -292,6 +313,18 @@ class Facts:
     def is_catching_up(self) -> bool:
         """Whether the next plan only brings pki/ up to date."""
         return bool(self.newer) or self.inheritance.is_pending
+
+    @cached_property
+    def shared_revocations(self) -> frozenset[str]:
+        """The cluster's list, from the machines' disks. So it is known without a running node or valid credentials."""
+        own = (report for report in self.reports.values() if self.cluster_id and report.cluster_id == self.cluster_id)
+        return frozenset(each for report in own for each in report.shared_revocations)
+
+    @property
+    def has_shared_list(self) -> bool:
+        """Whether a member that answers is new enough to share revocations."""
+        statuses = [member.status for member in self.view.members if member.status] if self.view else []
+        return any(version_key(status.version) >= version_key(SHARING_VERSION) for status in statuses)
 
     @property
     def level(self) -> int:

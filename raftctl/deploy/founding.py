@@ -22,6 +22,7 @@ from raftctl.deploy.versions import programs_of
 from raftnode.cli_common.advice import advise_shell, completed, join
 from raftnode.cli_common.errors import RefusedError
 from raftnode.config.cluster_file import ClusterFile, derived_id
+from raftnode.wire.revocations import by_serial
 
 
 def voters_digest(file: ClusterFile) -> str:
@@ -118,6 +119,10 @@ class FoundingPlanner(Planner):
             # COMMIT drops an interrupted removal.
             if not is_listed(facts, removal.place):
                 self.revoke(removal.place, set(removal.serials) - self._revoked)
+        for place in facts.places:
+            # The directory has not taken these over while the old cluster needed them.
+            listed = {serial for serial in self.serials_of(place.name) if by_serial(serial) in facts.backup_revocations}
+            self.revoke(place, listed - self._revoked)
 
         reused = []
         for place in self.reachable:

@@ -2,6 +2,9 @@
 
 lineage.py refuses a directory that is behind its own machines. But a record may also come from a machine that was wiped
 or left behind, or lie beside a backup. Adopting that would turn this directory into another deployment's.
+
+The directory also takes over the revocations of its cluster's shared list, and of the backup to restore. Anybody with
+an admin's credentials may have added to them, and the directory must not hand out a certificate that they revoke.
 """
 
 from collections.abc import Iterable, Iterator
@@ -56,9 +59,11 @@ def find_inheritance(
         for found, text in valid_certificates(record) if restores else ():
             if found.issuer in trusted and not pki.record_of(found.serial).exists():
                 certificates.add(RecordedCertificate(found.identity.name, found.serial, text))
+    revocations |= facts.backup_revocations - pki.access.revocations
     if revocations:
         # A restore drill revokes the nodes of production.
         revocations -= set(map(by_serial, serials_in_use(pki, facts)))
+    revocations |= facts.shared_revocations - pki.access.revocations
     lost -= set(facts.state.lost_authorities)
     return Inheritance(tuple(sorted(revocations)), tuple(sorted(lost)), cluster_ids, tuple(sorted(certificates)))
 
@@ -74,16 +79,20 @@ def _foreign_records(facts: Facts) -> Iterator[tuple[str, Deployment | None]]:
             yield f"on {host}", spare
 
 
-def serials_in_use(pki: "Pki", facts: Facts) -> Iterator[str]:
-    """Give the certificates that the members' machines have; for a silent machine of a live cluster, those in pki/."""
+def serials_in_use(pki: "Pki", facts: Facts) -> dict[str, str]:
+    """Return the holders of the members' certificates, by serial; for a silent machine of a live cluster, from pki/."""
     is_live = any(report.cluster_id == facts.cluster_id for report in related_reports(facts).values())
     current = pki.current
+    serials: dict[str, str] = {}
     for place in facts.members:
         if report := facts.reports.get(place.host):
             if report.identity:
-                yield from installed_serials(report, report.identity.node_name).values()
+                installed = installed_serials(report, report.identity.node_name)
+                serials |= {serial: name for name, serial in installed.items()}
         elif is_live:
-            yield from (current[name].serial for name in (place.name, place.name + GATEWAY_SUFFIX) if name in current)
+            names = (place.name, place.name + GATEWAY_SUFFIX)
+            serials |= {current[name].serial: name for name in names if name in current}
+    return serials
 
 
 def add_certificates(pki: "Pki", certificates: Iterable[RecordedCertificate]) -> None:

@@ -10,7 +10,7 @@ from raftctl.deploy.facts import Wishes
 from raftctl.deploy.lineage import access_in, includes
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import CLUSTER_FILE, Deployment
-from raftctl.deploy.steps import ADMIN
+from raftctl.local.admin import ADMIN
 from raftctl.pki.rules import certificate_host
 from raftnode.cli_common.advice import advise, raftctl
 

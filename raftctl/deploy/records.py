@@ -9,7 +9,6 @@ from typing import Any, Final
 from raftctl.deploy.facts import Facts
 from raftctl.deploy.settings import values_in
 from raftctl.deploy.state import update_gitignore
-from raftctl.deploy.steps import ADMIN
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_edit import unique_ids, write_ids
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
@@ -80,19 +79,22 @@ def _endpoints(context: EndpointSource, facts: Facts) -> tuple[str, ...]:
 def update_contexts(facts: Facts, *, dry_run: bool, on_switch: OnSwitch = None) -> bool:
     """Save a context with the cluster's name, and give the contexts of a replaced cluster the new id."""
     file = facts.file
-    if facts.cannot_sign and ADMIN not in facts.certificates:
+    if facts.cannot_sign and facts.admin not in facts.certificates:
         return False
+    admin = os.path.abspath(file.path.parent / "pki" / facts.admin)
     with changing_contexts(config_path(), dry_run=dry_run) as contexts:
         before, former = dict(contexts.saved), contexts.current
         for name, context in before.items():
             if _follows_restore(context, facts):
                 contexts.saved[name] = context._replace(cluster_id=facts.cluster_id)
+            if context.credentials and Path(expand_home(context.credentials)).resolve() in facts.revoked_admins:
+                contexts.saved[name] = contexts.saved[name]._replace(credentials=admin)
         own = contexts.saved.get(file.name)
         # The credentials may have been lost with their directory.
         if own is None or (
             own.cluster_id == facts.cluster_id and own.credentials and not os.path.isdir(expand_home(own.credentials))
         ):
-            own = EndpointSource((), credentials=os.path.abspath(file.path.parent / "pki" / ADMIN))
+            own = EndpointSource((), credentials=admin)
             contexts.current = file.name
         if is_own_context(own, file) or own.cluster_id == facts.cluster_id:
             contexts.saved[file.name] = own._replace(endpoints=_endpoints(own, facts), cluster_id=facts.cluster_id)

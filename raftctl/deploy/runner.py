@@ -21,6 +21,7 @@ from raftctl.deploy.read_only import reboot_warning
 from raftctl.deploy.records import OnSwitch, update_records
 from raftctl.deploy.retrieval import find_rescue
 from raftctl.deploy.revisions import choose_id
+from raftctl.deploy.sharing import share
 from raftctl.deploy.site import Site
 from raftctl.deploy.ssh import Files, MachineError
 from raftctl.deploy.state import Founding, Placement
@@ -42,6 +43,8 @@ PLAIN: Final = {
     Do.STOP_BACKUPS: "stop_backups",
 }
 """The steps of machine/steps.sh that need no files or arguments."""
+REMOVAL: Final = ("--yes", "--keep-certificate")
+"""REVOKE and SHARE follow. pki/ must learn of a revocation first, because this run may use or hand out that key."""
 NEXT_BACKUPS: Final = "next backups"
 STILL_ENABLED: Final = 73
 """The exit code of steps.sh if the services have stopped, but one could not be disabled."""
@@ -93,6 +96,10 @@ class Runner:
                 certificates.issue(site.pki, site.file, names)
             case DeployStep(Do.REVOKE, _, serials):
                 site.pki.add_revocations(map(by_serial, serials))
+            case DeployStep(Do.SHARE):
+                facts = self._fresh_facts()
+                for warning in share(site, with_reports(site, facts, facts.members, probes=False)):
+                    self.say(warning)
             case DeployStep(Do.RESCUE):
                 backups.rescue(site, self.facts, site.rescue_file)
             case DeployStep(Do.SAVE_LIVE | Do.SAVE_STOPPED):
@@ -127,13 +134,13 @@ class Runner:
             case DeployStep(Do.PROMOTE, [place]):
                 site.ask("member add", place.name, "--address", place.address)
             case DeployStep(Do.REPLACE, [place], [old]):
-                result = site.ask("member replace", old, place.name, "--address", place.address, "--yes")
+                result = site.ask("member replace", old, place.name, "--address", place.address, *REMOVAL)
                 for warning in result.get("warnings", ()):
                     self.say(f"warning: {warning}")
             case DeployStep(Do.TRANSFER, [place]):
                 site.ask("member transfer", place.name)
             case DeployStep(Do.REMOVE, [place]):
-                site.ask("member remove", place.name, "--yes")
+                site.ask("member remove", place.name, *REMOVAL)
             case DeployStep(Do.RESTART, [place], []):
                 site.ask("member can-stop", place.name)
                 self._on_machines(step)

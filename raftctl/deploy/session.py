@@ -34,7 +34,7 @@ from raftctl.deploy.runner import NEXT_BACKUPS, Runner, StepFailed
 from raftctl.deploy.site import Site
 from raftctl.deploy.standing import related_reports
 from raftctl.deploy.state import RESCUE, Placement
-from raftctl.deploy.steps import ADMIN, DeployStep, Do, Plan
+from raftctl.deploy.steps import DeployStep, Do, Plan
 from raftctl.deploy.survey import survey, with_reports
 from raftctl.deploy.too_old import check_old_nodes
 from raftctl.deploy.versions import can_go_back, is_old
@@ -102,7 +102,7 @@ class DeploySession:
         if self._wishes.replaces_cluster and plan.has(Do.NEW_ID):
             notes += self._revision_warnings(facts)
         check_names(site.pki, issued)
-        if facts.cannot_sign and ADMIN not in facts.certificates and (credentials := admin_credentials(site.pki)):
+        if facts.cannot_sign and facts.admin not in facts.certificates and (credentials := admin_credentials(site.pki)):
             notes.append(f"the CA's key is not here, so other commands need --credentials {quote(credentials)}")
         notes += quota_notes(facts, plan, site.settings)
 
@@ -139,7 +139,7 @@ class DeploySession:
 
     def _survey(self) -> Facts:
         """Return the facts, without the work that this run has done or must not try again."""
-        facts = survey(self._site, self._wishes, self._failed, self._backup.record if self._backup else None)
+        facts = survey(self._site, self._wishes, self._failed, self._backup)
         self._failed |= facts.failures
 
         settings = dict(facts.settings)
@@ -155,8 +155,7 @@ class DeploySession:
                 for name in step.arguments:
                     newer.pop(name, None)
 
-        backup_level = self._backup.level if self._backup else 0
-        return replace(facts, settings=settings, newer=newer, backup_level=backup_level)
+        return replace(facts, settings=settings, newer=newer)
 
     def _prepare_recovery(self, facts: Facts) -> tuple[Facts, list[str]]:
         """Return the facts and the notes for --recover. Drop that wish if there is nothing to recover."""

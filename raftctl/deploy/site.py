@@ -34,7 +34,7 @@ from raftctl.deploy.state import (
     save_state,
     update_gitignore,
 )
-from raftctl.deploy.steps import ADMIN
+from raftctl.local.admin import ADMIN
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.credentials import load_credentials
 from raftctl.pki import open_pki_beside

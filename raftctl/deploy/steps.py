@@ -12,12 +12,13 @@ from raftctl.deploy.facts import Facts, MachineReport, Wishes
 from raftctl.deploy.standing import Standings
 from raftctl.deploy.state import Placement, State
 from raftctl.deploy.versions import can_go_back, fits, programs_of, running_version
+from raftctl.local.admin import ADMIN
 from raftctl.pki.rules import check_no_lockout
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.data_files import DEPLOYED_FROM
 from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.revocations import by_serial
 
-ADMIN: Final = "admin"
 UNCHECKED: Final = "unchecked"
 """The argument of a restart without `member can-stop`: the node is down, or the operator has confirmed a pause."""
 
@@ -28,7 +29,7 @@ class Do(enum.Enum):
     INSTALL = "install the package"
     ADOPT = "write {}"
     FETCH = "fetch the certificates of {} from their machines"
-    INHERIT = "take over from the record of another copy: {}"
+    INHERIT = "take over what this directory lacks: {}"
     FIND_RESCUE = "find the backup of the interrupted recovery"
     ISSUE = "issue certificates for {}"
     REVOKE = "revoke its certificates"
@@ -64,6 +65,7 @@ class Do(enum.Enum):
     SCHEDULE_BACKUPS = "schedule backups ({})"
     STOP_BACKUPS = "stop the scheduled backups"
     RECORD = "update {}"
+    SHARE = "add to the members' shared revocations: {}"
 
 
 LOCAL: Final = (Do.FETCH, Do.INHERIT, Do.REVOKE)
@@ -226,8 +228,8 @@ class Planner:
     def issue(self, places: Iterable[Placement], new: Collection[Placement]) -> None:
         """Issue the certificates that are missing or due. Only `new` nodes get one in place of a revoked one."""
         suffixes = ("", GATEWAY_SUFFIX) if self.plan.state.has_gateways else ("",)
-        names = []
-        for name, is_new in [(ADMIN, False), *((p.name + suffix, p in new) for p in places for suffix in suffixes)]:
+        names, admin = [], self.facts.admin
+        for name, is_new in [(admin, False), *((p.name + suffix, p in new) for p in places for suffix in suffixes)]:
             found = self.facts.certificates.get(name)
             if found is None or (is_new if self.is_revoked(name) else found.is_due):
                 names.append(name)
@@ -236,14 +238,16 @@ class Planner:
         elif names:
             self.plan.add(Do.ISSUE, *names)
             self._issued.update(names)
+            if admin != ADMIN and admin not in self.facts.certificates:
+                self.plan.notes.append(f"{ADMIN} is revoked, so you get the admin {admin}, which the context then uses")
 
     def _go_without(self, names: list[str], new: Collection[Placement], obstacle: CommandError) -> None:
         """Name the certificates that cannot be issued. Raises the obstacle if a `new` node has none."""
         if not all(self.has_certificate(place.name) and not self.is_revoked(place.name) for place in new):
             raise obstacle
-        if ADMIN not in self.facts.certificates:
+        if self.facts.admin not in self.facts.certificates:
             # The run uses a node's certificate instead.
-            names.remove(ADMIN)
+            names.remove(self.facts.admin)
         if names:
             self.plan.left.append(f"cannot issue certificates for {', '.join(names)}: " + explained(obstacle))
 
@@ -276,7 +280,9 @@ class Planner:
             # A member that gets no files keeps its certificate, even if pki/ has a newer one.
             if member.status and member.status.tls and all(place.name != member.name for place in places):
                 serials[member.name] = member.status.tls.serial
-        check_no_lockout({name: serials.get(name, "") for name in staying}, facts.revoked, ("-f", facts.file.path))
+        # The nodes refuse the certificates of the shared list anyway.
+        revoked = {serial for serial in facts.revoked if by_serial(serial) not in facts.shared_revocations}
+        check_no_lockout({name: serials.get(name, "") for name in staying}, revoked, ("-f", facts.file.path))
 
     def send_settings(self, places: Iterable[Placement]) -> None:
         """Send node.toml to nodes that do not run."""

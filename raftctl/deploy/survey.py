@@ -8,7 +8,8 @@ from dataclasses import replace
 
 from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, view_when_led
 from raftctl.cluster.view import View
-from raftctl.deploy.certificates import admin_credentials, check_authority, with_certificates
+from raftctl.deploy.backups import Backup
+from raftctl.deploy.certificates import admin_credentials, check_authority, with_admin, with_certificates
 from raftctl.deploy.clocks import check_signing_clock, machines_ahead_s
 from raftctl.deploy.facts import Facts, MachineReport, Wishes
 from raftctl.deploy.forgotten_ca import find_forgotten_ca
@@ -20,9 +21,10 @@ from raftctl.deploy.publisher import Publisher
 from raftctl.deploy.records import is_own_context, update_records
 from raftctl.deploy.schedule import read_schedule
 from raftctl.deploy.settings import changed_keys
+from raftctl.deploy.sharing import find_unshared
 from raftctl.deploy.site import Site
 from raftctl.deploy.standing import related_reports
-from raftctl.deploy.state import Deployment, Placement
+from raftctl.deploy.state import Placement
 from raftctl.deploy.too_old import old_nodes
 from raftctl.deploy.versions import check_release
 from raftctl.local.contexts import config_path, load_contexts
@@ -31,11 +33,13 @@ from raftnode.cli_common.errors import CommandError, NotAllowedError, RefusedErr
 from raftnode.config.cluster_file import derived_id
 
 
-def survey(site: Site, wishes: Wishes, failed: Mapping[str, str], beside_backup: Deployment | None = None) -> Facts:
+def survey(site: Site, wishes: Wishes, failed: Mapping[str, str], backup: Backup | None = None) -> Facts:
     """Ask the machines, except those that have `failed` in this run, and then the nodes. Raises CommandError."""
-    state = site.state
+    state, beside_backup = site.state, backup.record if backup else None
     facts = Facts(site.file, state, {}, failed, package=site.packages.version() if wishes.upgrade else "")
     facts = replace(facts, schedule=read_schedule(site.path.parent), gateway_arguments=site.gateway_arguments)
+    if backup:
+        facts = replace(facts, backup_level=backup.level, backup_revocations=backup.revocations)
     others = [
         *state.members,
         *(removal.place for removal in state.removals),
@@ -51,7 +55,8 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str], beside_backup:
     if wishes.package and old_nodes(facts):
         # The advice to upgrade them repeats this option, and must not fail after it has stopped the cluster.
         check_release(site.packages.version())
-    facts = with_certificates(site.pki, with_reports(site, facts, facts.members))
+    facts = with_admin(site.pki, with_reports(site, facts, facts.members), wishes)
+    facts = with_certificates(site.pki, facts)
     if site.pki.current and not admin_credentials(site.pki):
         # To a clock that is far ahead, all certificates have expired, and the cluster seems to be down.
         check_signing_clock(facts.listed_reports)
@@ -64,7 +69,9 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str], beside_backup:
     unrecorded = update_records(facts, dry_run=True) if facts.has_leader else ()
     if not wishes.adopt and Publisher(site, facts, wishes).is_needed:
         unrecorded += ("the record on the machines",)
-    return replace(facts, settings=_pending_settings(site, facts), unrecorded=unrecorded)
+    return replace(
+        facts, settings=_pending_settings(site, facts), unrecorded=unrecorded, unshared=find_unshared(site, facts)
+    )
 
 
 def with_reports(site: Site, facts: Facts, places: Iterable[Placement], *, probes: bool = True) -> Facts:

@@ -10,7 +10,7 @@ from raftctl.deploy.facts import place_of
 from raftctl.deploy.records import is_own_context
 from raftctl.deploy.site import Site
 from raftctl.deploy.state import Placement, State
-from raftctl.deploy.steps import ADMIN
+from raftctl.local.admin import ADMIN
 from raftctl.local.contexts import config_path, load_contexts
 from raftnode.cli_common.advice import Advice, ShellCommand, advise
 from raftnode.client.connections.dialer import LOOPBACK

@@ -20,6 +20,8 @@ from raftnode.cli_common.errors import RefusedError
 from raftnode.cli_common.text import printable
 from raftnode.config.cluster_file import ClusterNode
 from raftnode.wire.address import same_address
+from raftnode.wire.gateway import GATEWAY_SUFFIX
+from raftnode.wire.revocations import by_serial, subject_of
 from raftnode.wire.tolerance import MemberState
 
 MEMBER_STEPS: Final = {Action.PROMOTE: Do.PROMOTE, Action.TRANSFER: Do.TRANSFER, Action.REMOVE: Do.REMOVE}
@@ -73,7 +75,9 @@ class UpkeepPlanner(RolloutPlanner):
             self.send_certificates(places)
         self.update_in_turn(places)
         self.schedule_backups(places)
-        return self._finish()
+        self._finish()
+        self._share_revocations()
+        return self.plan
 
     def _stop_old_clusters(self) -> None:
         """Stop the nodes that were off when their cluster was replaced, unless they may be production's."""
@@ -250,6 +254,10 @@ class UpkeepPlanner(RolloutPlanner):
             problem = f"it has lost data ({member.state}); pass --remove {name} to let it join again"
         elif member and member.state == MemberState.FULL.value:
             problem = "its disk is full"
+        elif member and owner and owner.node_id == member.id and self._is_locked_out(name):
+            problem = advise(
+                "the members refuse its certificate; renew it", "tls renew", name, "-f", self.facts.file.path
+            )
         elif member and owner and owner.node_id == member.id:
             if self._can_be_certified(place):
                 self.kept.append(place)
@@ -266,6 +274,10 @@ class UpkeepPlanner(RolloutPlanner):
                 self.joining.append(place)
             return
         self.plan.left.append(f"{place}: " + problem)
+
+    def _is_locked_out(self, name: str) -> bool:
+        issued = self.facts.certificates.get(name)
+        return issued is not None and by_serial(issued.serial) in self.facts.shared_revocations
 
     def _can_be_certified(self, place: Placement, *, needs_new: bool = False) -> bool:
         """Return whether a node has or can get a certificate. If not, say why."""
@@ -359,7 +371,7 @@ class UpkeepPlanner(RolloutPlanner):
             elif step.action is Action.PROMOTE:
                 self.members[step.member] = self.members[step.member]._replace(kind="voter", up=True)
 
-    def _finish(self) -> Plan:
+    def _finish(self) -> None:
         facts, plan = self.facts, self.plan
         for name, member in self.members.items():
             if name not in self.kinds and name not in self.wishes.remove:
@@ -389,7 +401,29 @@ class UpkeepPlanner(RolloutPlanner):
         # A file without any of the members is probably a copy for other machines, and must not become their record.
         if plan.steps or (self.kept and (facts.unrecorded or plan.state != facts.state or plan.state.removals)):
             plan.add(Do.RECORD, *(facts.unrecorded if facts.unrecorded and not plan.steps else ["the records"]))
-        return plan
+
+    def _share_revocations(self) -> None:
+        """Give the members' list the revocations of the file. This comes last, when the nodes are new enough for it."""
+        facts, plan = self.facts, self.plan
+        revocations = {*facts.unshared.ready, *map(by_serial, self._revoked)}
+        for revocation, holder in facts.unshared.in_use.items():
+            if holder.removesuffix(GATEWAY_SUFFIX) in self.removals or self._gets_valid_certificate(holder):
+                revocations.add(revocation)
+            else:
+                reason = (
+                    f"warning: the revocation of {subject_of(revocation)} is not shared, because {holder} still uses "
+                    "that certificate; to replace it"
+                )
+                plan.notes.append(advise(reason, "tls renew", holder, "--install", "-f", facts.file.path))
+        may_get_list = any(map(plan.has, (Do.START, Do.RESTART)))
+        if revocations and (facts.has_shared_list or may_get_list):
+            plan.add(Do.SHARE, *sorted(map(subject_of, revocations)))
+
+    def _gets_valid_certificate(self, holder: str) -> bool:
+        """Return whether the steps so far send a node or gateway a certificate that is not revoked."""
+        receivers = [place.name for place in self.plan.places(Do.SEND_CERTIFICATE)]
+        receivers += [place.name + GATEWAY_SUFFIX for place in self.plan.places(Do.SEND_GATEWAY_CERTIFICATE)]
+        return holder in receivers and not self.is_revoked(holder)
 
 
 def _newcomer(place: Placement, kind: str) -> Member:

@@ -101,7 +101,9 @@ class Machine:
         cable = f"link add {self._name} up master switch type veth peer name eth0 netns {self._namespace}"
         host("ip", "-n", self._network, *cable.split())
         self._cleanup.callback(host, "ip", "-n", self._network, "link", "delete", self._name)
-        for line in ("link set lo up", "link set eth0 up", f"address add {self.address}/24 dev eth0"):
+        # After a reboot, the other machines still have the former hardware address in their caches.
+        card = f"link set eth0 address 02:00:00:00:00:{self.address.rpartition('.')[2]} up"
+        for line in ("link set lo up", card, f"address add {self.address}/24 dev eth0"):
             host("ip", "-n", self._namespace, *line.split())
         for name in ("changes/etc", "work", "root"):
             (self._disk / name).mkdir(parents=True, exist_ok=True)
@@ -138,6 +140,17 @@ class Machine:
     def destroy(self) -> None:
         """Kill all its processes, and take it off the network. Its disk stays for another `boot()`."""
         self._cleanup.close()
+
+    @contextlib.contextmanager
+    def cut_off_from(self, *others: "Machine") -> Iterator[None]:
+        """Drop the packets between this machine and those during the block."""
+        routes = [(self._namespace, other.address) for other in others]
+        routes += [(other._namespace, self.address) for other in others]
+        with contextlib.ExitStack() as cleanup:
+            for namespace, address in routes:
+                host("ip", "-n", namespace, "route", "add", "blackhole", address)
+                cleanup.callback(host, "ip", "-n", namespace, "route", "delete", "blackhole", address)
+            yield
 
     def _run(self, *words: str) -> "subprocess.CompletedProcess[str]":
         return subprocess.run(

@@ -7,7 +7,7 @@ import re
 import shlex
 import shutil
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -69,6 +69,40 @@ for name in ("n1", "n2", "n2-gateway"):
     # They are backdated by an hour, so 20 minutes are less than a third of their life.
     pki.issue(pki.current[name].identity, 20 / 60 / 24, pki.signer, *pki.hosts_of(name))
 """
+REISSUE = """
+import sys
+from raftctl.pki import open_pki
+pki = open_pki("prod/pki")
+for name in sys.argv[1:]:
+    pki.issue(pki.current[name].identity, 1, pki.signer)
+"""
+ADMITTED = """
+import ssl, sys, time, urllib.error, urllib.request
+from raftnode.client import Client, NotAllowed
+
+tls = ssl.create_default_context(cafile="ca.crt")
+tls.load_cert_chain("client.crt", "client.key")
+for host in sys.argv[1:]:
+    try:
+        with Client(f"{host}:7001", credentials=".", timeout=30) as client:
+            client.get("greeting", consistency="local")
+        print(f"{host}:7001")
+    except NotAllowed as error:
+        assert "revoked" in str(error), error
+    deadline = time.monotonic() + 60
+    while True:
+        try:
+            urllib.request.urlopen(f"https://{host}:2379/v3/kv/range", b'{"key": "Z3JlZXRpbmc="}', 30, context=tls)
+            print(f"{host}:2379")
+            break
+        except OSError as error:
+            if isinstance(error, urllib.error.HTTPError) and b"revoked" in error.read():
+                break
+            # The gateway may still be starting.
+            assert time.monotonic() < deadline, error
+            time.sleep(0.2)
+"""
+WIPE = "sudo systemctl stop raftnode{,-gateway}; sudo find /var/lib/raftnode{,-backups} -mindepth 1 -delete"
 WRITER = """
 import time
 from pathlib import Path
@@ -122,10 +156,10 @@ def documented(page: str, start: str) -> str:
     return found[1]
 
 
-def step(title: str, machine: Machine, lines: str) -> str:
+def step(title: str, machine: Machine, lines: str, code: int = 0) -> str:
     """Run a step of the day, and print how long it took."""
     begun = time.monotonic()
-    said = machine.type(lines)
+    said = machine.type(lines, code)
     print(f"{time.monotonic() - begun:4.0f} s  {title}")
     return said
 
@@ -280,6 +314,74 @@ def change_members(boot: Boot, ops: Machine, nodes: dict[str, Machine]) -> None:
     row("a dead disk", ops, "--remove n5 --yes", "start the node")
     assert "id = 6\n" in ops.type("cat prod/cluster.toml")
     assert_healthy(ops, *nodes)
+
+
+def admitting(ops: Machine, client: str, machines: Iterable[Machine]) -> list[str]:
+    """Return the nodes and gateways that give a client data. Any other failure than a revocation is an error."""
+    ops.write("admitted.py", ADMITTED)
+    addresses = " ".join(machine.address for machine in machines)
+    return ops.type(f"cd prod/pki/{client}; /usr/lib/raftctl/current/bin/python ~/admitted.py {addresses}").split()
+
+
+def test_a_revocation_holds(boot: Boot, ops: Machine) -> None:
+    """No machine gets an access.toml before the restore, so only the shared list can refuse a client."""
+    nodes = n1, n2, n3 = [boot(10 + number) for number in (1, 2, 3)]
+    install(ops)
+    step("form a cluster", ops, f"cd checkout; {DEPLOY} --gateway; raftctl kv put greeting hello")
+    clients = ("plain", "down", "split", "late")
+    ops.type("cd prod; " + "; ".join(f"raftctl tls client {name} --role reader" for name in (*clients, "stays")))
+    ops.type("cp -a prod stale")
+    revoke = "cd prod; raftctl tls revoke"
+
+    def assert_refused(*names: str) -> None:
+        ops.type("raftctl wait --health healthy --timeout 60s")
+        assert len(admitting(ops, "stays", nodes)) == 6
+        assert {name: admitting(ops, name, nodes) for name in names} == {name: [] for name in names}
+
+    with writing(ops):
+        assert len(admitting(ops, "plain", nodes)) == 6
+        step("revoke", ops, f"{revoke} plain")
+        assert admitting(ops, "plain", nodes) == []
+
+        n3.destroy()
+        assert "n3" in step("revoke with a member down", ops, f"{revoke} down --timeout 5s", 7)
+        assert admitting(ops, "down", [n1, n2]) == []
+        n3.boot()
+        assert_refused("plain", "down")
+        step("repeat it", ops, f"{revoke} down")
+
+        with n1.cut_off_from(n2, n3, ops):
+            assert "n1" in step("revoke in a partition", ops, f"{revoke} split --timeout 5s", 7)
+            assert admitting(ops, "split", [n2, n3]) == []
+        assert_refused("split")
+        with n1.cut_off_from(n2, n3):
+            step("revoke on both sides of a partition", ops, f"{revoke} late")
+            assert "revoked" in ops.type(f"raftctl kv get greeting -e {n1.address} --credentials prod/pki/late", 9)
+
+        for machine in nodes:
+            machine.destroy()
+        for machine in nodes:
+            machine.boot()
+        assert_refused(*clients)
+
+    n2.type("sudo test ! -e /var/lib/raftnode/tls/access.toml; sudo systemctl start raftnode-backup")
+    ops.type(f"ssh {n2.address} \"sudo sh -c 'cat /var/lib/raftnode-backups/*.snap'\" >backup.snap")
+    ops.type("mv prod former; mv stale prod")
+    for machine in nodes:
+        machine.type(WIPE)
+    step("restore the timer's backup from a stale directory", ops, f"{DEPLOY} --restore backup.snap --yes")
+    assert_refused(*clients)
+    assert "changed: false" in ops.type(DEPLOY)
+
+    # The revoked clients keep their certificates, and learn of the new CA.
+    for number, line in enumerate(blocks(OPERATIONS["tls"].partition("## Rotate the CA")[2], "sh")[0].splitlines()):
+        step(line.partition("  #")[0].strip(), ops, f"cd prod; {line}")
+        if number < 3:
+            ops.type(f"cd prod/pki; for name in {' '.join(clients)}; do cp ca.crt $name; done")
+            assert_refused(*clients)
+    reissue = shlex.quote(REISSUE)
+    ops.type(f"/usr/lib/raftctl/current/bin/python -c {reissue} {' '.join(clients)}")
+    assert_refused(*clients)
 
 
 def upgrade_with_a_stop(ops: Machine, nodes: dict[str, Machine]) -> None:

@@ -511,6 +511,52 @@ def test_members_are_not_locked_out(world: World, remove: tuple[str, ...]) -> No
     assert refusal(world, remove=remove) == "E_REFUSED"
 
 
+def test_the_revocations_of_the_file_are_shared_once(world: World) -> None:
+    world.revoked = {"billing/0"}
+    assert [step.arguments for step in world.deploy().steps if step.action is Do.SHARE] == [("billing/0",)]
+    assert (world.shared, world.deploy().steps) == ({"billing/0"}, [])
+
+
+def test_the_certificate_of_a_members_gateway_is_named_and_not_shared(world: World) -> None:
+    world.revoked = {"billing/0", "n1-gateway/0"}
+    (note,) = world.deploy().notes
+    assert "n1-gateway/0 is not shared" in note
+    assert (world.shared, world.deploy().steps) == ({"billing/0"}, [])
+
+
+def test_the_certificates_of_a_replaced_node_are_shared_in_the_same_run(world: World) -> None:
+    world.deploy(**replace_dead(world))
+    assert world.shared == world.revoked == {"n3/0", "n3-gateway/0"}
+
+
+def test_nodes_without_a_list_get_only_the_file_until_their_upgrade(world: World) -> None:
+    world.revoked, world.release = {"billing/0"}, "0.13.0"
+    assert not world.deploy().has(Do.SHARE)
+    assert world.deploy().steps == []
+    world.version = "2"
+    assert world.deploy(upgrade=True).steps[-1].action is Do.SHARE
+
+
+def test_a_member_that_the_list_refuses_does_not_hold_up_the_others(world: World) -> None:
+    world.revoked = world.shared = {"n3/0"}
+    world.change("m1", shared_revocations=("serial:n3/0",))
+    (left,) = world.deploy().left
+    assert "raftctl tls renew n3" in left
+    assert world.did(Do.SEND_CERTIFICATE) == ["n1", "n2"]
+
+
+def test_a_restore_renews_the_certificates_that_its_backup_revokes(world: World) -> None:
+    """The backup may be a drill's. Production needs these certificates until it has stopped."""
+    facts = dataclasses.replace(world.facts(), backup_revocations=frozenset(["serial:n2/0", "serial:n3-gateway/0"]))
+    steps = make_plan(facts, Wishes(restore_sha256="backup")).steps
+    assert [(step.action, step.arguments) for step in steps if step.action in (Do.STOP, Do.REVOKE, Do.ISSUE)] == [
+        (Do.STOP, ()),
+        (Do.REVOKE, ("n2/0",)),
+        (Do.REVOKE, ("n3-gateway/0",)),
+        (Do.ISSUE, ("n2", "n3-gateway")),
+    ]
+
+
 def test_a_revoked_member_can_be_replaced(world: World) -> None:
     world.revoked = {"n3/0"}
     world.deploy(**replace_dead(world))
@@ -584,6 +630,7 @@ def test_a_new_machine_gets_the_release_of_members_that_have_no_package(world: W
     for machine in world.machines:
         world.change(machine, package="")
     world.state, world.version = replace(world.state, package=""), "0.14.0+1"
+    world.release = "0.13.0"
     world.nodes.append(node(4))
     steps = make_plan(world.facts(), Wishes()).steps
     assert [step.arguments for step in steps if step.action is Do.INSTALL] == [("0.13.0",)]

@@ -12,7 +12,7 @@ import pytest
 from msgspec.structs import replace
 
 from raftctl.cluster.view import Member, View
-from raftctl.deploy.facts import DataOwner, Facts, IssuedFiles, MachineReport, Platform, Wishes, place_of
+from raftctl.deploy.facts import DataOwner, Facts, IssuedFiles, MachineReport, Platform, Unshared, Wishes, place_of
 from raftctl.deploy.founding import committed, voters_digest
 from raftctl.deploy.plan import existing_cluster, make_plan
 from raftctl.deploy.schedule import Schedule
@@ -20,9 +20,11 @@ from raftctl.deploy.state import Deployment, Founding, Placement, State
 from raftctl.deploy.steps import DeployStep, Do, Plan
 from raftctl.deploy.upkeep import settled
 from raftctl.deploy.versions import is_old, release_of
+from raftnode import __version__
 from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, derived_id
 from raftnode.config.data_files import DEPLOYED_FROM
+from raftnode.wire.revocations import by_serial, subject_of
 
 EMPTY = MachineReport(Platform("deb", "3.11", "x86_64"))
 OLD = "0.11.0+1"
@@ -52,11 +54,13 @@ class World:
         self.clusters: dict[str, dict[str, ClusterNode]] = {}
         self.serials: dict[str, list[str]] = {}
         self.revoked: set[str] = set()
+        self.shared: set[str] = set()
+        """The serial numbers in the members' list."""
         self.due: set[str] = set()
         self.settings: dict[str, tuple[str, ...]] = {}
         self.traces: list[str] = []
         self.version, self.last_id = "1", 10
-        self.level = 4
+        self.level, self.release = 4, __version__
         self.gateway_arguments: tuple[str, ...] = ()
         self.log: list[tuple[Do, str]] = []
 
@@ -82,7 +86,7 @@ class World:
         return {at for at, machine in self.machines.items() if is_old(machine.running_release)} - self.off
 
     def view(self, cluster_id: str) -> View | None:
-        members, status = [], SimpleNamespace(level=self.level, tls=None, quota=None, version="0.13.0")
+        members, status = [], SimpleNamespace(level=self.level, tls=None, quota=None, version=self.release)
         for one in self.clusters.get(cluster_id, {}).values():
             machine = self.machines[place_of(one).host]
             is_own = machine.identity == DataOwner(cluster_id, "prod", one.id, one.name)
@@ -114,7 +118,19 @@ class World:
         facts = Facts(self.file, self.state, reports, failures, *found, revoked=frozenset(self.revoked))
         if self.running_old() and not facts.has_leader:
             facts = dataclasses.replace(facts, view=None, too_old=UsageError("too old", "", "", code="E_VERSION"))
-        return dataclasses.replace(facts, gateway_arguments=self.gateway_arguments)
+        return dataclasses.replace(facts, gateway_arguments=self.gateway_arguments, unshared=self._unshared(facts))
+
+    def _unshared(self, facts: Facts) -> Unshared:
+        holders = {}
+        for place in facts.members:
+            machine = self.machines[place.host]
+            holders |= {
+                machine.node.tls.get("crt"): place.name,
+                machine.gateway.tls.get("crt"): f"{place.name}-gateway",
+            }
+        new = self.revoked - self.shared
+        in_use = {by_serial(serial): holders[serial] for serial in new & holders.keys()}
+        return Unshared(frozenset(map(by_serial, new - holders.keys())), in_use)
 
     def deploy(self, kill_after: int = -1, **options: Any) -> Plan:
         """Carry out plans, one machine at a time, and return the last one."""
@@ -155,6 +171,9 @@ class World:
                 self.state = replace(self.state, is_retired=True)
             case Do.AWAIT_LEADER | Do.SAVE_LIVE:
                 assert self.facts().has_leader
+            case Do.SHARE:
+                assert self.facts().has_leader
+                self.shared.update(map(subject_of, self.facts().unshared.ready))
             case Do.RECORD:
                 self.state = settled(self.facts())
 

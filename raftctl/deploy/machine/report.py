@@ -9,6 +9,7 @@ import re
 import subprocess
 import sys
 import time
+import zlib
 from contextlib import suppress
 from pathlib import Path
 
@@ -41,6 +42,17 @@ def identity(data: Path) -> dict[str, object]:
     except (ValueError, KeyError, TypeError):
         return {}
     return {"identity": owner, "level": content.get("level", 1), "is_restored": "." in content.get("instance_id", "")}
+
+
+def shared_revocations(data: Path) -> list[str]:
+    """Return the entries of revoked.json; none if it is missing or damaged. The other members have them too."""
+    try:
+        head, _, rest = (data / "revoked.json").read_bytes().partition(b',"content":')
+    except OSError:
+        return []
+    content = rest[:-2]
+    is_intact = content and head == b'{"checksum":"%08x"' % zlib.crc32(content)
+    return list(json.loads(content)["revocations"]) if is_intact else []
 
 
 def is_read_only(directory: Path) -> bool:
@@ -158,6 +170,7 @@ def report(data: Path, prefix: Path, package_format: str, python: str) -> dict[s
         "read_only": str(read_only[0]) if read_only else "",
         "can_disable": UNITS not in read_only,
         "access": text(data / "tls" / "access.toml"),
+        "shared_revocations": shared_revocations(data),
         "credentials": other_credentials(data),
         "record": text(data / "tls" / "deployment.json"),
         "spare_record": text(BACKUPS / "deployment.json"),

@@ -1,0 +1,46 @@
+"""Carries the revocations of pki/access.toml over to the list that the members share.
+
+The other direction is in inheritance.py. So the file has the whole list, which the nodes of 0.13.0 need.
+"""
+
+from typing import Final
+
+from raftctl.cluster.revocations import Survey, carry_over, majority, spread, survey
+from raftctl.deploy.facts import Facts, Unshared
+from raftctl.deploy.inheritance import serials_in_use
+from raftctl.deploy.site import Site
+from raftnode.client.deadline import Deadline
+
+SHARE_S: Final = 10.0
+"""How long to wait for a majority. The members keep passing the revocations on afterward."""
+
+
+def find_unshared(site: Site, facts: Facts) -> Unshared:
+    """Return the revocations of the file that the members' list lacks. Raises CommandError."""
+    if not facts.has_leader or not site.pki.access.revocations:
+        return Unshared()
+    with site.cluster(facts.cluster_id, site.endpoints) as cluster:
+        return _unshared(site, facts, survey(cluster, facts.view))
+
+
+def _unshared(site: Site, facts: Facts, found: Survey) -> Unshared:
+    in_use: dict[str, list[str]] = {}
+    for serial, name in serials_in_use(site.pki, facts).items():
+        in_use.setdefault(name, []).append(serial)
+    return Unshared(*carry_over(found, site.pki.access.revocations, in_use))
+
+
+def share(site: Site, facts: Facts) -> list[str]:
+    """Add them to the list, and return warnings. `facts` has the present members' reports. Raises CommandError."""
+    with site.cluster(facts.cluster_id, site.endpoints) as cluster:
+        found = survey(cluster, facts.view)
+        revocations = _unshared(site, facts, found).ready
+        if not revocations or not facts.has_shared_list:
+            return []
+        cluster.deadline = Deadline(min(site.timeout, SHARE_S))
+        result = spread(cluster, revocations, enough=majority, found=found)
+    # The old nodes have got the file.
+    lacking = [f"{name} {lack.reason}" for name, lack in result.nodes.items() if lack and not lack.is_old]
+    if result.has_majority or not lacking:
+        return []
+    return [f"warning: no majority has stored the revocations yet: {'; '.join(lacking)}"]
