@@ -576,14 +576,14 @@ def test_only_links_with_tls_carry_revocations(run: Run, files: Files, mode: str
     request, response = ShareRevocations("ab", ["name:alice"]), ShareRevocationsResponse("ab", missing=["name:bob"])
 
     async def main() -> None:
-        async with running(1, security=files.security(1, OPTIONAL)) as one:
-            async with running(2, security=files.security(2, mode)) as two:
-                await linked(one, two)
-                two.runtime.send_request(1, request)
-                await until(lambda: one.replica.messages or one.replica.counters["frames_bad"] == 1)
-                two.runtime.send_response(1, response)
-                await until(lambda: len(one.replica.messages) == 2 or one.replica.counters["frames_bad"] == 2)
-                assert one.replica.messages == ([] if mode == OFF else [(2, request), (2, response)])
+        first, second = files.security(1, OPTIONAL), files.security(2, mode)
+        async with running(1, security=first) as one, running(2, security=second) as two:
+            await linked(one, two)
+            two.runtime.send_request(1, request)
+            await until(lambda: one.replica.messages or one.replica.counters["frames_bad"] == 1)
+            two.runtime.send_response(1, response)
+            await until(lambda: len(one.replica.messages) == 2 or one.replica.counters["frames_bad"] == 2)
+            assert one.replica.messages == ([] if mode == OFF else [(2, request), (2, response)])
 
     run(main())
 
