@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -283,6 +284,30 @@ def test_the_operators_scripts_run_a_cluster_from_its_first_day_to_its_restorati
         found = client.get("number")
         assert found is not None
         assert 0 < int(found.value) <= acknowledged[-1]
+
+
+def test_a_rebuilt_machine_keeps_its_certificate_and_a_replaced_one_loses_it(machines: Machines) -> None:
+    del machines.document["node"][3:]
+    machines.write()
+    for running in [machines.start("scripted-bootstrap.sh", name) for name in machines.names]:
+        running.finish()
+
+    def exit_code(*words: str) -> int:
+        return subprocess.call([sys.executable, "-m", "raftctl", *words], env=os.environ | machines.environment)
+
+    machines.stop(["n3"])
+    shutil.rmtree(machines.prefix("n3"))
+    usage = machines.operate("scripted-bootstrap.sh", "--help").finish()
+    (removal,) = re.findall(r"`raftctl (member remove .*?)`", usage)
+    assert exit_code(*removal.replace("NAME", "n3").split(), "--yes") == 0
+    assert "n3 works" in machines.start("scripted-bootstrap.sh", "--join", "n3").finish()
+
+    machines.stop(["n3"])
+    machines.document["node"][2] = {"id": 5, "name": "n4", "address": f"127.0.0.1:{free_ports(1)[0]}"}
+    machines.write()
+    machines.tls("node", "n4")
+    machines.start("replace-dead-node.sh", "n3", "n4").finish()
+    assert exit_code("whoami", "--credentials", str(machines.path / "pki" / "n3")) == 9
 
 
 def test_the_scripts_find_members_as_raftctl_does(machines: Machines) -> None:

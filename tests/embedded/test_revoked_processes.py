@@ -1,0 +1,101 @@
+"""The certificates of embedded nodes that are removed, and that come back."""
+
+import asyncio
+import re
+import shutil
+import subprocess
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from raftnode.embedded import NodeFailed
+from raftnode.wire.tls import Credentials
+from tests.embedded.nodes import Counters, Nodes, address, cluster, until
+from tests.support.processes import python_module
+
+
+@pytest.fixture(autouse=True)
+def _in_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RAFTCTL_CONFIG", "config.toml")
+
+
+async def raftctl(line: str) -> str:
+    command = python_module("raftctl", *line.split())
+    done = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, timeout=60)
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+async def start(nodes: Nodes, name: str, **options: Any) -> None:
+    await nodes.start(name, Counters(), path=nodes.path / name / "data", credentials=f"pki/{name}", **options)
+
+
+async def form(nodes: Nodes) -> str:
+    """Start three nodes, and return the options with which the node a asks them."""
+    for words in ("init --name app", "node a b c"):
+        await raftctl(f"tls {words} --pki pki")
+    shutil.copytree("pki/a", "caller")
+    nodes.members = {name: address() for name in "abc"}
+    await asyncio.gather(*(start(nodes, name) for name in "abc"))
+    for name in "abc":
+        await nodes[name].apply(Counters.add, "x")
+    await until(lambda: all(member.instance_id for member in nodes["a"].status().members if member.name != "a"))
+    return f"-e {nodes.members['a']} --credentials caller"
+
+
+async def wipe_c(nodes: Nodes) -> None:
+    await nodes.stop("c")
+    shutil.rmtree(nodes.path / "c")
+
+
+async def join_c(nodes: Nodes) -> None:
+    await start(nodes, "c", members=None, join=nodes.members["a"], address=nodes.members["c"])
+    await nodes["a"].add_member("c", nodes.members["c"])
+    await nodes["c"].apply(Counters.add, "x")
+
+
+def test_a_node_comes_back_with_its_certificate_until_a_removal_revokes_that(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with cluster(tmp_path / "data", "") as nodes:
+            options = await form(nodes)
+            await wipe_c(nodes)
+            with pytest.raises(NodeFailed) as lost:
+                await start(nodes, "c")
+            (removal,) = re.findall(r"\(raftctl (member remove .*?)\)", str(lost.value))
+            await raftctl(f"{removal} --yes {options}")
+            await join_c(nodes)
+
+            await wipe_c(nodes)
+            await nodes["a"].remove_member("c")
+            await join_c(nodes)
+
+            await wipe_c(nodes)
+            await nodes["a"].remove_member("c")
+            assert "changed: true" in await raftctl(f"member remove c --yes {options}")
+            with pytest.raises(NodeFailed, match="raftctl tls renew c"):
+                await start(nodes, "c")
+            with pytest.raises(NodeFailed, match="raftctl tls renew c"):
+                await join_c(nodes)
+            await raftctl("tls renew c --pki pki")
+            await join_c(nodes)
+
+    asyncio.run(main())
+
+
+def test_a_member_that_starts_with_a_revoked_certificate_says_so(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with cluster(tmp_path / "data", "") as nodes:
+            options = await form(nodes)
+            old = shutil.copytree("pki/c", "old")
+            await nodes.stop("c")
+            await raftctl("tls renew c --pki pki")
+            await start(nodes, "c")
+            await nodes["c"].apply(Counters.add, "x")
+            await raftctl(f"tls revoke {Credentials(old).certificate.serial} --pki pki {options}")
+            await nodes.stop("c")
+            with pytest.raises(NodeFailed, match="raftctl tls renew c"):
+                await nodes.start("c", Counters(), path=nodes.path / "c" / "data", credentials=old)
+
+    asyncio.run(main())
