@@ -69,23 +69,28 @@ class _Member:
     leads: bool = False
     drained: bool = False
     quota_bytes: int = 0
+    is_caller: bool = False
 
 
 _Members = Mapping[str, _Member]
 
 
-def plan_steps(nodes: Sequence[ClusterNode], view: View) -> list[Step]:
+def plan_steps(nodes: Sequence[ClusterNode], view: View, caller: str = "") -> list[Step]:
     """Return the steps, in a safe order, that make `nodes` the members; none if they already are.
 
     After each step, a plan from the new view has exactly the remaining steps, so a plan can be continued at any
     time. A node stands for the member with the same name, ignoring case. Raises ConflictError if nodes exchange
     their addresses.
+
+    If the name in the credentials, `caller`, leaves, it does so last. Afterward, it could not revoke the others.
     """
     wanted = {name: replace(node, name=name) for name, node in by_member_name(nodes, view).items()}
     quotas = own_quotas(view)
     # Members that a current change removes no longer count.
     members: _Members = {
-        m.name: _Member(m.name, m.kind, m.address, m.up, m.role == "leader", m.drained, quotas.get(m.name, 0))
+        m.name: _Member(
+            m.name, m.kind, m.address, m.up, m.role == "leader", m.drained, quotas.get(m.name, 0), m.name == caller
+        )
         for m in view.members
         if m.kind != "outgoing"
     }
@@ -170,9 +175,14 @@ def _next_step(wanted: Mapping[str, ClusterNode], members: _Members) -> tuple[Ac
             return Action.JOIN, _Member(node.name, "observer" if node.kind == "observer" else "learner", node.address)
     for member in ready:
         return Action.PROMOTE, replace(member, kind="voter", up=True)
-    if (vote := next(_votes_to_take(wanted, members), None)) is not None:
-        return vote
-    return next(((Action.REMOVE, member) for member in leaving), None)
+    steps = [*_votes_to_take(wanted, members), *((Action.REMOVE, m) for m in leaving if m.kind != "voter")]
+    return min(steps, key=lambda step: step[1].is_caller and _may_wait(step, wanted.values()), default=None)
+
+
+def _may_wait(step: tuple[Action, _Member], nodes: Iterable[ClusterNode]) -> bool:
+    """Return whether a step removes a running member whose name and address no node needs."""
+    action, member = step
+    return action is Action.REMOVE and member.up and not _is_in_the_way(member, nodes)
 
 
 def _leaves(member: _Member, wanted: Mapping[str, ClusterNode]) -> bool:

@@ -13,7 +13,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import view_with_leader
-from raftctl.cluster.revocations import Spread, Survey, everywhere, spread, survey
+from raftctl.cluster.revocations import Spread, Survey, everywhere, spread, survey, try_out
 from raftctl.cluster.view import Named, View, find_member
 from raftctl.local.cluster_files import cluster_id_here, load_compared_file
 from raftctl.local.deployment import with_deployed_id
@@ -80,6 +80,7 @@ class Revocation:
         self._pki: Pki | None = None
         self._waiting: list[Waiting] = []
         """The nodes without data that were seen since before the removal."""
+        self._may_wait_unseen = False
         self._why_kept = keep
         self._warnings: list[str] = []
         self.serials: frozenset[str] = frozenset()
@@ -99,13 +100,15 @@ class Revocation:
         """Choose the certificates."""
         view = found.view
         self._waiting += [*view.waiting.values(), *(member.waiting for member in view.members if member.waiting)]
+        self._may_wait_unseen |= any(m.id == self.id and m.is_unforwarded and not m.up for m in view.members)
         staying = tuple(member for member in view.members if member.id != self.id)
         self._found = found = found._replace(view=view._replace(members=staying))
         recorded, issued = _recorded(found, self.name), self._issued(found)
         users = self._users(found)
         if users:
             self._why_kept = name_list(users)
-            unused = recorded.node if all(users.values()) else frozenset()
+            # A node that has just joined has shown no certificate as a member, but may have done so while it waited.
+            unused = recorded.node if any(users.values()) else frozenset()
             chosen = unused.difference(*users.values(), self._current())
         else:
             chosen = recorded.both | issued.both
@@ -142,17 +145,17 @@ class Revocation:
 
     def _gaps(self, found: Survey, recorded: Serials, issued: Serials) -> Iterator[str]:
         """Yield a warning for each certificate that stays valid, or may."""
-        holders = [self.name, *([self.name + GATEWAY_SUFFIX] if self._had_gateway or issued.gateway else [])]
+        gateway = self.name + GATEWAY_SUFFIX
+        holders = [self.name, gateway] if self._had_gateway or issued.gateway else [self.name]
         if self._is_too_old:
             old = name_list(m.name for m in found.view.members if m.id in found.silent and found.silent[m.id].is_old)
             for holder in holders:
                 what = f"the certificates of {holder} stay valid, because the version of {old} reads only access.toml"
                 yield f"{what}; revoke them there" + self._ctx.at_authority(raftctl("tls revoke", holder, "--install"))
             return
-        for holder, seen in zip(
-            holders, (recorded.node | issued.node, recorded.gateway | issued.gateway), strict=False
-        ):
-            if not seen:
+        seen = {self.name: recorded.node | issued.node, gateway: recorded.gateway | issued.gateway}
+        for holder in holders:
+            if not seen[holder]:
                 what = f"no node has seen a certificate of {holder}, so none is revoked; if it has one, revoke it"
                 yield what + self._ctx.at_authority(raftctl("tls revoke", holder))
         if self._pki is not None and (damage := self._pki.damage()):
@@ -199,7 +202,8 @@ class Revocation:
             older = "revoke the earlier certificates, but " if self.serials else ""
             return f"{older}keep the certificates of {self.name} and its gateway, because {self._why_kept}"
         if self.revoked:
-            return f"revoke the certificates of {self.name} and its gateway"
+            doubt = " (this machine cannot see whether a node waits at its address)" if self._may_wait_unseen else ""
+            return f"revoke the certificates of {self.name} and its gateway{doubt}"
         return ""
 
     def added_to(self, question: str) -> str:
@@ -246,17 +250,15 @@ class Revocation:
         self.warn()
         if self._why_kept and self._uses_tls:
             kept = f"the certificates of {self.name} and its gateway stay valid, because {self._why_kept}"
-            self._ctx.note(
-                f"{kept}; if it does not return, revoke them: " + self._again if self._found is None else kept
-            )
+            if self._found is None:
+                kept += "; if it does not return, revoke them: " + self._again
+            self._ctx.note(kept)
         elif self.changed and not self._is_too_old:
             self._ctx.note(f"the certificates of {self.name} are revoked")
 
     def _revoke(self) -> bool:
-        what, finish = (
-            f"{self.name} is not a member, but its certificates may not be revoked yet",
-            "finish: " + self._again,
-        )
+        what = f"{self.name} is not a member, but its certificates may not be revoked yet"
+        finish = "finish: " + self._again
         if self._cluster.deadline.remaining() < REVOKE_S:
             self._cluster.deadline = Deadline(REVOKE_S)
         try:
@@ -267,9 +269,8 @@ class Revocation:
         except Interrupted:
             raise
         except CommandError as error:
-            raise UnknownOutcomeError(
-                what, f"{error.what}: {error.why}", error.next_step + "; then " + finish
-            ) from error
+            why = f"{error.what}: {error.why}"
+            raise UnknownOutcomeError(what, why, error.next_step + "; then " + finish) from error
         if result is None:
             return is_written
         # The leaver's gateway cannot confirm its own revocation.
@@ -297,13 +298,17 @@ class Revocation:
             try:
                 return spread(self._cluster, self._revocations, enough=enough, found=found)
             except NotAllowedError:
-                what = (
-                    f"only an admin can revoke {name_list(sorted(unrecorded))}, which no node has seen of {self.name}"
-                )
+                serials = name_list(sorted(unrecorded))
+                what = f"only an admin can revoke the certificates of {self.name} that no node has seen ({serials})"
                 self._warnings.append(f"{what}; as an admin, run: " + self._again)
         if not recorded:
             return None
-        return spread(self._cluster, list(map(by_serial, recorded)), only_recorded=True, enough=enough, found=found)
+        revocations = set(map(by_serial, recorded))
+        additions = try_out(self._cluster, found, revocations, only_recorded=True)
+        if revocations.difference(*additions.values()):
+            why = "the nodes that have seen its certificate still list it as a member"
+            raise UnknownOutcomeError("the removal has not reached every node", why, advise("see", "status"))
+        return spread(self._cluster, revocations, only_recorded=True, enough=enough, found=found)
 
     def _write(self) -> bool:
         """Add the revocations to pki/access.toml. Return whether it lacked any. A failure only warns."""

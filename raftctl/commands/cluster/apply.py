@@ -82,7 +82,7 @@ def _plan(
 ) -> tuple[View, list[Step]]:
     """Return the view and the remaining steps. Raises RefusedError if --dead-after forbids any of them."""
     view = settled_view(ctx, cluster, file)
-    steps = plan_steps(file.nodes, view)
+    steps = plan_steps(file.nodes, view, ctx.owner)
     check_dead(view, steps, dead_after)
     return view, steps
 

@@ -3,13 +3,14 @@
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
-from raftctl.local.processes import raftnode_command
+from raftctl.local.processes import raftnode_command, send_signal
 from raftctl.members import local_steps
 from raftnode.config.access_file import render_revoked
 from raftnode.config.cluster_file import move_away
@@ -221,8 +222,28 @@ def test_a_replacement_revokes_and_so_does_its_repetition(demo, monkeypatch):
     assert demo.ask("member replace n3 n4 -o json").json["changed"] is False
 
 
-def test_apply_revokes_its_caller_after_the_last_step(demo):
+@pytest.mark.parametrize("line", ["member replace n3 n4", "cluster add demo n4 --replace n3", "cluster apply new.toml"])
+def test_a_revocation_that_every_node_has_leaves_no_warning(demo, line):
+    demo.add("n4 --learner")
+    head, *tables = FILE.read_text().replace('kind = "learner"', "").split("[[node]]")
+    Path("new.toml").write_text("[[node]]".join([head, *tables[:2], tables[3]]))
+    done = demo.run(f"{line} --yes")
+    assert ("warning" in done.err, is_refused(demo)) == (False, True), done.err
+
+
+def test_a_frozen_member_is_named_and_gets_the_revocation_later(demo):
     demo.add("n4")
+    demo.ask("member transfer n1")
+    send_signal("demo/data/n4", signal.SIGSTOP)
+    assert "keeps spreading: n4" in demo.ask("member remove n3 --yes --no-wait").err
+    send_signal("demo/data/n4", signal.SIGCONT)
+    wait_until(lambda: demo.cli(f"whoami -e {demo.address(4)} --credentials old").code == 9)
+
+
+@pytest.mark.parametrize("kind", ["", "--learner"])
+def test_apply_revokes_its_caller_after_the_last_step(demo, kind):
+    demo.add(f"n4 {kind}")
+    demo.ask("member transfer n1")
     Path("two.toml").write_text("[[node]]".join(FILE.read_text().split("[[node]]")[:3]))
     demo.run(f"cluster apply -f two.toml -e {demo.address(1)} --credentials old --yes")
     assert (list(demo.members()), is_refused(demo), is_refused(demo, "demo/pki/n4")) == (["n1", "n2"], True, True)
