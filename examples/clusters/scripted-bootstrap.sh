@@ -250,7 +250,7 @@ elif [ "$kind" != voter ] || [ $join = yes ]; then
   "$python" -P -m raftnode join --cluster "$voters" --name "$name" --address "$address" --data-dir "$data" "${options[@]}" 2>&1 |
     sed '/^start it: /d; /^if it replaces /d; /^otherwise, /d' >&2
 elif [ -n "$backup" ]; then
-  raftctl snapshot restore "$backup" -f "$prefix/cluster.toml" --name "$name" --data-dir "$data" 2>&1 |
+  raftctl snapshot restore "$backup" -f "$cluster_file" --name "$name" --data-dir "$data" 2>&1 |
     sed '/^when every node is restored /d' >&2
 else
   "$python" -P -m raftnode format --cluster-file "$prefix/cluster.toml" --name "$name" --data-dir "$data"

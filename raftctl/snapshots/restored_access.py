@@ -20,7 +20,7 @@ from raftnode.wire.counted import counted
 from raftnode.wire.files import expand_home
 from raftnode.wire.identity import CLIENT, NODE, Identity
 from raftnode.wire.revocations import by_name, by_serial
-from raftnode.wire.tls import Credentials, CredentialsError
+from raftnode.wire.tls import CA_FILE, Credentials, CredentialsError
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
@@ -38,14 +38,21 @@ def check_certificate(file: ClusterFile, node: ClusterNode, data_dir: str, revoc
             continue
         if by_serial(serial) not in revocations:
             return
-        advice = advise("renew it on the machine that has the CA", "tls renew", node.name, "-f", file.path)
-        if directory.resolve() != issued.resolve():
-            advice += advise_shell("; then install it", f"cp {quote_path(issued)}/* {quote_path(directory)}")
         raise RefusedError(
             f"the backup revokes the certificate of {node.name} in {directory}",
             "the other nodes would refuse it",
-            advice + "; then repeat this command",
+            _renewal_advice(file, issued, directory) + "; then repeat this command",
         )
+
+
+def _renewal_advice(file: ClusterFile, issued: Path, used: Path) -> str:
+    if not os.path.exists(issued.with_name(CA_FILE)):
+        renew = advise("renew it on the machine that has the CA", "tls renew", issued.name)
+        return renew + f"; copy the files of its pki/{issued.name} into {used}"
+    renew = advise("renew it", "tls renew", issued.name, "-f", file.path)
+    if used.resolve() == issued.resolve():
+        return renew
+    return renew + advise_shell("; install it", f"cp {quote_path(issued)}/* {quote_path(used)}")
 
 
 def _serial_in(directory: Path, node: ClusterNode) -> str:

@@ -18,6 +18,8 @@ from dataclasses import dataclass, field
 from typing import Annotated, Any, Final
 from uuid import uuid4
 
+from msgspec.structs import replace
+
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
@@ -322,7 +324,8 @@ def _restored(ctx: CommandContext, stored: StoredSnapshot) -> Iterator[Cluster]:
         node = ClusterNode(1, "n1", f"127.0.0.1:{holder.getsockname()[1]}", directory / "n1")
         plan = ClusterFile(directory / "cluster.toml", NAME, cluster_id := uuid4().hex, cluster_id, (node,))
         try:
-            restore_node(ctx, stored, plan, node, node.data_path)
+            # The backup may revoke the name of this cluster's admin.
+            restore_node(ctx, replace(stored, revocations=()), plan, node, node.data_path)
             with whole_file(os.path.join(node.data_path, data_files.SETTINGS)) as write:
                 write(template(SETTINGS).encode())
             trust = _secure(plan)
