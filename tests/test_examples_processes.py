@@ -471,11 +471,12 @@ def test_the_setup_of_the_containers_makes_what_their_nodes_need(tmp_path: Path)
     path = tmp_path / "clu ster"
     path.mkdir()
     (path / "cluster.toml").write_text(
-        '[cluster]\nname = "a"\n[[node]]\nid = 1\nname = "n1"\naddress = "n1:7001"\ndata_dir = "data/n1"\n'
+        '[cluster]\nname = "a"\n[[node]]\nid = 1\nname = "n1"\n'
+        f'address = "127.0.0.1:{free_ports(1)[0]}"\ndata_dir = "data/n1"\n'
     )
     for changed in ("true", "false"):
         said = Running(tmp_path / "log", "docker/setup.sh", str(path)).finish()
-        assert said.count(f"changed: {changed}") == 4
+        assert said.count(f"changed: {changed}") == 5
     assert {"identity.json", "node.toml", "tls"} <= {file.name for file in (path / "data" / "n1").iterdir()}
     assert (path / "pki" / "admin" / "client.key").exists()
 

@@ -124,7 +124,7 @@ def test_clients_stay_with_their_node_while_a_second_one_answers_at_its_own_addr
 def test_the_comments_of_the_compose_file_work(host, compose):
     said = compose(COMMENTS)
     assert said.count("\nhello\n") == 1
-    assert said.endswith("hello\nhello\n")
+    assert said.endswith("hello\nhello\nchanged: true  billing is revoked\n")
     assert json.loads(host.run("raftctl snapshot inspect raft-files/backup.snap -o json"))["keys"] == 1
 
 
@@ -168,10 +168,22 @@ def test_a_program_without_root_has_only_its_own_rights_until_it_is_revoked(host
     program = re.search(r"docker run (.*\\\n).*", COMMENTS)[0].replace('"$(id -u)"', "1000")
     assert compose(program) == "hello\n"
     assert host.attempt(program.replace("kv get greeting", "member drain n1")).returncode == 9
-    compose(f"{RAFTCTL} tls revoke billing {PKI}; {UP}")
+    compose(f"{RAFTCTL} tls revoke billing")
+    assert host.attempt(program).returncode == 9
     for name in ("n1", "n2", "n3"):
         compose(f"docker stop raft-{name}-1; {UP}")
     assert host.attempt(program).returncode == 9
+
+
+def test_the_nodes_and_the_service_work_after_an_admin_is_revoked(host, compose):
+    """The setup once stopped at a revoked admin, and left the nodes' keys to root."""
+    compose(f"{UP}; {RAFTCTL} tls revoke admin; {RAFTCTL} kv put a 1")
+    leaked = f"{RAFTCTL} kv put a 2 --credentials /cluster/pki/admin || echo $?"
+    assert compose(leaked) == "9\n"
+    compose(f"docker compose down; {UP}; {RAFTCTL} kv incr a")
+    assert compose(leaked) == "9\n"
+    compose(f"{RAFTCTL} tls client other --role admin {PKI}; {RAFTCTL} tls revoke compose; {UP}")
+    assert compose(f"{RAFTCTL} kv get a") == "2\n"
 
 
 def test_a_file_that_the_command_line_saves_is_on_the_host_or_refused(host, compose):

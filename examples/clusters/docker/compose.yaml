@@ -24,7 +24,11 @@
 #     kv get greeting -e n1:7001,n2:7001,n3:7001 --credentials /credentials
 #
 # After `tls renew billing --pki /cluster/pki`, copy its directory again. If a command says to copy files with ssh, as
-# `tls revoke` does, repeat the first command above instead. That also replaces expired certificates of the nodes and admin.
+# `tls token` does, repeat the first command above instead. That also replaces expired certificates of the nodes and admins.
+#
+# This ends the access of a program at once:
+#
+#   docker compose run --rm raftctl tls revoke billing
 #
 # This stops the nodes. With --volumes, it also deletes their data and the certificates.
 #
@@ -73,7 +77,7 @@ services:
     entrypoint: [raftctl]
     environment:
       RAFTCTL_ENDPOINTS: n1:7001,n2:7001,n3:7001
-      RAFTCTL_CREDENTIALS: /cluster/pki/admin
+      RAFTCTL_CREDENTIALS: /cluster/pki/.service
     # A file elsewhere would vanish with the container. The directory is outside the checkout, which a build copies.
     read_only: true
     working_dir: /data

@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Makes the certificates and the data directories of all nodes in a cluster file, in the directory where it is. The service
 # setup of compose.yaml runs it before the nodes start. What is there already stays as it is. A node that is added to the
-# file later gets only its certificate, and must run `raftnode join`.
+# file later gets only its certificate, and must run `raftnode join`. The link pki/.service leads to the credentials of the
+# service raftctl. They are not admin's, so that the service can revoke admin.
 #
 # usage: setup.sh DIR [USER]
 #
@@ -17,6 +18,11 @@ case ${1:-} in
 esac
 cd "$1"
 raftctl tls init
+# Whatever fails below, the nodes must be able to read their files.
+if [ -n "${2:-}" ]; then
+  owner=$2
+  trap '[ ! -d data ] || chown -R "$owner:" data' EXIT
+fi
 nodes=$(raftctl cluster list -f cluster.toml -o name)
 for node in $nodes; do
   raftctl tls node "$node"
@@ -26,5 +32,14 @@ for node in $nodes; do
   install -d -m 700 "data/$node/tls"
   install -m 600 "pki/$node"/* "data/$node/tls"
 done
-raftctl tls client admin --role admin
-if [ -n "${2:-}" ]; then chown -R "$2:" data; fi
+# Exit code 6 means that the name was revoked. It then gets no certificate.
+raftctl tls client admin --role admin || [ $? = 6 ]
+for name in compose compose{2..20}; do
+  if raftctl tls client "$name" --role admin; then
+    ln -sfn "$name" pki/.service
+    exit
+  else
+    [ $? = 6 ]
+  fi
+done
+fail "the service raftctl has no credentials" "see the errors above"
