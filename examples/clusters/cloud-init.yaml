@@ -7,8 +7,8 @@
 # The result has the node's key, which controls the cluster, and most clouds give the user data to every process on the
 # machine. If others run programs there, fetch /run/raftnode-tls.tar.gz from your store of secrets instead.
 #
-# Make the user data again after each change of cluster.toml, each renewal and each revocation. Otherwise, a new machine
-# may form a second cluster, have an expired certificate, or admit revoked clients.
+# Make the user data again after each change of cluster.toml, each renewal and each new token. Otherwise, a new machine
+# may form a second cluster, have an expired certificate, or refuse the token.
 
 write_files:
   - path: /etc/raftnode/cluster.toml
@@ -47,7 +47,7 @@ runcmd:
   - |
     set -e
     install -d -m 700 /var/lib/raftnode /var/lib/raftnode/tls
-    # A volume from an earlier machine keeps its certificate and its revocations.
+    # A volume from an earlier machine keeps its certificate and its tokens.
     tar -C /var/lib/raftnode/tls --skip-old-files -xzf /run/raftnode-tls.tar.gz
     rm /run/raftnode-tls.tar.gz
     chown -R raft: /var/lib/raftnode

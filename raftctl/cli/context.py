@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from raftnode.wire.client import NodeStatus
 
 _ISSUING: Final = ("tls client", "tls gateway", "tls init", "tls node", "tls renew", "tls revoke", "tls token")
-"""The commands that need the authority. Only tls revoke also needs the nodes."""
+"""The commands that work in the authority's directory. Only tls revoke needs the nodes, and can do without it."""
 
 _SHOWN_OPTIONS: Final = {
     "bundle": "--bundle",
@@ -345,7 +345,7 @@ class CommandContext:
         if "context" not in taken or "--data-dir" in given:
             return
         # The authority may be on another machine, which has other paths and contexts.
-        if command.path in _ISSUING and not (command.from_file and (self.authority or "pki" in self._values)):
+        if command.path in _ISSUING and not command.from_file:
             return
         values = self.common | self.flags._asdict()
         target = self._used_target

@@ -97,7 +97,7 @@ COMMANDS: Final = {
     "tls client": Entry("tls.commands:client", "Issue a certificate for a client"),
     "tls token": Entry("tls.commands:token", "Issue a token for a program that cannot use a certificate"),
     "tls renew": Entry("tls.commands:renew", "Renew certificates: same names and roles, new keys"),
-    "tls revoke": Entry("tls.commands:revoke", "Revoke a client, a node's certificates, or one certificate"),
+    "tls revoke": Entry("tls.revoke:revoke", "Revoke a client, a certificate or a token"),
     "tls status": Entry("tls.status:status", "Show how each node uses TLS, and who still connects without it"),
     "doctor": Entry("doctor:doctor", "Find what is wrong with a cluster, and say what to do next"),
     "bundle create": Entry("bundle:create", "Save diagnostics of all nodes in one file"),

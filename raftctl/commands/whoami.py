@@ -7,6 +7,7 @@ from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.output.report import Report
 from raftctl.output.text import escape_bytes, escape_key, escape_text
+from raftctl.pki.rules import SERIAL_DIGITS_MIN
 from raftnode.wire.client import CallerResult, GetCaller, GetStatus
 from raftnode.wire.counted import counted
 from raftnode.wire.identity import Identity, Right, parse_identity
@@ -15,6 +16,8 @@ from raftnode.wire.identity import Identity, Right, parse_identity
 @command("whoami", connects=True)
 def whoami(ctx: CommandContext) -> None:
     """Show your identity and permissions in the cluster.
+
+    `raftctl tls revoke` accepts the serial number of the certificate or token.
 
     Example: raftctl whoami
     """
@@ -49,8 +52,9 @@ def whoami(ctx: CommandContext) -> None:
 
 
 def describe(identity: Identity, caller: CallerResult, rights: list[str], now: float) -> str:
-    """Return the caller in one line: `alice of prod, by certificate 7EAC.. until 2027-02-23 (90 days), may: read`."""
-    proof = f"{caller.by} {caller.serial[:4]}.." if caller.serial else caller.by
+    """Return the caller in one line: `alice of prod, by token 7EAC04F1 until 2027-02-23 (90 days), may: read`."""
+    # `tls revoke` would take fewer digits for a name.
+    proof = f"{caller.by} {caller.serial.zfill(SERIAL_DIGITS_MIN)}" if caller.serial else caller.by
     if caller.until:
         left = datetime.fromisoformat(caller.until).timestamp() - now
         proof += f" until {caller.until[:10]} ({counted(round(left / 86400), 'day') if left > 0 else 'expired'})"

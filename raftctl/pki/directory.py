@@ -33,7 +33,8 @@ from raftnode.config.access_file import ACCESS_FILE, AccessList, render_revocati
 from raftnode.storage.directory import pass_to_owner
 from raftnode.wire.files import decode_text, open_regular, read_limited
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
-from raftnode.wire.identity import CLIENT, NODE, Caller, Identity
+from raftnode.wire.identity import CLIENT, NODE, Caller, Identity, revocations_of
+from raftnode.wire.revocations import by_name
 from raftnode.wire.tls import CA_FILE, Certificate, Credentials, CredentialsError, TlsError
 
 KEY_FILE: Final = "ca.key"
@@ -41,7 +42,7 @@ NEXT_KEY_FILE: Final = "next.key"
 ISSUED: Final = "issued"
 
 _ACCESS_HEAD: Final = (
-    "# Tokens and revocations. After each change, copy this file to every node, beside its node.crt.\n"
+    "# Tokens and revocations. A token is valid on the nodes and gateways that have a copy of this file.\n"
 )
 _ONLY_CERTIFICATES: Final = re.compile(
     rb"(?:\s*-----BEGIN CERTIFICATE-----[A-Za-z0-9+/=\s]+-----END CERTIFICATE-----)+\s*"
@@ -63,6 +64,8 @@ class Pki:
         """Returns the names of the CAs whose keys are lost. A deployment records them, and may add one at any time."""
         self._damaged: dict[Path, TlsError | UsageError] = {}
         """The files of certificates that could not be read, and why."""
+        self._shared: set[str] = set()
+        """The revocations that the nodes have reported."""
 
     @property
     def exists(self) -> bool:
@@ -260,8 +263,28 @@ class Pki:
         return paths.exists(self.record_of(certificate.serial)) and certificate.issuer not in self.authority_names
 
     def is_revoked(self, certificate: Certificate) -> bool:
-        """Return whether access.toml revokes a certificate, or its owner."""
-        return self.access.is_revoked(Caller(certificate.identity, serial=certificate.serial))
+        """Return whether a certificate or its owner is revoked."""
+        return self.revokes(Caller(certificate.identity, serial=certificate.serial))
+
+    def revokes(self, caller: Caller) -> bool:
+        """Return whether a caller is revoked, in access.toml or by what `learn()` was given."""
+        return self.access.is_revoked(caller) or not self._shared.isdisjoint(revocations_of(caller))
+
+    def revokes_name(self, name: str) -> bool:
+        """Return the same for every client with this name."""
+        return by_name(name) in self._shared or self.access.names(name)
+
+    def learn(self, revocations: Iterable[str]) -> None:
+        """Respect the nodes' revocations too. They are not saved, because the nodes may be those of a drill."""
+        self._shared.update(revocations)
+
+    @property
+    def admins(self) -> list[str]:
+        """The clients whose certificates are usable and have the role admin, beginning with the usual name."""
+        names = [
+            name for name, found in self.current.items() if "admin" in found.identity.roles and self.is_usable(found)
+        ]
+        return sorted(names, key=lambda name: (name != "admin", name))
 
     @contextmanager
     def changing(self) -> Iterator[None]:
@@ -320,7 +343,7 @@ class Pki:
             self.write(Path(part, f"{identity.kind}.crt"), pem)
             self.write(Path(part, f"{identity.kind}.key"), key)
             if (identity.kind == NODE or certificates.hosts_of(pem)) and self.access.digest:
-                # A node without this file would admit clients that the others refuse.
+                # A node without this file would refuse the tokens that the others accept.
                 self.write(Path(part, ACCESS_FILE), self.read(self.access_file))
             try:
                 # Test the certificate with a handshake before anybody gets it.

@@ -15,6 +15,8 @@ CLIENT_DAYS: Final = 90
 """How long certificates last by default."""
 RENEW_DAYS: Final = 30
 DAY_S: Final = 86400.0
+SERIAL_DIGITS_MIN: Final = 8
+"""Fewer hexadecimal digits, such as db01, are a name, unless a certificate with that serial number is known."""
 
 
 def lifetime_days(certificate: "Certificate") -> int:

@@ -56,11 +56,14 @@ def test_the_printed_commands_reach_running_and_stopped_nodes(tmp_path: Path, mo
         # Without this record, only the other members know the directory.
         (nodes.path / "c" / "tls-path").unlink()
 
-        await paste("tls revoke billing")
+        revoked = await program("raftctl tls revoke billing --timeout 1s")
+        assert (revoked.returncode, "may not be in effect on c " in revoked.stderr) == (7, True), revoked.stderr
+        assert "E_DENIED" in (await program("raftctl whoami --credentials pki/billing")).stderr
+
+        await paste("tls token ci --role reader")
         digest = AccessList.load(Path("pki/access.toml")).digest
         await until(lambda: {nodes[name].status().tls.access for name in "ab"} == {digest})
         assert AccessList.load(places["c"] / "access.toml").digest == digest
-        assert "E_DENIED" in (await program("raftctl whoami --credentials pki/billing")).stderr
 
         before = nodes["b"].status().tls.until
         await paste("tls renew a b c --days 700")

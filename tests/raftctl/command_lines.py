@@ -42,6 +42,7 @@ ARGUMENTS = {
     "tls init": "--rotate trust --pki PKI",
     "tls node": "n4 --pki PKI",
     "tls gateway": "n4 --host n4.test --pki PKI",
+    "tls client": "anna --role reader --pki PKI",
     "tls renew": "n1 --pki PKI",
     "tls revoke": "n1 --pki PKI",
     "tls token": "ci --role reader --pki PKI",

@@ -1,7 +1,10 @@
 """raftctl tls: certificates, tokens and revocations. Begin with commands.py.
 
-init.py       init: creates or rotates the CA
-commands.py   node, gateway, client, token, renew and revoke
-issued.py     what the commands that make certificates and tokens share
-status.py     status
+init.py             init: creates or rotates the CA
+commands.py         node, gateway, client, token and renew
+issued.py           what the commands that make certificates and tokens share
+revoke.py           revoke
+revoke_target.py    finds and checks its cluster
+revoke_subject.py   decides what its argument means
+status.py           status
 """

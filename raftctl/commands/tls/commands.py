@@ -1,4 +1,4 @@
-"""raftctl tls node, gateway, client, token, renew and revoke: make and revoke certificates and tokens."""
+"""raftctl tls node, gateway, client, token and renew: make certificates and tokens."""
 
 import datetime
 import hashlib
@@ -7,8 +7,7 @@ import re
 import secrets
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
-from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -26,21 +25,19 @@ from raftctl.commands.tls.issued import (
     say_if_literal,
     say_whose,
 )
-from raftctl.deploy.tls_install import INSTALL, USER, install, install_options, installing
-from raftctl.deploy.tls_places import NodeMachine, NodeMachines, find_places, own_caller, own_cluster_file
+from raftctl.deploy.tls_install import INSTALL, USER, install, installing
+from raftctl.deploy.tls_places import find_places, learn_revocations, own_cluster_file
 from raftctl.local.atomic_write import destination, is_standard_output
 from raftctl.output.report import Report
-from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, check_no_lockout, lifetime_days
+from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, lifetime_days
 from raftnode.cli_common.advice import advise, raftctl
-from raftnode.cli_common.errors import NotFound, UnknownOutcomeError, UsageError
+from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
-from raftnode.client.deadline import Deadline
-from raftnode.config.access_file import Token, render_revoked, render_token
-from raftnode.config.cluster_file import ClusterFile
+from raftnode.config.access_file import Token, render_token
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
-from raftnode.wire.identity import NODE, Caller, Identity, parse_serial
+from raftnode.wire.identity import NODE, Identity
 from raftnode.wire.tls import Certificate
 
 if TYPE_CHECKING:
@@ -129,7 +126,7 @@ def _parse_host(text: str) -> str:
     return host
 
 
-@command("tls client")
+@command("tls client", connects=True)
 def client(
     ctx: CommandContext,
     name: Annotated[str, Arg("NAME", "The name of the person or program, as the nodes' events show it.")],
@@ -193,6 +190,7 @@ def token(
     authority = find_pki(cluster_file, pki)
     authority.check_exists()
     identity = client_identity("", name, role, prefix)
+    learn_revocations(ctx, authority, cluster_file)
     say_if_literal(ctx, prefix)
     until = datetime.datetime.now(datetime.UTC).replace(microsecond=0) + datetime.timedelta(days=days)
     place = file or str(authority.directory / name / "token")
@@ -269,6 +267,7 @@ def renew(
         )
     authority = find_pki(cluster_file, pki)
     authority.check_exists()
+    learn_revocations(ctx, authority, cluster_file)
     current = authority.current
     damage = authority.damage(*names)
     if missing := [name for name in names if name not in current and authority.damage(name) is None]:
@@ -331,233 +330,4 @@ def _without_member(
         []
         if places is None or places.silent
         else [name for name in nodes if node_of.get(name, name) not in places.found]
-    )
-
-
-TLS_POLL_S: Final = 0.5
-
-
-@command("tls revoke", connects=True, from_file=True, timeout=15.0)
-@installing
-def revoke(
-    ctx: CommandContext,
-    which: Annotated[str, Arg("HOLDER|SERIAL", "A client or node, or the serial number of one certificate.")],
-    *,
-    cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
-    pki: Annotated[str | None, DIRECTORY] = None,
-    install_: Annotated[bool, INSTALL] = False,
-    user: Annotated[str | None, USER] = None,
-    dry_run: Annotated[bool, DRY_RUN] = False,
-) -> None:
-    """Revoke a client, a node's certificates, or one certificate, in the CA's access.toml.
-
-    If you revoke a client, its name is refused with every certificate and token. If you revoke a node or a gateway, its
-    current certificates are refused, and it can get a new one. This takes effect on nodes and gateways that have the
-    new access.toml: see REVOKE A CERTIFICATE in raft-operations(7). Clients do not read that file, so they still trust
-    the key of a revoked node or gateway.
-
-    Without --install, repeat the command, for a node with the serial number. It exits with 7 and names the nodes if any
-    do not confirm the new file in time, because those may still accept the client.
-
-    Example: raftctl tls revoke billing -f demo/cluster.toml
-    """
-    authority = find_pki(cluster_file, pki)
-    authority.check_exists()
-    file = own_cluster_file(ctx, authority, cluster_file)
-    own = own_caller(ctx, authority)
-    with nullcontext() if dry_run else authority.changing():
-        access, named = authority.access, _entries(authority, which)
-        entries = [
-            (key, value)
-            for key, value in named
-            if not (value in access.revoked_serials if key == "serial" else access.names(value))
-        ]
-        if install_ and (member := _node_of(authority, named)) is not None:
-            _check_not_member(ctx, authority, member, file)
-        if own is not None and _revokes(entries, own):
-            make = raftctl("tls client NAME --role admin", *authority.option)
-            ctx.note(
-                f"warning: you are {own.identity.name}: nodes that get the new access.toml refuse you; make other "
-                "credentials before you copy it: " + make
-            )
-        if entries and not dry_run:
-            authority.add_access("\n".join(render_revoked(key, value) for key, value in entries))
-    if install_ and not dry_run:
-        install(ctx, authority, cluster_file, files=authority.access_file.name)
-    digest = "" if dry_run else authority.access.digest
-    places = None if dry_run else _look(ctx, authority, file, "" if entries else digest)
-    node = _node_of(authority, named)
-    if entries and node is not None:
-        _warn_if_member(ctx, node, places or find_places(ctx, authority, file), cluster_file, pki)
-    if places is not None and own is not None and _revokes(named, own):
-        # A node that refuses the revoked certificate has the file.
-        places.found = {n: replace(p, access=digest) if p.refuses else p for n, p in places.found.items()}
-    record, line = ctx.changed(
-        bool(entries),
-        which if dry_run else f"{which} is revoked",
-        file=str(authority.access_file),
-        revoked=[{key: value} for key, value in entries],
-    )
-    if places is not None:
-        record["nodes"] = [{"name": name, "has_file": place.has(digest)} for name, place in places.found.items()]
-        record["gateways"] = [{"name": name, "has_file": place.has(digest)} for name, place in places.gateways.items()]
-    ctx.output.emit(Report("tls.revoke", record, line, names=[value for _, value in entries]))
-    if _has_server(authority, named):
-        ctx.note("if the key was stolen, clients still trust it: see AFTER A STOLEN NODE KEY in raft-operations(7)")
-    pending = None
-    if places is not None:
-        # Repeating the command with the node's name would also revoke a newer certificate.
-        check = ctx.command_line() if node is None else ctx.command_line(which=node.serial)
-        pending = _say_where_it_holds(ctx, authority, places, digest, which, check, is_repeated=not entries)
-    is_node = any(c.identity.name == which and c.identity.kind == NODE for c in authority.issued)
-    if is_node and (damage := authority.damage()):
-        raise damage  # the damaged file may be another certificate of this node
-    if pending is not None:
-        raise pending
-
-
-def _revokes(entries: Sequence[tuple[str, str]], caller: Caller) -> bool:
-    """Return whether these entries of access.toml, each a key and its value, revoke a caller."""
-    names = [value.lower() for key, value in entries if key == "name" and caller.identity.kind != NODE]
-    return caller.identity.name.lower() in names or ("serial", caller.serial) in entries
-
-
-def _node_of(authority: "Pki", entries: Sequence[tuple[str, str]]) -> Certificate | None:
-    """Return the present certificate of a node, if it is among these entries of access.toml."""
-    nodes = (found for found in authority.current.values() if found.identity.kind == NODE)
-    return next((found for found in nodes if ("serial", found.serial) in entries), None)
-
-
-def _has_server(authority: "Pki", entries: Sequence[tuple[str, str]]) -> bool:
-    """Return whether these entries of access.toml have a present or former certificate of a node or a gateway."""
-    owners = [found.identity for found in authority.issued if ("serial", found.serial) in entries]
-    return any(owner.kind == NODE or owner.name in authority.gateways for owner in owners)
-
-
-def _check_not_member(ctx: CommandContext, authority: "Pki", revoked: Certificate, file: ClusterFile | None) -> None:
-    """Raise RefusedError if --install would lock out a member, which may cost the cluster its quorum."""
-    name = revoked.identity.name
-    if name in find_places(ctx, authority, file).found:
-        options = install_options(ctx, authority)
-        then = advise("; then revoke the old certificate", "tls revoke", revoked.serial, *options)
-        check_no_lockout({name: revoked.serial}, [revoked.serial], options, then)
-
-
-def _warn_if_member(
-    ctx: CommandContext, revoked: Certificate, places: NodeMachines, cluster_file: str, pki: str | None
-) -> None:
-    """Warn that the others will cut off a member whose present certificate is revoked."""
-    name = revoked.identity.name
-    if not places.silent and name in places.found:
-        where = ["--pki", pki] if pki else []
-        where += ["-f", cluster_file] if cluster_file != "cluster.toml" else []
-        ctx.note(
-            f"warning: {name} is a member: copying the new access.toml to the nodes locks it out; unless you "
-            "remove it, first give it a new certificate, with this command and those that it prints: "
-            + raftctl("tls renew", name, *where)
-        )
-
-
-def _look(ctx: CommandContext, authority: "Pki", file: ClusterFile | None, digest: str) -> NodeMachines:
-    """Return where the nodes are. With `digest`, wait until all of them use the access.toml with this SHA-256."""
-
-    def is_late(place: NodeMachine) -> bool:
-        # Without TLS, a node reads no access.toml.
-        return place.mode != "off" and place.has(digest) is False
-
-    deadline = Deadline(ctx.timeout)
-    places = find_places(ctx, authority, file)
-    if digest and (late := [name for name, place in places.servers.items() if is_late(place)]) and ctx.timeout > 1:
-        ctx.note(f"waiting up to {ctx.timeout:g} s for the new access.toml on {', '.join(late)}")
-    while digest and any(map(is_late, places.servers.values())) and deadline.pause(TLS_POLL_S):
-        places = find_places(ctx, authority, file)
-    return places
-
-
-def _say_where_it_holds(
-    ctx: CommandContext,
-    authority: "Pki",
-    places: NodeMachines,
-    digest: str,
-    which: str,
-    check: str,
-    *,
-    is_repeated: bool,
-) -> UnknownOutcomeError | None:
-    """Say whether a revocation holds on every node, and if not, how to copy the new access.toml there.
-
-    Return the error if the command was repeated and a node may still not have the revocation. The first run does
-    not fail, so that a script can continue and copy the file.
-    """
-    found = places.servers
-    if stopped := [name for name, place in found.items() if place.is_stopped]:
-        found = {name: place for name, place in found.items() if name not in stopped}
-        if not ctx.option("install_"):
-            copies = places.copy(dict.fromkeys(stopped, authority.directory), authority.access_file.name)
-            ctx.note(f"not running: {', '.join(stopped)}; copy the new access.toml there before a start:", *copies)
-    unprotected = [name for name, place in found.items() if place.mode == "off"]
-    silent = [name for name, place in found.items() if place.access is None]
-    late = [name for name, place in found.items() if not place.has(digest) and name not in (*unprotected, *silent)]
-    if optional := [name for name, place in found.items() if place.mode == "optional"]:
-        ctx.note(f"warning: callers without TLS are admitted by {', '.join(optional)}, without authentication")
-    admitting = [name for name in found if name in (*unprotected, *silent, *late)]
-    if found and not admitting:
-        refusing = ", ".join(name for name, place in found.items() if place.refuses)
-        holder = "node and running gateway" if places.gateways else "node"
-        ctx.note(
-            f"the revocation is in effect: the nodes that were asked refuse {which}: {refusing}"
-            if places.silent
-            else f"the revocation is in effect: every {holder} has the new access.toml"
-        )
-        return None
-    lacking = ", ".join(name for name in admitting if name not in silent)
-    said = [f"the revocation is not yet in effect on {lacking}"] if lacking else []
-    if silent or not found:
-        why = "" if places.silent else " (no answer)"
-        said.append(f"it is not known whether the revocation is in effect on {', '.join(silent) or 'the nodes'}{why}")
-    again = "then check again: " + check
-    is_error = is_repeated and ctx.names_endpoints
-    ctx.note(
-        f"{'; '.join(said)}; copy the new access.toml there:",
-        *places.copy_access(authority, digest),
-        *([] if is_error else [again]),
-    )
-    if not is_error:
-        return None
-    reasons = [
-        f"{', '.join(names)}: {reason}"
-        for names, reason in (
-            (late, "without the new access.toml"),
-            (unprotected, "without TLS, and open to everybody"),
-            (silent, "no answer"),
-        )
-        if names
-    ]
-    return UnknownOutcomeError(
-        f"{which} is revoked, but may still be admitted by {', '.join(admitting) or 'the nodes'}",
-        "; ".join(reasons) if not places.silent or any(place.refuses for place in found.values()) else places.silent,
-        f"copy {authority.access_file} to them; " + again,
-        code="E_NOT_COPIED",
-    )
-
-
-def _entries(authority: "Pki", which: str) -> list[tuple[str, str]]:
-    """Return the entries of access.toml that revoke a name or a serial number. Raises NotFound."""
-    owned = [c for c in authority.issued if c.identity.name == which]
-    clients = {c.identity.name for c in owned if c.identity.kind != NODE}.difference(authority.gateways)
-    clients |= {token.identity.name for token in authority.access.tokens}
-    if which in clients or authority.access.names(which):
-        return [("name", which)]
-    if owned:
-        return [("serial", c.serial) for c in owned if authority.is_valid(c) or authority.is_revoked(c)]
-    if re.fullmatch(r"[0-9A-Fa-f:]{8,60}", which):
-        with suppress(ValueError):
-            return [("serial", parse_serial(which))]
-    if damage := authority.damage():
-        raise damage
-    # Suggest no similar name: its certificate is probably in use.
-    raise NotFound(
-        f"there is no client, node or certificate {which!r}",
-        f"no certificate in {authority.directory} has this name or serial number",
-        advise("see all", "tls status", *authority.option),
     )

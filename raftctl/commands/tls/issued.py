@@ -10,7 +10,7 @@ from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.deploy.state import CLUSTER_FILE, State, load_state
 from raftctl.deploy.tls_install import install
-from raftctl.deploy.tls_places import find_places, own_cluster_file
+from raftctl.deploy.tls_places import find_places, learn_revocations, own_cluster_file
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key
 from raftctl.pki import open_pki, pki_beside
@@ -104,6 +104,8 @@ def issue(
     """
     gateways = gateways or {}
     nodes = [identity.name for identity, _ in wanted if identity.kind == NODE]
+    # `tls renew` has asked before it chose the holders.
+    silence = "" if renews else learn_revocations(ctx, pki, cluster_file)
     hosts = _hosts(ctx, pki, nodes, gateways, cluster_file) if gateways or (nodes and not dry_run) else {}
     with nullcontext() if dry_run else pki.changing():
         current = pki.current
@@ -126,6 +128,8 @@ def issue(
             for identity, days in new:
                 current[identity.name] = pki.issue(identity, days, signer, *hosts.get(identity.name, ()))
     names = [identity.name for identity, _ in new]
+    if silence and (kept := [name for name in former if name not in names]):
+        ctx.note(f"only {pki.access_file} was checked for a revocation of {', '.join(kept)}: {silence}")
     for name in names:
         if (old := former[name]) is not None and pki.is_revoked(old):
             ctx.note(
@@ -203,12 +207,11 @@ def say_whose(ctx: CommandContext, name: str, directory: Path) -> None:
 
 def check_new_client(pki: "Pki", name: str, *, needs_directory: bool = True) -> None:
     """Raise CommandError if a client with this name cannot get a certificate or a token."""
-    if pki.access.names(name):
+    if pki.revokes_name(name):
         raise RefusedError(
             f"{name} was revoked",
-            f"{pki.access_file} refuses every client of this name",
-            "somebody did that on purpose: ask why; then give another name, or remove its [[revoked]] section there "
-            "and on every node",
+            "the nodes refuse every client of this name, for good",
+            "somebody did that on purpose: ask why; then give another name",
             code="E_REVOKED",
         )
     if needs_directory:

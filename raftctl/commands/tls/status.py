@@ -195,8 +195,8 @@ def issued_report(pki: "Pki", now: float) -> Report:
         add(certificate_record(found), grants(found.identity), found.not_after, state)
     for token in access.tokens:
         name, end = token.identity.name, None if token.until is None else token.until.timestamp()
-        state = "revoked" if access.names(name) else "valid"
-        add({"name": name, "kind": "token", "serial": None}, f"{grants(token.identity)} (token)", end, state)
+        state = "revoked" if access.names(name) or token.serial in access.revoked_serials else "valid"
+        add({"name": name, "kind": "token", "serial": token.serial}, f"{grants(token.identity)} (token)", end, state)
     data = {"directory": str(pki.directory), "certificates": items}
     columns = [Column(title) for title in ("NAME", "MAY", "UNTIL", "STATE", "SERIAL")]
     names = [item["name"] for item in items]

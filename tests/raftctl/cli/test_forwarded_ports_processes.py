@@ -43,7 +43,6 @@ EXCUSED = {
     "context set": NO_NODE,
     "context delete": NO_NODE,
     "context show": NO_NODE,
-    "tls client": NO_NODE,
     "config explain": NO_NODE,
     "completion": NO_NODE,
 }
@@ -216,16 +215,28 @@ def load(operator: Operator) -> None:
         assert (result["errors"], result["operations"] > 0) == (0, True)
 
 
-@checks("tls init", "tls node", "tls gateway", "tls token", "tls renew", "tls revoke")
+@checks("tls init", "tls node", "tls gateway", "tls token", "tls renew", "tls client")
 def certificates(operator: Operator) -> None:
     """These commands ask the nodes for their directories, to say where the new files go."""
     operator.run("tls init --name test --pki pki")
     operator.run("tls node n1 n2 n3 --pki pki")
     assert "pki/n1-gateway" in operator.run("tls gateway n1 --host 127.0.0.1 --pki pki").err
-    for line in ("node n1 n2 n3", "token ci --role reader", "renew n1 n2 n3", "revoke ci", "init --rotate trust"):
+    for line in ("node n1 n2 n3", "token ci --role reader", "renew n1 n2 n3", "init --rotate trust"):
         advice = operator.run(f"tls {line} --pki pki").err
         for name in NAMES:
             assert str(operator.cluster.data_dir(name)) in advice, line
+    operator.run("tls client anna --role reader --pki pki")
+
+
+@checks("tls revoke")
+def revocation(operator: Operator) -> None:
+    line = f"tls revoke client{next(_numbers)} --unknown"
+    if operator.cluster.credentials is None:
+        assert operator.attempt(line).error == "E_REFUSED"
+    else:
+        assert [(node["name"], node["in_effect"]) for node in operator.json(line)["nodes"]] == [
+            (n, True) for n in NAMES
+        ]
 
 
 @checks("member can-stop", "member drain", "member undrain", "member transfer", "member forget-gateway")

@@ -68,7 +68,7 @@ def test_no_certificate_is_suggested_for_revocation(cli: Cli, tmp_path: Path, mo
     monkeypatch.chdir(tmp_path)
     assert cli("tls init --name demo").code == 0
     assert cli("tls node node1").code == 0
-    done = cli("tls revoke node4")
+    done = cli("tls revoke node4 --offline")
     assert (done.error, "node1" in done.err) == ("E_NOT_FOUND", False)
 
 

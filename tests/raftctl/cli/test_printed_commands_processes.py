@@ -49,15 +49,10 @@ def endpoints(cli: Cli) -> list[str]:
     return cli("config explain -o json").json["endpoints"]
 
 
-def test_a_revoked_client_is_out_after_the_printed_commands(cluster: Path, cli: Cli) -> None:
-    """And the last one says that it is."""
-    said = cli("tls revoke eve -f", str(cluster / "cluster.toml")).err
-    lines = said.splitlines()
-    assert "n1, n2, n3" in lines[0]
-    shell("\n".join(lines[1:4]))
-    again = cli(lines[-1].partition("raftctl ")[2])
-    verdict = [line for line in again.err.splitlines() if not line.startswith("waiting up to ")]
-    assert (again.code, verdict) == (0, ["the revocation is in effect: every node has the new access.toml"])
+def test_a_revoked_client_is_out_after_the_printed_command(cluster: Path, cli: Cli) -> None:
+    said = cli("tls revoke eve --offline -f", str(cluster / "cluster.toml")).err
+    done = cli(said.partition("raftctl ")[2])
+    assert (done.code, done.err) == (0, "in effect on n1, n2 and n3\n")
     for endpoint in endpoints(cli):
         with pytest.raises(NotAllowed), Client(endpoint, credentials=cluster / "pki" / "eve") as client:
             client.get("greeting")
@@ -90,8 +85,7 @@ def test_what_a_denial_recommends_makes_the_whole_command_work(cluster: Path, cl
 
 def test_recover_can_be_piped_into_a_shell(cluster: Path, cli: Cli) -> None:
     """Two of three nodes are lost. The new cluster has the keys, and refuses whom the old one refused."""
-    lines = cli("tls revoke eve -f", str(cluster / "cluster.toml")).err.splitlines()
-    shell("\n".join(lines[1:4]))
+    assert cli("tls revoke eve -f", str(cluster / "cluster.toml")).code == 0
     known = endpoints(cli)
     healthy = cli("recover", *(str(cluster / "data" / f"n{i}") for i in (1, 2)))
     assert all(line.startswith("#") for line in healthy.out.splitlines() if line)

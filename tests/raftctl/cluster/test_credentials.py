@@ -38,11 +38,11 @@ MODEST: Final = (
     "bundle create",
     "doctor",
     "member can-stop",
+    "tls client",
     "tls gateway",
     "tls init",
     "tls node",
     "tls renew",
-    "tls revoke",
     "tls token",
 )
 """These say what they could not see, and go on."""
@@ -136,7 +136,7 @@ def test_messages_name_the_cluster_in_every_command_that_asks_it(tmp_path: Path)
     assert ctx.target.credentials
     found = {path for path in registry.COMMANDS if "--credentials" in ctx.render(raftctl(path))}
     # These need no node, and the credentials in use may have ended.
-    issuing = {"tls gateway", "tls init", "tls node", "tls renew", "tls token"}
+    issuing = {"tls client", "tls gateway", "tls init", "tls node", "tls renew", "tls token"}
     assert found - {"config explain"} == {path for path in registry.COMMANDS if registry.load(path).connects} - issuing
 
 
@@ -368,7 +368,7 @@ def test_whoami_says_who_how_until_when_and_what(secured: FakeCluster, cli: Cli,
         "7EAC01",
     )
     got = cli("whoami --credentials", str(alice)).out
-    assert got.startswith("alice of prod, by certificate 7EAC.. until 2999-02-23 (")
+    assert got.startswith("alice of prod, by certificate 007EAC01 until 2999-02-23 (")
     assert got.endswith(" days), may: status, read, operate; only keys that begin with a/\n")
     record = cli("whoami -o json --credentials", str(alice)).json
     assert (record["name"], record["rights"]) == ("alice", ["status", "read", "operate"])

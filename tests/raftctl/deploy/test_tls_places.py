@@ -18,7 +18,6 @@ from raftnode.daemon.tls.files import TlsFiles
 from raftnode.storage.data_dir import DataDir
 from raftnode.wire import client as wire
 from raftnode.wire.details import NodeDetails
-from raftnode.wire.hello import DENIED_NAME, REJECT_DENIED, Rejected
 from raftnode.wire.tls import Credentials
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
@@ -86,12 +85,6 @@ def test_a_path_of_this_machine_is_not_used_on_another(
     assert "replace HOST" not in said
 
 
-def test_a_revocation_lists_the_gateways_that_need_the_file(cli: Cli, directory: Path) -> None:
-    file = str(directory / "cluster.toml")
-    assert cli("tls gateway n1 -f", file).code == 0
-    assert cli("tls revoke 0123456789 -o json -f", file).json["gateways"] == [{"name": "n1-gateway", "has_file": None}]
-
-
 def test_an_ipv6_address_has_no_brackets(cli: Cli, directory: Path) -> None:
     file = write_file(directory / "cluster.toml", ClusterNode(2, "n2", "[2001:db8::2]:7001", Path("/srv/n2")))
     assert "ssh" not in cli("tls node n2 -f", file).err, "a first certificate"
@@ -152,25 +145,12 @@ def test_running_nodes_say_where_their_files_are(cli: Cli, running: FakeCluster,
     """Members that joined later, too, and one that is down: the others remember what it said."""
     running.details[1] = msgspec.structs.replace(running.details[1], peer_data_dirs={3: running.details[3].data_dir})
     running.stop(3)
-    for words in ("renew n1 n2 n3", "node n1 n2 n3", "revoke billing"):
+    for words in ("renew n1 n2 n3", "node n1 n2 n3", "token ci --role reader"):
         said = cli(f"tls {words} -f", str(tmp_path / "cluster.toml")).err
         assert [script(line)[1] for line in said.splitlines() if "| ssh" in line] == [
             f"/srv/it's {i};" for i in (1, 2, 3)
         ]
         assert "replace" not in said
-
-
-def test_a_revoked_member_gets_a_new_certificate_first(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:
-    """Otherwise the printed commands cut it off. The check at the end must not revoke the new certificate."""
-    file = "-f", str(tmp_path / "cluster.toml")
-    assert "warning: n2 is a member" in cli("tls revoke n2 --dry-run", *file).err
-    first = cli("tls revoke n2", *file)
-    renew, check = first.advice
-    assert "tls renew" in renew
-    assert cli(renew).code == 0
-    again = cli(check, "--timeout", "600ms")
-    assert again.out.startswith("changed: false")
-    assert "warning" not in again.err
 
 
 def test_a_container_here_has_its_own_directories(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:
@@ -192,96 +172,13 @@ def test_a_node_on_this_kernel_is_here_only_if_its_address_is(
     assert ("  install" in said, "| ssh" in said) == (is_here, not is_here)
 
 
-@pytest.mark.long
-def test_revoke_says_which_nodes_do_not_have_the_file(cli: Cli, running: FakeCluster, tmp_path: Path) -> None:
-    """Until all have it, it prints the commands for the others, and fails if it was repeated to see whether it holds.
-
-    The first time it succeeds: a script of an earlier release goes on with copying the file.
-    """
-    access: dict[int, str] = {}
-    mode = "required"
-
-    def answer(node: int, request: object) -> wire.StatusResult | None:
-        if not isinstance(request, wire.GetStatus):
-            return None
-        tls = wire.TlsStatus(mode, "2027-12-17T00:00:00.000Z", access.get(node, ""), 3)
-        return wire.StatusResult(0, msgspec.structs.replace(running.status(node), tls=tls))
-
-    running.interfere = answer
-    words = ("tls revoke billing --timeout 600ms -f", str(tmp_path / "cluster.toml"))
-    first = cli(*words)
-    assert (first.code, first.out) == (0, "changed: true  billing is revoked\n")
-    assert "the revocation is not yet in effect on n1, n2, n3; copy the new access.toml there:" in first.err
-    access |= dict.fromkeys((1, 3), AccessList.load(tmp_path / "pki" / "access.toml").digest)
-    again = first.err.partition("then check again: raftctl ")[2].strip()
-    second = cli(again)
-    assert (second.code, second.err.count("| ssh")) == (7, 1)
-    assert "error: billing is revoked, but may still be admitted by n2  [E_NOT_COPIED, exit 7]\n" in second.err
-    assert " on n2; copy" in second.err
-    assert [node["has_file"] for node in cli(*words, "-o", "json").json["nodes"]] == [True, False, True]
-    access[2] = access[1]
-    holds = cli(again)
-    assert (holds.code, holds.err) == (0, "the revocation is in effect: every node has the new access.toml\n")
-    mode = "optional"
-    assert "warning: callers without TLS are admitted by n1, n2, n3" in cli(again).err
-    running.stop(3)
-    silent = cli(again).err
-    assert "it is not known whether the revocation is in effect on n3 " in silent
-    assert "does not hold" not in silent
-    assert "n3: no answer" in silent
-    mode, access = "off", {}
-    assert "  n1, n2: without TLS, and open to everybody; n3: no answer\n" in cli(again).err
-
-
-def test_revoke_says_why_it_knows_only_the_nodes_of_the_file(cli: Cli, directory: Path) -> None:
+def test_a_token_says_why_it_knows_only_the_nodes_of_the_file(cli: Cli, directory: Path) -> None:
     """The file may be that of the first day, and then the printed lines reach no member."""
     file = write_file(directory / "cluster.toml", ClusterNode(1, "n1", "127.0.0.1:1", None))
-    assert cli("tls client billing --role writer -f", file).code == 0
-    got = cli("tls revoke billing --credentials nowhere -f", file)
+    got = cli("tls token ci --role reader --credentials nowhere -f", file)
     assert got.code == 0
     assert f"  these are the nodes of {file}, and the members may be others by now: " in got.err
     assert "there is no directory" in got.err
-
-
-@pytest.mark.parametrize("other", ["", "admin2"])
-def test_who_revokes_himself_is_warned_and_sees_it_hold(
-    cli: Cli, running: FakeCluster, tmp_path: Path, other: str
-) -> None:
-    """The members say who they are if another client can ask them; else their refusals show that they have the file.
-
-    The cluster file is out of date: it names a node that is no member.
-    """
-    pki = tmp_path / "pki"
-    if other:
-        assert cli("tls client", other, "--role", "admin", "--pki", str(pki)).code == 0
-    words = ("tls revoke admin --timeout 600ms -e", running.endpoints, "--credentials", str(pki / "admin"))
-    words = (*words, "-f", str(tmp_path / "cluster.toml"))
-    write_file(tmp_path / "cluster.toml", ClusterNode(9, "n9", "127.0.0.1:1", Path("data/n9")))
-    assert "warning: you are admin: " in cli(*words, "--dry-run").err
-    first = cli(*words)
-    assert first.code == 0
-    assert first.err.startswith("warning: you are admin: nodes that get the new access.toml refuse you")
-    assert " on n1, n2, n3; copy" in first.err
-    if other:
-        tls = wire.TlsStatus("required", "", AccessList.load(pki / "access.toml").digest, 3)
-        running.interfere = lambda node, request: (
-            wire.StatusResult(0, msgspec.structs.replace(running.status(node), tls=tls))
-            if isinstance(request, wire.GetStatus)
-            else None
-        )
-    for node in () if other else running.nodes.values():
-        node.refuse(Rejected(REJECT_DENIED, "the certificate of admin was revoked", DENIED_NAME))
-    second = cli(*words)
-    assert (second.code, "n9" in second.err) == (0, False), second.err
-    assert "warning" not in second.err
-    assert "the revocation is in effect: " in second.err
-    if not other:
-        write_file(tmp_path / "cluster.toml", ClusterNode(1, "n1", running.nodes[1].address, Path("data/n1")))
-        by_file = cli("tls revoke admin -f", str(tmp_path / "cluster.toml"))
-        assert (by_file.code, by_file.err) == (
-            0,
-            "the revocation is in effect: the nodes that were asked refuse admin: n1\n",
-        )
 
 
 def embed(running: FakeCluster) -> None:

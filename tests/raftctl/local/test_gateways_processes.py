@@ -51,15 +51,12 @@ def test_a_revocation_holds_only_when_the_gateway_has_it(cli: Cli, ports: list[i
     assert post(ports[1], "app", "kv/range", {"key": "YQ=="})[0] == 200
     send_signal("gateways/n1", signal.SIGSTOP)
     try:
-        assert cli("tls revoke app").code == 0
-        shutil.copy("pki/access.toml", "data/n1/tls")
-        send_signal("data/n1", signal.SIGHUP)
-        done = cli("tls revoke app")
-        assert (done.error, "admitted by n1-gateway " in done.err) == ("E_NOT_COPIED", True), done.err
+        done = cli("tls revoke app --timeout 1s")
+        assert (done.error, "in effect on n1-gateway " in done.err) == ("E_NOT_COPIED", True), done.err
     finally:
         send_signal("gateways/n1", signal.SIGCONT)
-    done = cli("tls revoke app --install")
-    assert (done.code, "in use on n1, n1-gateway" in done.err) == (0, True), done.err
+    done = cli("tls revoke app")
+    assert (done.code, "in effect on n1 and n1-gateway" in done.err) == (0, True), done.err
     with pytest.raises(OSError):
         post(ports[1], "app", "kv/range", {"key": "YQ=="})
 
@@ -111,18 +108,13 @@ def test_a_client_of_a_gateway_is_reported_before_its_token_expires(cli: Cli, po
     wait_until(lambda: gateway_findings(cli) == [])
 
 
-@pytest.mark.parametrize("old_copy", ["# from an older image\n", None])
-def test_a_gateway_that_missed_a_revocation_is_reported_and_still_up(
-    cli: Cli, ports: list[int], old_copy: str | None
-) -> None:
+def test_a_gateway_that_missed_a_token_is_reported_and_still_up(cli: Cli, ports: list[int]) -> None:
     """A monitor lacks the CA's copy, and compares the gateway with the nodes."""
-    for line in ("tls client app --role reader", "tls client nagios --role monitor", "tls revoke app --install"):
+    for line in ("tls client nagios --role monitor", "tls token app --role reader --install"):
         assert cli(line).code == 0
     shutil.copytree("pki/nagios", "nagios")
     own = Path("pki/n1-gateway/access.toml")
-    own.unlink()
-    if old_copy is not None:
-        own.write_text(old_copy)
+    own.write_text("# from an older image\n")
     differs = [("gateway.access-differs", "warning")]
     wait_until(lambda: gateway_findings(cli) == differs)
     assert gateway_findings(cli, "--credentials nagios") == differs

@@ -56,7 +56,7 @@ def test_the_authoritys_list_can_be_continued(cli: Cli, tmp_path: Path) -> None:
     assert cli("tls init --name demo --pki", str(place)).code == 0
     assert cli("tls client anna --role reader --pki", str(place)).code == 0
     save(place / "access.toml", '[[revoked]]\nname = "bob"\n')
-    assert cli("tls revoke anna --pki", str(place)).code == 0
+    assert cli("tls revoke anna --offline --pki", str(place)).code == 0
     assert Pki(str(place)).access.revoked_names == {"anna", "bob"}
 
 

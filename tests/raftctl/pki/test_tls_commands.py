@@ -146,7 +146,14 @@ def test_a_wrong_command_line_makes_nothing(cli: Cli, pki: Path, words: str, rea
 
 @pytest.mark.parametrize(
     "words",
-    ["node n1", "client a --role reader", "token a --role reader", "renew n1", "revoke a", "init --rotate trust"],
+    [
+        "node n1",
+        "client a --role reader",
+        "token a --role reader",
+        "renew n1",
+        "revoke a --offline",
+        "init --rotate trust",
+    ],
 )
 def test_without_an_authority_nothing_is_made(cli: Cli, tmp_path: Path, words: str) -> None:
     """The error says how to make one; `tls status` has it too."""
@@ -200,10 +207,10 @@ def test_a_damaged_record_keeps_nobody_from_being_revoked(cli: Cli, pki: Path) -
     first = Credentials(pki / "n1").certificate.serial
     cli("tls renew n1 --pki", str(pki))
     (pki / "issued" / f"{first}.crt").write_text("")
-    assert cli("tls revoke anna --pki", str(pki)).code == 0
-    got = cli("tls revoke n1 --pki", str(pki))
+    assert cli("tls revoke --offline anna --pki", str(pki)).code == 0
+    got = cli("tls revoke --offline n1 --pki", str(pki))
     assert (got.code, f"raftctl tls revoke {first} " in got.err) == (3, True)
-    assert cli(f"tls revoke {first} --pki", str(pki)).code == 0
+    assert cli(f"tls revoke --offline {first} --pki", str(pki)).code == 0
     assert {first, Credentials(pki / "n1").certificate.serial} == AccessList.load(pki / "access.toml").revoked_serials
 
 
@@ -235,7 +242,7 @@ def test_renewal_keeps_what_a_certificate_says(cli: Cli, pki: Path) -> None:
     cli("tls node n1 --pki", str(pki))
     cli("tls client anna --role reader --prefix a/ --days 7 --pki", str(pki))
     cli("tls client eve --role reader --pki", str(pki))
-    cli("tls revoke eve --pki", str(pki))
+    cli("tls revoke --offline eve --pki", str(pki))
     old, key = Credentials(pki / "anna").certificate, (pki / "anna" / "client.key").read_bytes()
     assert cli("tls renew --all -o name --pki", str(pki)).out == "anna\nn1\n"
     new = Credentials(pki / "anna").certificate
@@ -269,14 +276,14 @@ def test_a_revoked_client_and_node_are_refused_by_the_nodes_list(cli: Cli, pki: 
     cli("tls renew n1 --pki", str(pki))
     (pki / "access.toml").write_text("# ours\n")
     for which, changed in (("anna", True), ("n1", True), ("n1", False), (first.serial.lower(), False)):
-        assert cli(f"tls revoke {which} -o json --pki", str(pki)).json["changed"] is changed
+        assert cli(f"tls revoke --offline {which} -o json --pki", str(pki)).json["changed"] is changed
     cli("tls renew n1 --pki", str(pki))
     access = AccessList.load(pki / "access.toml")
     assert access.is_revoked(Caller(Identity("demo", CLIENT, "anna")))
     assert access.is_revoked(Caller(first.identity, serial=first.serial))
     assert not access.is_revoked(Caller(first.identity, serial=Credentials(pki / "n1").certificate.serial))
     assert (pki / "access.toml").read_text().startswith("# ours\n")
-    assert cli("tls revoke ana --pki", str(pki)).code == 3
+    assert cli("tls revoke --offline ana --pki", str(pki)).code == 3
     assert cli("tls client anna --role reader --pki", str(pki)).code == 6
 
 
@@ -288,7 +295,7 @@ def test_revoking_a_node_or_gateway_says_that_clients_still_trust_its_key(cli: C
     former = [Credentials(pki / name).certificate.serial for name in names]
     assert cli("tls renew --all --pki", str(pki)).code == 0
     for words in (former, names):
-        said = [cli(f"tls revoke {which} --pki", str(pki)).err for which in words]
+        said = [cli(f"tls revoke --offline {which} --pki", str(pki)).err for which in words]
         assert [text.count("AFTER A STOLEN NODE KEY") for text in said] == [1, 1, 0]
 
 
@@ -314,9 +321,9 @@ def test_every_nodes_files_have_the_present_access_toml(cli: Cli, pki: Path) -> 
     cli(f"tls node n1 {where}")
     cli(f"tls client dev --role writer {where}")
     assert not (pki / "n1" / "access.toml").exists()
-    for command in ("revoke dev", "node n2", "token ci --role reader", "renew n1 n2", "revoke n1"):
+    for command in ("revoke dev --offline", "node n2", "token ci --role reader", "renew n1 n2", "revoke n1 --offline"):
         assert cli(f"tls {command} {where}").code == 0
-        if command != "revoke dev":
+        if command != "revoke dev --offline":
             assert copies() == {(pki / "access.toml").read_bytes()}, command
     (pki / "access.toml").write_text("# nobody is revoked any more\n")
     cli(f"tls node n2 {where}")
@@ -465,17 +472,17 @@ def test_what_a_refusal_advises_gives_other_credentials(cli: Cli, pki: Path, tmp
 
     cli("tls client anna --role reader --pki", str(pki))
     former = Credentials(pki / "anna").certificate
-    cli("tls revoke", former.serial, "--pki", str(pki))
+    cli("tls revoke --offline", former.serial, "--pki", str(pki))
     assert advised("anna") == advised("anna", DENIED_CERTIFICATE)
     assert cli(advised("anna").removeprefix("raftctl "), "--pki", str(pki)).code == 0
     assert not Pki(str(pki)).is_revoked(Credentials(pki / "anna").certificate)
-    cli("tls revoke", Credentials(pki / "anna").certificate.serial, "--pki", str(pki))
+    cli("tls revoke --offline", Credentials(pki / "anna").certificate.serial, "--pki", str(pki))
     assert cli("tls client anna --role reader -o json --pki", str(pki)).json["changed"]
     cli("tls token ci --role reader --pki", str(pki))
     words = advised("").removeprefix("raftctl ").replace("NAME", "ci").replace("ROLE", "reader")
     assert cli(words.replace("FILE", str(tmp_path / "ci")), "--pki", str(pki)).code == 0
     assert len(Pki(str(pki)).access.tokens) == 2
-    cli("tls revoke anna --pki", str(pki))
+    cli("tls revoke --offline anna --pki", str(pki))
     for owner in ("anna", ""):
         words = advised(owner, DENIED_NAME).removeprefix("raftctl ").replace("ROLE", "reader").replace("FILE", "-")
         assert cli(words.replace("NAME", "anna"), "--pki", str(pki)).code == 6, "a revoked name gets nothing"
@@ -487,7 +494,7 @@ def test_a_dry_run_makes_nothing(cli: Cli, pki: Path, tmp_path: Path) -> None:
     cli("tls node n1 --pki", str(pki))
     before = tree(tmp_path)
     assert cli("tls init --name a --dry-run --pki", str(tmp_path / "new")).code == 0
-    for words in ("node n2", "client a --role reader", "token a --role reader", "renew n1", "revoke n1"):
+    for words in ("node n2", "client a --role reader", "token a --role reader", "renew n1", "revoke n1 --offline"):
         assert cli(f"tls {words} --dry-run -o json --pki", str(pki)).json["changed"] is False
     for words, would in (("trust", True), ("forget", False)):
         assert cli(f"tls init --rotate {words} --dry-run -o json --pki", str(pki)).json["would_change"] is would
@@ -654,6 +661,6 @@ def test_cluster_init_leaves_nothing_when_certificates_fail(
 def test_a_certificate_that_undoes_a_revocation_comes_with_a_warning(cli: Cli, pki: Path, words: str) -> None:
     cli("tls node n1 --pki", str(pki))
     assert "revoked" not in cli(f"tls {words} --pki", str(pki)).err
-    cli("tls revoke n1 --pki", str(pki))
+    cli("tls revoke --offline n1 --pki", str(pki))
     assert "left out, because it was revoked: n1" in cli("tls renew --all --pki", str(pki)).err
     assert "warning: somebody revoked the certificate of n1 on purpose" in cli(f"tls {words} --pki", str(pki)).err
