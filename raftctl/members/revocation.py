@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
 from raftctl.cluster.connection import Cluster
@@ -32,6 +33,9 @@ from raftnode.wire.revocations import by_serial
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
+
+KEEP: Final = Opt("--keep-certificate", "Do not revoke the certificates of the member that leaves: it is to return.")
+KEEP_REASON: Final = "--keep-certificate was given"
 
 REVOKE_S: Final = 10.0
 """The least time for the revocation, even if the removal has used up the command's."""

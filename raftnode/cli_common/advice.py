@@ -56,9 +56,9 @@ def advise_shell(reason: str, command: str) -> Advice:
     return Advice(reason, ": ", ShellCommand(command))
 
 
-def keep_option(uses_tls: bool) -> Arguments:
-    """Return the option with which `member remove` lets a node join again with its certificate."""
-    return ("--keep-certificate",) if uses_tls else ()
+def keep_option(is_needed: bool) -> Arguments:
+    """Return the option with which a removal lets a node join again with its certificate. Only TLS needs it."""
+    return ("--keep-certificate",) if is_needed else ()
 
 
 def join(separator: str, texts: Iterable[str]) -> Advice:

@@ -40,8 +40,8 @@ from raftctl.members.change import (
 )
 from raftctl.members.operations import is_swap_wanted, swap_of, swap_question
 from raftctl.members.replacement import absence_warning, check_swap, excuse_absence
-from raftctl.members.revocation import Revocation, check_not_revoked, unfinished
-from raftnode.cli_common.advice import advise, raftctl
+from raftctl.members.revocation import KEEP, KEEP_REASON, Revocation, check_not_revoked, unfinished
+from raftnode.cli_common.advice import advise, keep_option, raftctl
 from raftnode.cli_common.errors import NoLeaderError, UsageError
 from raftnode.wire.client import MemberAction, MemberOperation
 
@@ -56,6 +56,7 @@ def replace(
         str | None, Opt("--address", "The new member's address. It is required unless NEW has joined.", "HOST:PORT")
     ] = None,
     yes: Annotated[bool, YES] = False,
+    keep_certificate: Annotated[bool, KEEP] = False,
     dry_run: Annotated[bool, DRY_RUN] = False,
     wait: Annotated[
         bool,
@@ -94,7 +95,7 @@ def replace(
     with ctx.cluster() as cluster:
         view = wait_for_leader(ctx, cluster)
         address = address or _address_of(ctx, view, new)
-        again = raftctl("member replace", old, new, "--address", address, "--yes")
+        again = raftctl("member replace", old, new, "--address", address, "--yes", *keep_option(keep_certificate))
         view = _settled(cluster, view, old, new, address)
         member = existing(view, new, address)
         leaver = _leaver(ctx, cluster, view, old, member)
@@ -111,9 +112,10 @@ def replace(
         addition = MemberOperation(MemberAction.ADD_VOTER, name=new, address=address)
         asked = exchange(addition) if member is None else swap(member)
         question = "" if leaver is None else swap_question(view, leaver, new)
+        revocation = None
         if leaver is not None:
-            revocation: Revocation | None = Revocation(ctx, cluster, view, leaver)
-        elif revocation := unfinished(ctx, cluster, view, old, removed_nodes):
+            revocation = Revocation(ctx, cluster, view, leaver, keep=KEEP_REASON if keep_certificate else "")
+        elif not keep_certificate and (revocation := unfinished(ctx, cluster, view, old, removed_nodes)):
             revocation.confirm(yes=yes or dry_run)
         yes = yes or leaver is None
         if not is_swap_wanted(

@@ -91,6 +91,13 @@ def test_a_kept_certificate_is_revoked_by_the_advised_command(cli, demo):
     assert (cli(kept.advice[-1]).code, revoked(demo)) == (0, {serial("n4")})
 
 
+def test_a_replacement_keeps_it_on_request_also_when_repeated(cli, demo):
+    demo.nodes.members[3] = replace(demo.nodes.members[3], kind="learner")
+    for _ in range(2):
+        assert cli("member replace n3 n4 --yes --keep-certificate").code == 0
+    assert (demo.members(), revoked(demo)) == (["n1", "n2", "n4"], set())
+
+
 def test_apply_and_its_plan_keep_the_certificate_of_a_name_that_the_file_still_has(cli, demo):
     FILE.write_text(FILE.read_text().rstrip() + '\nkind = "observer"\n')
     assert "member remove n4 --yes --keep-certificate" in cli("cluster plan demo").out

@@ -22,10 +22,9 @@ ENDPOINTS = "127.0.0.1:1,127.0.0.1:2"
 WAY_BACK = (
     "first start n2: raftctl cluster up -f cluster.toml --node n2; then bring it back as a new member: "
     "put its certificate into data/n3/tls (on the machine that has the CA: raftctl tls node n3); "
-    f"then: raftctl member remove n3 --yes -e {ENDPOINTS} --credentials data/n3/tls; "
+    f"then: raftctl member remove n3 --yes --keep-certificate -e {ENDPOINTS} --credentials data/n3/tls; "
     f"then: raftnode join --cluster {ENDPOINTS} --name n3 --address 127.0.0.1:3 --data-dir data/n3"
 )
-"""As 0.7.0 prints it."""
 
 WAY_BACK_LINES = [
     "  first start n2:",
@@ -33,7 +32,7 @@ WAY_BACK_LINES = [
     "  then bring it back as a new member: put its certificate into data/n3/tls; on the machine that has the CA:",
     "    raftctl tls node n3",
     "  then:",
-    f"    raftctl member remove n3 --yes -e {ENDPOINTS} --credentials data/n3/tls",
+    f"    raftctl member remove n3 --yes --keep-certificate -e {ENDPOINTS} --credentials data/n3/tls",
     "  then:",
     f"    raftnode join --cluster {ENDPOINTS} --name n3 --address 127.0.0.1:3 --data-dir data/n3",
 ]
