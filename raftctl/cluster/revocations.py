@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster, command_error
 from raftctl.cluster.fetch import ROUND_S, fetch_view
+from raftctl.cluster.gateway_health import Gateway
 from raftctl.cluster.gateway_probe import ask_gateways
 from raftctl.cluster.view import DOWN, Member, View
 from raftnode.cli_common.errors import CommandError
@@ -25,6 +26,7 @@ ASK_S: Final = 2.0
 STORE_S: Final = 4.0
 """How long a node may wait for the others to store an addition, if all are up."""
 POLL_S: Final = 0.1
+LOOK_S: Final = 0.5
 
 SHARING_VERSION: Final = "0.14.0"
 """Earlier nodes and gateways read only their access.toml."""
@@ -179,119 +181,131 @@ def spread(
     found = found or survey(cluster)
     additions = try_out(cluster, found, revocations, only_recorded=only_recorded)
     wanted = {each for addition in additions.values() for each in addition} if only_recorded else set(revocations)
-    progress = _Progress(found, wanted)
     # A caller that revokes itself gets only this one answer.
     wait_s = STORE_S if not found.silent else ASK_S / 2
-    requests: dict[str, Request[Revocations]] = {
-        route: AddRevocations(0, addition, wait_ms=int(wait_s * 1000)) for route, addition in additions.items()
-    }
-    asked = _ask(cluster, requests, wait_s)
-    if requests and len(asked.failed) == len(requests) and (refusal := _refusal(asked)):
+    first = {route: AddRevocations(0, addition, wait_ms=int(wait_s * 1000)) for route, addition in additions.items()}
+    asked = _ask(cluster, first, wait_s)
+    if first and len(asked.failed) == len(first) and (refusal := _refusal(asked)):
         raise refusal
+    nodes, gateways = _Nodes(found, wanted), _Gateways(found, wanted, is_stopped)
+
+    def result() -> Spread:
+        return Spread(not wanted <= found.shared, nodes.by_name(), gateways.by_name(), nodes.has_majority())
+
+    # Most gateways confirm before it is worth looking at their URLs.
+    next_look = Deadline(LOOK_S)
     while True:
-        progress.take(asked)
-        result = progress.result()
-        is_hopeless = all(lack.is_old for lack in result.missing.values()) or asked.denial is not None
-        is_over = enough(result) or is_hopeless or cluster.deadline.passed
-        if is_over or progress.has_polled:
-            progress.look_at_gateways(cluster, is_stopped, is_last=is_over)
-            if is_over or enough(progress.result()):
-                return progress.result()
+        nodes.take(asked)
+        gateways.take(asked.answers.values())
+        is_hopeless = all(lack.is_old for lack in result().missing.values()) or asked.denial is not None
+        is_over = enough(result()) or is_hopeless or cluster.deadline.passed
+        if is_over or next_look.passed:
+            gateways.look(cluster)
+            next_look = Deadline(ASK_S)
+        if is_over or enough(result()):
+            return result()
         cluster.deadline.pause(POLL_S)
-        requests = {member.route: GetRevocations(0) for member in found.view.members}
-        requests |= {route: AddRevocations(0, additions[route]) for route in progress.lacking(additions)}
+        requests: dict[str, Request[Revocations]] = {member.route: GetRevocations(0) for member in found.view.members}
+        for route in additions.keys() - nodes.informed:
+            requests[route] = AddRevocations(0, additions[route])
         asked = _ask(cluster, requests)
-        progress.has_polled = True
 
 
-class _Progress:
-    """Collects the confirmations. The list only grows, so a confirmation stays true."""
+class _Nodes:
+    """Collects the members' confirmations. The list only grows, so a confirmation stays true."""
 
     def __init__(self, found: Survey, wanted: set[str]) -> None:
-        self.has_polled = False
         self._view, self._wanted = found.view, wanted
-        self._changed = not wanted <= found.shared
-        self._has_them: set[str] = set()
-        self._nodes: dict[int, Lack | None] = {
-            member.id: found.silent.get(member.id, _UNCONFIRMED) for member in found.view.members
-        }
-        self._gateways: dict[str, Lack | None] = {}
-        """Those that are connected to a node, or were."""
-        self._connected: set[str] = set()
-        # A gateway that loses its own certificate here cannot confirm.
-        self._revoked = {r.id for r in found.records if r.gateway and by_serial(r.gateway[-1]) in wanted}
-        self._registered = {m.id: m for m in found.view.members if m.id in found.view.gateway_urls}
-        self._unconnected: dict[str, Lack] | None = None
-        """The running gateways that no node has reported. None: their URLs were not tried yet."""
-        self._looked = Deadline(0)
+        self._lacks = {member.id: found.silent.get(member.id, _UNCONFIRMED) for member in found.view.members}
+        self.informed: set[str] = set()
+        """The addresses of the nodes that have shown the revocations, saved or not."""
 
     def take(self, asked: Answers[Revocations]) -> None:
         """Note the answers of one round."""
-        self._connected = set()
         for member in self._view.members:
-            if member.route in asked.answers:
-                self._take_answer(member, asked.answers[member.route])
-            elif self._nodes[member.id] and asked.is_settled(member.route):
-                self._nodes[member.id] = _why_silent(member, asked)
+            answer = asked.answers.get(member.route)
+            if member.id in self._lacks and answer is not None:
+                self._lacks[member.id] = Lack(f"cannot save it: {answer.unsaved}") if answer.unsaved else _UNCONFIRMED
+            elif member.id in self._lacks and asked.is_settled(member.route):
+                self._lacks[member.id] = _why_silent(member, asked)
+            if answer is not None and self._wanted.issubset(answer.shared):
+                self.informed.add(member.route)
+                for node in answer.stored_by:
+                    self._lacks.pop(node, None)
 
-    def _take_answer(self, member: Member, answer: Revocations) -> None:
-        has_them = self._wanted.issubset(answer.shared)
-        if self._nodes[member.id]:
-            self._nodes[member.id] = Lack(f"cannot save it: {answer.unsaved}") if answer.unsaved else _UNCONFIRMED
-        if has_them:
-            self._has_them.add(member.route)
-            self._nodes |= dict.fromkeys(self._nodes.keys() & answer.stored_by)
-        for gateway in answer.gateways:
-            self._connected.add(gateway.name)
-            if has_them and gateway.is_current:
-                self._gateways[gateway.name] = None
-            elif self._gateways.get(gateway.name, _UNCONFIRMED):
-                self._gateways[gateway.name] = _old(gateway.version) if _is_old(gateway.version) else _UNCONFIRMED
+    def by_name(self) -> dict[str, Lack | None]:
+        return {member.name: self._lacks.get(member.id) for member in self._view.members}
 
-    def lacking(self, routes: Iterable[str]) -> list[str]:
-        """Return those of these addresses whose nodes have not shown the revocations yet."""
-        return [route for route in routes if route not in self._has_them]
+    def has_majority(self) -> bool:
+        stored = [member for member in self._view.members if member.kind == "voter" and member.id not in self._lacks]
+        return len(stored) >= self._view.quorum
 
-    def look_at_gateways(self, cluster: Cluster, is_stopped: IsStopped | None, *, is_last: bool) -> None:
-        """Find out whether the registered gateways without a connection are stopped, or cut off."""
-        if not is_last and not self._looked.passed:
-            return
-        known = self._connected | {name for name, lack in self._gateways.items() if lack is None}
-        ids = {member.id for member in self._registered.values() if member.name + GATEWAY_SUFFIX in known}
-        urls = {node: url for node, url in self._view.gateway_urls.items() if node not in ids | self._revoked}
-        stopped = {
-            node for node, m in self._registered.items() if node in urls and is_stopped and is_stopped(m, urls[node])
-        }
+
+class _Gateways:
+    """Collects the gateways' confirmations, and finds out whether those without a connection are stopped."""
+
+    def __init__(self, found: Survey, wanted: set[str], is_stopped: IsStopped | None) -> None:
+        self._found, self._wanted, self._is_stopped = found, wanted, is_stopped
+        self._members = {member.id: member for member in found.view.members}
+        self._confirmed: set[str] = set()
+        self._connected: dict[str, Lack] = {}
+        """Those that the last round has reported without a confirmation."""
+        # A gateway that loses its own certificate here cannot confirm.
+        self._excused = self._with_revoked_certificate(wanted)
+        self._unconnected = {self._name(node): _UNCONFIRMED for node in self._urls().keys() & self._members}
+        """The registered ones that are not known to be stopped."""
+
+    def _name(self, node: int) -> str:
+        member = self._members.get(node)
+        return member.name + GATEWAY_SUFFIX if member else f"the gateway at {self._found.view.gateway_urls[node]}"
+
+    def _with_revoked_certificate(self, revocations: Collection[str]) -> set[int]:
+        return {each.id for each in self._found.records if each.gateway and by_serial(each.gateway[-1]) in revocations}
+
+    def _urls(self) -> dict[int, str]:
+        """Return the URLs of the gateways about which the nodes say nothing, by the ids of their nodes."""
+        reported = self._confirmed.union(self._connected)
+        urls = self._found.view.gateway_urls.items()
+        return {node: url for node, url in urls if node not in self._excused and self._name(node) not in reported}
+
+    def take(self, answers: Iterable[Revocations]) -> None:
+        """Note the answers of one round. A gateway that has lost its connections stays unconfirmed until `look()`."""
+        self._unconnected |= self._connected
+        self._connected = {}
+        excused = {self._name(node) for node in self._excused & self._members.keys()}
+        for answer in answers:
+            for gateway in answer.gateways:
+                if gateway.is_current and self._wanted.issubset(answer.shared):
+                    self._confirmed.add(gateway.name)
+                elif gateway.name not in excused:
+                    is_old = version_key(gateway.version) < version_key(SHARING_VERSION)
+                    self._connected[gateway.name] = _old(gateway.version) if is_old else _UNCONFIRMED
+
+    def look(self, cluster: Cluster) -> None:
+        """Ask the unreported gateways at their URLs."""
+        urls = self._urls()
+        if self._is_stopped is not None:
+            members = self._members
+            urls = {n: url for n, url in urls.items() if n not in members or not self._is_stopped(members[n], url)}
         self._unconnected = {}
-        for gateway in ask_gateways(self._view, cluster.authorities) if urls else ():
-            name = gateway.member + GATEWAY_SUFFIX if gateway.member else f"the gateway at {gateway.url}"
-            if gateway.member_id not in urls:
-                continue
+        for gateway in ask_gateways(self._found.view, cluster.authorities) if urls else ():
             # If the caller can look from the gateway's machine, a refusal here may be a firewall's.
-            if gateway.member_id in stopped or (not is_stopped and gateway.state == DOWN and gateway.is_silent):
-                self._gateways.pop(name, None)
-            elif gateway.answers:
-                self._unconnected[name] = Lack("runs, but has no connection to a node that shares revocations")
-            else:
-                self._unconnected[name] = Lack(f"may be stopped or cut off ({gateway.url}: {gateway.reason})")
-        self._looked = Deadline(ASK_S)
+            is_stopped = self._is_stopped is None and gateway.state == DOWN and gateway.is_silent
+            if gateway.member_id in urls and not is_stopped:
+                self._unconnected[self._name(gateway.member_id)] = self._why_unconnected(gateway)
 
-    def result(self) -> Spread:
-        """Return what is known so far."""
-        gateways: dict[str, Lack | None] = dict(self._gateways)
-        unconnected = self._unconnected
-        if unconnected is None:
-            names = (m.name + GATEWAY_SUFFIX for m in self._registered.values() if m.id not in self._revoked)
-            unconnected = {name: _UNCONFIRMED for name in names if name not in gateways}
-        for name, lack in unconnected.items():
-            if name not in self._connected and gateways.get(name, lack):
-                gateways[name] = lack
-        for member in self._view.members:
-            if member.id in self._revoked:
-                gateways.pop(member.name + GATEWAY_SUFFIX, None)
-        nodes = {member.name: self._nodes[member.id] for member in self._view.members}
-        stored = sum(member.kind == "voter" and not self._nodes[member.id] for member in self._view.members)
-        return Spread(self._changed, nodes, dict(sorted(gateways.items())), stored >= self._view.quorum)
+    def _why_unconnected(self, gateway: Gateway) -> Lack:
+        if gateway.answers and gateway.member_id in self._with_revoked_certificate(self._found.shared):
+            return Lack("runs with a revoked certificate: stop it, or renew that")
+        # Nodes of an earlier version do not report their gateways.
+        is_old = any(lack.is_old for lack in self._found.silent.values())
+        if gateway.answers:
+            return Lack("runs, but has no connection to a node that shares revocations", is_old)
+        return Lack(f"may be stopped or cut off ({gateway.url}: {gateway.reason})", is_old)
+
+    def by_name(self) -> dict[str, Lack | None]:
+        found = {**self._unconnected, **self._connected, **dict.fromkeys(self._confirmed)}
+        return dict(sorted(found.items()))
 
 
 _UNCONFIRMED: Final = Lack("has not confirmed it")
@@ -324,7 +338,3 @@ def _why_silent(member: Member, asked: Answers[Revocations]) -> Lack:
 
 def _old(version: str) -> Lack:
     return Lack(f"runs version {version}, which reads only its access.toml", is_old=True)
-
-
-def _is_old(version: str) -> bool:
-    return version_key(version) < version_key(SHARING_VERSION)
