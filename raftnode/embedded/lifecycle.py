@@ -176,11 +176,11 @@ class Lifecycle:
             raise self.explained(error) from None
 
     def explained(self, error: ClientError) -> ClientError:
-        """Return the error of a call, with the reason if the node's end or a lost directory has caused it."""
+        """Return the error of a call, with the reason if the node's end, certificate or directory has caused it."""
         if isinstance(error, ClientClosed):
             return NotDone(self.why_stopped())
         if isinstance(error, NotDone):
-            reason = self.why_stopped() or _why_apart(self.started().status)
+            reason = self.why_stopped() or self.started().revoked or _why_apart(self.started().status)
             return NotDone(reason) if reason else error
         if not self.is_running:
             return OutcomeUnknown(f"the call was in progress, and may take effect: {self.why_stopped()}")

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from raftnode.client import NotDone
 from raftnode.embedded import NodeFailed
 from raftnode.wire.tls import Credentials
 from tests.embedded.nodes import Counters, Nodes, address, cluster, until
@@ -84,7 +85,9 @@ def test_a_node_comes_back_with_its_certificate_until_a_removal_revokes_that(tmp
     asyncio.run(main())
 
 
-def test_a_member_that_starts_with_a_revoked_certificate_says_so(tmp_path: Path) -> None:
+def test_a_member_that_starts_with_a_revoked_certificate_says_so(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
     async def main() -> None:
         async with cluster(tmp_path / "data", "") as nodes:
             options = await form(nodes)
@@ -95,7 +98,14 @@ def test_a_member_that_starts_with_a_revoked_certificate_says_so(tmp_path: Path)
             await nodes["c"].apply(Counters.add, "x")
             await raftctl(f"tls revoke {Credentials(old).certificate.serial} --pki pki {options}")
             await nodes.stop("c")
-            with pytest.raises(NodeFailed, match="raftctl tls renew c"):
-                await nodes.start("c", Counters(), path=nodes.path / "c" / "data", credentials=old)
+            nodes.settings["limits"] = {"request_timeout": "3s"}
+            node = await nodes.start("c", Counters(), path=nodes.path / "c" / "data", credentials=old)
+            await until(lambda: "raftctl tls renew c" in caplog.text)
+            with pytest.raises(NotDone, match="raftctl tls renew c"):
+                await node.apply(Counters.add, "x")
+            await raftctl("tls renew c --pki pki")
+            await nodes.stop("c")
+            await start(nodes, "c")
+            await until(lambda: nodes["c"].leader)
 
     asyncio.run(main())
