@@ -225,7 +225,7 @@ def test_a_stale_clone_starts_a_node_and_names_what_needs_the_key(team: Team) ->
 
 def test_an_adoption_keeps_the_revocations_of_the_directory(team: Team) -> None:
     team.tls("prod", "revoke billing --install")
-    team.tls("colleague", "revoke intern --timeout 1s")
+    team.tls("colleague", "revoke intern --offline")
     assert team.deploy("colleague", "--adopt 127.0.0.1").directory_after.revoked == {"billing", "intern"}
 
 

@@ -82,7 +82,7 @@ def test_the_printed_commands_reach_a_node_with_credentials(site: Loopback, caps
     (site.data(2) / "tls-path").write_text(f"{own}\n")
     site.systemctl(2, "start")
     site.raftctl("tls client app --role writer -f prod/cluster.toml")
-    site.raftctl("tls revoke app -f prod/cluster.toml")
+    site.raftctl("tls revoke app --offline -f prod/cluster.toml")
     site.deploy()
 
     command = site.finding("tls.access-differs")["next"]
@@ -99,7 +99,7 @@ def test_the_printed_commands_reach_a_node_with_credentials(site: Loopback, caps
 def test_a_deployment_replaces_an_old_access_toml_of_a_gateway(site: Loopback) -> None:
     site.write_file(1)
     site.deploy(f"--package {FIRST} --gateway")
-    site.raftctl("tls revoke 0123456789 -f prod/cluster.toml")
+    site.raftctl("tls revoke 0123456789 --unknown --offline -f prod/cluster.toml")
     site.deploy()
     own = site.root(1) / "etc/raftnode-gateway/tls/access.toml"
     own.write_text("# from an older image\n")

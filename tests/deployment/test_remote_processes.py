@@ -96,7 +96,7 @@ def test_the_newest_record_beside_a_backup_is_taken_over_only_after_the_confirma
     """The remote has kept the first deployment.json, so the revocation is only under a name with a serial."""
     copy = form_with_remote(site)
     shutil.copytree("prod", "older")
-    site.raftctl("tls revoke 0123456789 -f prod/cluster.toml")
+    site.raftctl("tls revoke 0123456789 --unknown --offline -f prod/cluster.toml")
     site.deploy()
     record = (site.data(1) / "tls/deployment.json").read_text()
     copy.with_name(f"deployment-{json.loads(record)['state']['stamp']['serial']}-0a1b2c3d.json").write_text(record)
@@ -216,7 +216,7 @@ def test_a_wiped_machines_record_refuses_a_forgotten_ca_too(site: Loopback) -> N
 
 def test_the_way_out_works_on_a_machine_that_has_missed_the_rotation(site: Loopback) -> None:
     form_with_remote(site)
-    site.raftctl("tls revoke 0123456789 --install -f prod/cluster.toml")
+    site.raftctl("tls revoke 0123456789 --unknown --install -f prod/cluster.toml")
     shutil.copytree("prod", "older")
     site.power_off(1)
     site.write_file(2)

@@ -23,7 +23,7 @@ def test_a_new_directory_inherits_the_revocations_of_the_record_beside_the_backu
     site.form(1)
     site.raftctl("tls client former --role admin -f prod/cluster.toml")
     shutil.copytree("prod/pki", "new/pki")
-    site.raftctl("tls revoke former -f prod/cluster.toml")
+    site.raftctl("tls revoke former --offline -f prod/cluster.toml")
     site.deploy()
     Path("fetched").mkdir()
     site.raftctl("snapshot save fetched/backup.snap")

@@ -134,7 +134,7 @@ def test_machines_without_a_record_are_taken_over_or_adopted(site: Loopback) -> 
     site.write_file(1)
     Path("prod/node.toml").write_text(SETTINGS)
     site.form(1)
-    site.raftctl("tls revoke 0123456789 -f prod/cluster.toml")
+    site.raftctl("tls revoke 0123456789 --unknown --offline -f prod/cluster.toml")
     site.deploy()
     process, state = site.process(1), Path("prod/deployed/state.json")
     state.write_text(json.dumps({key: json.loads(state.read_text())[key] for key in ("cluster_id", "members")}))

@@ -136,7 +136,7 @@ class Stories:
         if self.chance(0.5):
             self.act(directory, f"tls revoke {name} --install --timeout 2s", **self.faults(interrupted=0.15))
             return
-        self.team.tls(directory, f"revoke {name} --timeout 1s")
+        self.team.tls(directory, f"revoke {name} --offline")
         if self.chance(0.3):
             self.team.deploy(directory, f"--adopt 127.0.0.{self.any_node()[1]}")
         self.act(directory, "", **self.faults(interrupted=0.15))
