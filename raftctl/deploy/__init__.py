@@ -36,7 +36,7 @@ The machines hold the truth about a deployment, and a directory is a working cop
     lineage.py          refuses a stale directory
     adoption.py         refreshes or rebuilds a directory from the machines
     reconstruction.py   derives the files for that from machines that have no record
-    inheritance.py      takes over revocations, lost CAs and certificates from the cluster, a backup or other copies
+    inheritance.py      takes over revocations, lost CAs and certificates from a backup or other copies
     sharing.py          adds the directory's revocations to the members' list
     forgotten_ca.py     refuses a restore that would trust a CA that those records have dropped
     lost_keys.py        finds the certificates of lost machines in those records, which a restore revokes

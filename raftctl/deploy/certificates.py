@@ -62,6 +62,7 @@ def with_certificates(pki: "Pki", facts: Facts) -> Facts:
         facts,
         certificates=issued_files(pki, facts.state.lost_authorities, facts.admin),
         revoked=pki.access.revoked_serials,
+        unfiled=facts.shared_revocations - pki.access.revocations,
         newer={name: place for name, (place, text) in services.items() if _is_newer(pki, name, text)},
         distrusting=tuple(host for host, report in reports.items() if own - _blocks(report.authorities)),
     )

@@ -227,7 +227,7 @@ class RecordedCertificate(NamedTuple):
 
 
 class Inheritance(NamedTuple):
-    """What the directory must take over from the members' list, a backup or other copies: see inheritance.py."""
+    """What the directory must take over from a backup, or from the records of other copies: see inheritance.py."""
 
     revocations: tuple[str, ...] = ()
     lost_authorities: tuple[str, ...] = ()
@@ -296,6 +296,8 @@ class Facts:
     lost_keys: tuple[LostKey, ...] = ()
     """The certificates that a restore must revoke because of a record: see lost_keys.py."""
     unshared: Unshared = field(default_factory=Unshared)
+    unfiled: frozenset[str] = frozenset()
+    """The revocations of the members' list that pki/access.toml lacks. `certificates` respects them already."""
     backup_revocations: frozenset[str] = frozenset()
     """Those in the backup to restore."""
     admin: str = ADMIN

@@ -3,8 +3,7 @@
 lineage.py refuses a directory that is behind its own machines. But a record may also come from a machine that was wiped
 or left behind, or lie beside a backup. Adopting that would turn this directory into another deployment's.
 
-The directory also takes over the revocations of its cluster's shared list, and of the backup to restore. Anybody with
-an admin's credentials may have added to them, and the directory must not hand out a certificate that they revoke.
+The revocations in the backup to restore count like those in such a record.
 """
 
 from collections.abc import Iterable, Iterator
@@ -63,7 +62,6 @@ def find_inheritance(
     if revocations:
         # A restore drill revokes the nodes of production.
         revocations -= set(map(by_serial, serials_in_use(pki, facts)))
-    revocations |= facts.shared_revocations - pki.access.revocations
     lost -= set(facts.state.lost_authorities)
     return Inheritance(tuple(sorted(revocations)), tuple(sorted(lost)), cluster_ids, tuple(sorted(certificates)))
 

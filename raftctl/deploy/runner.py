@@ -96,6 +96,8 @@ class Runner:
                 certificates.issue(site.pki, site.file, names)
             case DeployStep(Do.REVOKE, _, serials):
                 site.pki.add_revocations(map(by_serial, serials))
+            case DeployStep(Do.COPY_LIST):
+                site.pki.add_revocations(self.facts.unfiled)
             case DeployStep(Do.SHARE):
                 facts = self._fresh_facts()
                 for warning in share(site, with_reports(site, facts, facts.members, probes=False)):

@@ -1,6 +1,7 @@
 """Carries the revocations of pki/access.toml over to the list that the members share.
 
-The other direction is in inheritance.py. So the file has the whole list, which the nodes of 0.13.0 need.
+That is a plan's last step. Its first one is the reverse, so that the machines' files and the record have the whole
+list, which a downgrade to 0.13.0 needs.
 """
 
 from typing import Final

@@ -17,7 +17,7 @@ from raftctl.pki.rules import check_no_lockout
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.data_files import DEPLOYED_FROM
 from raftnode.wire.gateway import GATEWAY_SUFFIX
-from raftnode.wire.revocations import by_serial
+from raftnode.wire.revocations import by_serial, subject_of
 
 UNCHECKED: Final = "unchecked"
 """The argument of a restart without `member can-stop`: the node is down, or the operator has confirmed a pause."""
@@ -30,6 +30,7 @@ class Do(enum.Enum):
     ADOPT = "write {}"
     FETCH = "fetch the certificates of {} from their machines"
     INHERIT = "take over what this directory lacks: {}"
+    COPY_LIST = "add to pki/access.toml what the members have revoked: {}"
     FIND_RESCUE = "find the backup of the interrupted recovery"
     ISSUE = "issue certificates for {}"
     REVOKE = "revoke its certificates"
@@ -68,7 +69,7 @@ class Do(enum.Enum):
     SHARE = "add to the members' shared revocations: {}"
 
 
-LOCAL: Final = (Do.FETCH, Do.INHERIT, Do.REVOKE)
+LOCAL: Final = (Do.FETCH, Do.INHERIT, Do.COPY_LIST, Do.REVOKE)
 """The steps that change only pki/, whichever nodes they name."""
 
 
@@ -140,6 +141,8 @@ class Planner:
             )
         )
         self.plan.left += [f"{p}: {facts.failures[p.host]}" for p in facts.places if p not in self.reachable]
+        if facts.unfiled:
+            self.plan.add(Do.COPY_LIST, *sorted(map(subject_of, facts.unfiled)))
         self._revoked: set[str] = set()
         self._issued: set[str] = set()
 
@@ -261,7 +264,7 @@ class Planner:
 
         def lacks_files(place: Placement) -> bool:
             name, report = place.name + suffix, self.report(place)
-            if self._revoked or name in self._issued:
+            if self._revoked or name in self._issued or self.plan.has(Do.COPY_LIST):
                 return True
             found = (report.gateway if suffix else report.node).tls
             is_marked = bool(suffix) or DEPLOYED_FROM in found

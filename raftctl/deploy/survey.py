@@ -51,12 +51,16 @@ def survey(site: Site, wishes: Wishes, failed: Mapping[str, str], backup: Backup
     cluster_id = existing_cluster(site.file, state, facts.reports, list(_traces(site, listed.values())))
     # A restore on other machines may have another CA.
     check_authority(site.pki, site.file, listed if wishes.replaces_cluster else related_reports(facts))
-    facts = with_view(site, replace(facts, cluster_id=cluster_id))
+    facts = replace(facts, cluster_id=cluster_id)
+    # Any admin may have added to the list, and may have revoked the credentials that this run would use.
+    site.pki.learn(facts.shared_revocations)
+    facts = with_view(site, facts)
     if wishes.package and old_nodes(facts):
         # The advice to upgrade them repeats this option, and must not fail after it has stopped the cluster.
         check_release(site.packages.version())
-    facts = with_admin(site.pki, with_reports(site, facts, facts.members), wishes)
-    facts = with_certificates(site.pki, facts)
+    facts = with_reports(site, facts, facts.members)
+    site.pki.learn(facts.shared_revocations)
+    facts = with_certificates(site.pki, with_admin(site.pki, facts, wishes))
     if site.pki.current and not admin_credentials(site.pki):
         # To a clock that is far ahead, all certificates have expired, and the cluster seems to be down.
         check_signing_clock(facts.listed_reports)

@@ -41,7 +41,7 @@ def tls_session(
         if signs:
             check_signing_clock(facts.listed_reports)
         inheritance = find_inheritance(site.pki, facts)
-        site.pki.add_revocations(inheritance.revocations)
+        site.pki.add_revocations(facts.shared_revocations.union(inheritance.revocations))
         site.save(site.state.with_lost_authorities(inheritance.lost_authorities))
         for warning in fetch(site.pki, machines, with_certificates(site.pki, facts)):
             warn(warning)

@@ -283,7 +283,7 @@ def renew_certificates(ops: Machine, n2: Machine) -> None:
     billing = "cd prod; raftctl kv get greeting --credentials pki/billing"
     gateway = f"cd prod/pki/billing; python3 -c {shlex.quote(JSON_READER)} {n2.address}"
     ops.type(f"(cd prod; raftctl tls client billing --role reader); ({billing}); {gateway}")
-    ops.type(f"cd prod; {documented('tls', 'raftctl tls revoke billing --install')}")
+    ops.type(f"cd prod; {documented('tls', 'raftctl tls revoke billing')}")
     assert "revoked" in ops.type(f"! ({billing})")
     ops.type(gateway, code=1)
 

@@ -55,6 +55,9 @@ def test_the_file_gets_the_revocations_of_the_list(site: Loopback) -> None:
     """A node needs them there after a downgrade."""
     site.form(1)
     as_colleague(site, "tls revoke billing --unknown")
+    site.deploy("--remove n1", 6)
+    assert texts(site.deploy("--dry-run"), "send_certificate")
+    assert open_pki("prod/pki").access.revocations == set(), "a refusal and a dry run change nothing"
     site.deploy()
     assert "billing" in (site.data(1) / "tls/access.toml").read_text()
     assert site.deploy()["steps"] == []
