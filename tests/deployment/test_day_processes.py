@@ -77,7 +77,7 @@ for name in sys.argv[1:]:
     pki.issue(pki.current[name].identity, 1, pki.signer)
 """
 ADMITTED = """
-import ssl, sys, time, urllib.error, urllib.request
+import ssl, sys, time, urllib.request
 from raftnode.client import Client, NotAllowed
 
 tls = ssl.create_default_context(cafile="ca.crt")
@@ -96,9 +96,9 @@ for host in sys.argv[1:]:
             print(f"{host}:2379")
             break
         except OSError as error:
-            if isinstance(error, urllib.error.HTTPError) and b"revoked" in error.read():
+            # A gateway closes the connection of a revoked client. With any other error, it may still be starting.
+            if isinstance(getattr(error, "reason", error), (ConnectionResetError, BrokenPipeError, ssl.SSLEOFError)):
                 break
-            # The gateway may still be starting.
             assert time.monotonic() < deadline, error
             time.sleep(0.2)
 """
@@ -317,7 +317,7 @@ def change_members(boot: Boot, ops: Machine, nodes: dict[str, Machine]) -> None:
 
 
 def admitting(ops: Machine, client: str, machines: Iterable[Machine]) -> list[str]:
-    """Return the nodes and gateways that give a client data. Any other failure than a revocation is an error."""
+    """Return the nodes and gateways that give a client data."""
     ops.write("admitted.py", ADMITTED)
     addresses = " ".join(machine.address for machine in machines)
     return ops.type(f"cd prod/pki/{client}; /usr/lib/raftctl/current/bin/python ~/admitted.py {addresses}").split()
