@@ -356,7 +356,7 @@ def test_a_revocation_holds(boot: Boot, ops: Machine) -> None:
         assert_refused("split")
         with n1.cut_off_from(n2, n3):
             step("revoke on both sides of a partition", ops, f"{revoke} late")
-            assert "revoked" in ops.type(f"raftctl kv get greeting -e {n1.address} --credentials prod/pki/late", 9)
+            assert admitting(ops, "late", nodes) == []
 
         for machine in nodes:
             machine.destroy()

@@ -4,12 +4,15 @@ import asyncio
 import re
 import shutil
 import subprocess
+import time
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from raftctl.recovery.dated_id import dated_id
 from raftnode.client import NotDone
+from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.embedded import NodeFailed
 from raftnode.wire.tls import Credentials
 from tests.embedded.nodes import Counters, Nodes, address, cluster, until
@@ -22,10 +25,10 @@ def _in_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RAFTCTL_CONFIG", "config.toml")
 
 
-async def raftctl(line: str) -> str:
+async def raftctl(line: str, code: int = 0) -> str:
     command = python_module("raftctl", *line.split())
     done = await asyncio.to_thread(subprocess.run, command, capture_output=True, text=True, timeout=60)
-    assert done.returncode == 0, done
+    assert done.returncode == code, done
     return done.stdout
 
 
@@ -107,5 +110,25 @@ def test_a_member_that_starts_with_a_revoked_certificate_says_so(
             await nodes.stop("c")
             await start(nodes, "c")
             await until(lambda: nodes["c"].leader)
+
+    asyncio.run(main())
+
+
+def test_a_restored_node_refuses_the_clients_that_its_backup_revokes(tmp_path: Path) -> None:
+    async def main() -> None:
+        async with cluster(tmp_path / "data", "") as nodes:
+            options = await form(nodes)
+            await raftctl("tls client billing --role reader --pki pki")
+            await raftctl(f"tls revoke billing --pki pki {options}")
+            await raftctl(f"snapshot save backup.snap {options}")
+        async with cluster(tmp_path / "restored", "") as nodes:
+            nodes.members = {"a": address()}
+            node = ClusterNode(1, "a", nodes.members["a"], nodes.path / "a" / "data")
+            Path("new.toml").write_text(render("app", dated_id(time.time()), [node]))
+            await raftctl("snapshot restore backup.snap -f new.toml --name a")
+            for file in Path("pki").glob("**/access.toml"):
+                file.unlink()
+            await start(nodes, "a")
+            await raftctl(f"whoami -e {node.address} --credentials pki/billing", code=9)
 
     asyncio.run(main())
