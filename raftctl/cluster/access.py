@@ -203,7 +203,7 @@ def _listed_unshared_problems(lists: "Survey", in_file: frozenset[str]) -> Itera
     is_one = len(unshared) == 1
     fact = f"only access.toml revokes {summary_of(unshared)}, and not the members' list"
     if late:
-        fact += f": {_has(late)} another file, so revoked clients are accepted there"
+        fact += f", so revoked clients are still accepted by {escape_text(', '.join(late))}"
     else:
         fact += ", so a new node would not know that"
     # The command also shares the rest of the CA's file.

@@ -175,6 +175,7 @@ def record_past() -> None:
         with running(), Client(ADDRESS, credentials=ADMIN) as admin, Client(ADDRESS, credentials=BILLING) as billing:
             write_past(admin, billing)
             raftctl("kv restore app/colors/ --dry-run -o json", "restore.json")
+            raftctl("tls revoke former --unknown -f new/cluster.toml")
     shutil.rmtree("new")
     shutil.rmtree("n1/tls")
 
