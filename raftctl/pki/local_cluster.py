@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from raftctl.cli.context import CommandContext
+from raftctl.local.admin import ADMIN
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import is_tls_off, tls_data_dirs
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
@@ -28,8 +29,6 @@ from raftnode.wire.revocations import by_serial
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
     from raftnode.wire.tls import Certificate
-
-ADMIN: Final = "admin"
 
 _OFF: Final = 'mode = "off"'
 _WARNING: Final = (
