@@ -481,6 +481,17 @@ def test_the_setup_of_the_containers_makes_what_their_nodes_need(tmp_path: Path)
     assert (path / "pki" / "admin" / "client.key").exists()
 
 
+def test_the_setup_of_the_containers_goes_on_after_the_admins_are_revoked(tmp_path: Path) -> None:
+    (tmp_path / "cluster.toml").write_text(
+        '[cluster]\nname = "a"\n[[node]]\nid = 1\nname = "n1"\n'
+        f'address = "127.0.0.1:{free_ports(1)[0]}"\ndata_dir = "data/n1"\n'
+    )
+    Running(tmp_path / "log", "docker/setup.sh", str(tmp_path)).finish()
+    (tmp_path / "pki" / "access.toml").write_text('[[revoked]]\nname = "admin"\n[[revoked]]\nname = "compose"\n')
+    Running(tmp_path / "log", "docker/setup.sh", str(tmp_path)).finish()
+    assert (tmp_path / "pki" / ".service").resolve() == tmp_path / "pki" / "compose2"
+
+
 def test_the_setup_of_the_containers_lets_the_old_nodes_start_after_the_file_has_grown(tmp_path: Path) -> None:
     """The new node gets its certificate, and must join: formatted, it would belong to another cluster."""
     ports = free_ports(2)

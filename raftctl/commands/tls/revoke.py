@@ -52,14 +52,14 @@ if TYPE_CHECKING:
 def revoke(
     ctx: CommandContext,
     which: Annotated[
-        str, Arg("NAME|SERIAL", "A client, node or gateway, or the serial number of a certificate or token.")
+        str, Arg("HOLDER|SERIAL", "A client, node or gateway, or the serial number of a certificate or token.")
     ],
     *,
     unknown: Annotated[bool, Opt("--unknown", "Revoke it even if neither the CA nor the nodes know it.")] = False,
     offline: Annotated[bool, Opt("--offline", "Only write the CA's access.toml, and ask no node.")] = False,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
-    install_: Annotated[bool, Opt("--install", "Also install access.toml over ssh, for version 0.13.0.")] = False,
+    install_: Annotated[bool, Opt("--install", "Also install access.toml over ssh, for older nodes.")] = False,
     user: Annotated[str | None, USER] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:

@@ -269,3 +269,35 @@ def test_a_frozen_gateway_counts_and_a_stopped_one_does_not(cli: Cli) -> None:
         send_signal("c/gateways/n1", signal.SIGKILL)
         done = cli("tls revoke dora --unknown -f c -o json")
         assert (done.code, done.json["gateways"]) == (0, []), done.err
+
+
+def test_the_advice_of_status_shares_a_revocation_that_is_only_in_the_file(cli: Cli, one: str) -> None:
+    follow(cli, "tls revoke billing --offline -f c")
+    follow(cli, *advised(cli("status")))
+    assert (admits(cli, "c/pki/billing"), advised(cli("status"))) == (False, [])
+
+
+def test_the_optional_mode_gets_a_warning_and_needs_credentials(cli: Cli, one: str) -> None:
+    Path("c/data/n1/node.toml").write_text('[tls]\nmode = "optional"\n')
+    follow(cli, "cluster down c", "cluster up c")
+    done = cli("tls revoke billing")
+    assert (done.code, "callers without TLS are admitted by n1" in done.err) == (0, True), done.err
+    Path("contexts.toml").unlink()
+    assert cli(f"tls revoke admin --unknown -e {one}").error == "E_USAGE"
+
+
+def test_the_record_of_a_deployment_names_its_cluster(cli: Cli, one: str) -> None:
+    shutil.copytree("c/pki", "drill/pki")
+    Path("drill/deployed").mkdir()
+    Path("drill/deployed/state.json").write_text('{"cluster_id": "beef"}')
+    assert cli("tls revoke billing --pki drill/pki").error == "E_WRONG_CLUSTER"
+    done = cli("tls revoke billing --unknown --credentials drill/pki/admin")
+    assert (done.code, admits(cli, "c/pki/billing"), in_file("drill")) == (0, False, set()), done.err
+
+
+def test_the_last_resort_ends_a_wrong_revocation(cli: Cli, one: str) -> None:
+    follow(cli, "tls client anna --role reader -f c", "tls revoke billing", "tls revoke anna", "cluster down c")
+    Path("c/data/n1/revoked.json").unlink()
+    Path("c/pki/access.toml").write_text(render_revocations(["name:anna"]))
+    follow(cli, "cluster up c", "tls revoke anna")
+    assert (admits(cli, "c/pki/billing"), admits(cli, "c/pki/anna")) == (True, False)
