@@ -59,7 +59,7 @@ def revoke(
     offline: Annotated[bool, Opt("--offline", "Only write the CA's access.toml, and ask no node.")] = False,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
-    install_: Annotated[bool, Opt("--install", "Also install access.toml over ssh, for older nodes.")] = False,
+    install_: Annotated[bool, Opt("--install", "Also install access.toml over ssh, as an upgrade may need.")] = False,
     user: Annotated[str | None, USER] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
