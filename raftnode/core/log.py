@@ -243,7 +243,7 @@ class RaftLog:
         if self.cached_bytes > self._cache_bytes_max:
             self._evict(self.stable_index)
         most = self._cache_bytes_max // ENTRY_BYTES_MIN
-        if len(self._cache) > max(most, CACHE_ENTRIES_MIN):
+        if len(self._cache) > most and len(self._cache) > CACHE_ENTRIES_MIN:
             self.shrink(0, min(self.stable_index, self.last_index - most * 3 // 4))
 
     def _evict(self, up_to: int) -> None:

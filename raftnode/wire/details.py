@@ -33,7 +33,7 @@ class Durations(msgspec.Struct, array_like=True):
 
     def add(self, seconds: float) -> None:
         """Count one duration."""
-        us = max(0, int(seconds * 1e6))
+        us = int(seconds * 1e6) if seconds > 0 else 0
         self.counts[min(us.bit_length(), BUCKETS - 1)] += 1
         self.sum_us += us
         if us > self.max_us:

@@ -1,9 +1,13 @@
 """The lowest and highest times that a node remembers for spans of its log."""
 
+import sys
+from unittest.mock import Mock
+
 import pytest
 
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.machine.sessions.machine import encode_write
+from raftnode.replica.committed_log import UNNOTED_BYTES_MAX, UNNOTED_ENTRIES_MAX, CommittedLog
 from raftnode.replica.log_times import LogTimes
 from raftnode.wire.client import TimeSpan
 from raftnode.wire.entries import TIME_MS_MAX
@@ -41,3 +45,22 @@ def test_discarded_spans_are_forgotten() -> None:
     times.note([write(index, index) for index in range(1, 7)], 1)
     times.note([write(7, 7)], 2)
     assert times.complete() == [TimeSpan(4, 6, 4, 6)]
+
+
+def test_applied_entries_count_at_once_and_also_after_a_gap():
+    log = CommittedLog(Mock(), Mock(archive=Mock(first_index=1)))
+    for index in (1, 2, 3, 7, 8, 9):
+        log.applied([write(index, 10 * index)], 1)
+    assert log.spans() == [TimeSpan(1, 3, 10, 30), TimeSpan(7, 9, 70, 90)]
+
+
+@pytest.mark.parametrize(("count", "size_bytes"), [(UNNOTED_ENTRIES_MAX, 1), (1, UNNOTED_BYTES_MAX)])
+def test_applied_entries_are_not_kept_for_long(count, size_bytes):
+    log = CommittedLog(Mock(), Mock(archive=Mock(first_index=1)))
+    first = [write(1, 10)]
+    before = sys.getrefcount(first[0])
+    log.applied(first, size_bytes)
+    for index in range(2, count + 1):
+        log.applied([write(index, 10)], size_bytes)
+    after = sys.getrefcount(first[0])
+    assert after == before

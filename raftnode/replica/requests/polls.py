@@ -339,7 +339,7 @@ class Polls(PendingRequests[Poll]):
         return wire.LogResult(request.id, views, node.commit_index, self._log.first_index)
 
     def _no_entries(self, request: wire.GetLog) -> Answer:
-        spans = self._log.times.complete() if request.spans else []
+        spans = self._log.spans() if request.spans else []
         return wire.LogResult(request.id, [], self._node.commit_index, self._log.first_index, spans=spans)
 
     def _events_after(self, client: Hashable, request: wire.GetEvents) -> wire.EventsResult | Failed:
