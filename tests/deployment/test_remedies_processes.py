@@ -83,13 +83,15 @@ def test_the_printed_commands_reach_a_node_with_credentials(site: Loopback, caps
     site.systemctl(2, "start")
     site.raftctl("tls client app --role writer -f prod/cluster.toml")
     site.raftctl("tls revoke app --offline -f prod/cluster.toml")
+    site.raftctl("tls token ci --role writer -f prod/cluster.toml")
     site.deploy()
+    site.raftctl(f"kv put k v -e 127.0.0.2:{site.port} --credentials prod/pki/app", 9)
 
     command = site.finding("tls.access-differs")["next"]
     for words in (["status"], ["tls", "status"]):
         assert (run(words), "--install" in capsys.readouterr().err) == (0, True)
     site.follow(command)
-    site.raftctl(f"kv put k v -e 127.0.0.2:{site.port} --credentials prod/pki/app", 9)
+    site.raftctl(f"whoami -e 127.0.0.2:{site.port} --credentials prod/pki/ci")
 
     (own / "node.crt").write_text("")
     site.follow(site.finding("start.refused", f"--data-dir {site.data(2)}")["next"])
