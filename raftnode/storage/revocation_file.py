@@ -14,7 +14,7 @@ from raftnode.wire.revocations import Revocation, ShownCertificates
 
 REPAIR_ADVICE: Final = (
     f"without its revocations, the node would admit revoked clients; copy {data_files.REVOKED} from the data "
-    "directory of another member; if there is none, delete the file, start the node, and repeat a raftctl tls revoke"
+    "directory of another member; if there is none, delete the file, start the node, and repeat each revocation"
 )
 
 

@@ -171,7 +171,7 @@ def a_snapshot_that_is_expected_is_not_written_down(patch: Patch) -> None:
 @noticed_by("older_version::test_no_interrupted_start_hides_that_the_log_has_lost_its_end")
 def a_start_is_counted_before_the_watermark_has_its_number(patch: Patch) -> None:
     kept, counted = data_files.WATERMARK_BOOT, data_files.BOOTS
-    real = data_dir._write_document
+    real = data_dir.write_document
     other = {kept: counted, counted: kept}
 
     def write_document(fs: Filesystem, path: str, value: object) -> None:

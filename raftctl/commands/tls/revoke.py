@@ -91,16 +91,23 @@ def revoke(
     except (Unreachable, NotAllowedError) as error:
         if home.pki is None or not (isinstance(error, Unreachable) or error.code == "E_TLS_PLAIN"):
             raise
-        if not install_:
+        if not install_ and (dry_run or not isinstance(error, Unreachable)):
             error.what += ", so nothing was revoked"
             error.next_step += f"; or only write {home.pki.access_file}: " + ctx.command_line(offline=True)
             raise
-        _revoke_offline(ctx, home, which)
+        subject = _revoke_offline(ctx, home, which)
+        if not install_:
+            raise UnknownOutcomeError(
+                "no node has the revocation, so nothing is in effect yet",
+                f"{error.what}: {error.why}",
+                error.next_step + "; then repeat: " + _again(ctx, home.pki, subject),
+                code="E_NOT_COPIED",
+            ) from error
         if not dry_run:
             install(ctx, home.pki, cluster_file, files=home.pki.access_file.name)
 
 
-def _revoke_offline(ctx: CommandContext, home: Home, which: str) -> None:
+def _revoke_offline(ctx: CommandContext, home: Home, which: str) -> Subject:
     """Write only the CA's file. The nodes' checks follow when its revocations are carried over."""
     pki = home.pki
     assert pki is not None, "`find_home()` has checked that"
@@ -108,7 +115,7 @@ def _revoke_offline(ctx: CommandContext, home: Home, which: str) -> None:
     subject = _find_subject(ctx, pki, evidence, which, None)
     server = pki.current.get(subject.server)
     if server and by_serial(server.serial) in subject.revocations and subject.server not in pki.gateways:
-        if ctx.option("install_") and home.file and home.file.node(subject.server):
+        if not ctx.option("offline") and home.file and home.file.node(subject.server):
             raise _lockout(ctx, pki, subject.server, {server.serial})
         locks_out = f"warning: if {subject.server} is a member, a copy of this file locks it out; first renew it"
         ctx.output.warn(ctx.render(advise(locks_out, "tls renew", subject.server, *pki.option)))
@@ -116,9 +123,10 @@ def _revoke_offline(ctx: CommandContext, home: Home, which: str) -> None:
     if not ctx.option("dry_run"):
         pki.add_revocations(new)
     _emit(ctx, pki, f"{which} is revoked in {pki.access_file}", new, changes=bool(new))
-    if not ctx.option("install_") and not ctx.option("dry_run"):
+    if ctx.option("offline") and not ctx.option("dry_run"):
         ctx.note("nothing is in effect yet; to tell the nodes: " + _again(ctx, pki, subject, offline=False))
     _finish(ctx, pki, subject)
+    return subject
 
 
 class _Plan(NamedTuple):

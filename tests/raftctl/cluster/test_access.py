@@ -1,61 +1,19 @@
 """What `status` and `doctor` say about revocations and tokens that nodes and gateways lack."""
 
 import datetime
-from pathlib import Path
 
 import pytest
-from msgspec.structs import replace
 
 from raftctl.cluster.access import KnownAccess, access_problems, differing_nodes, read_access
-from raftctl.cluster.gateway_health import Gateway
-from raftctl.cluster.health import build_view
-from raftctl.cluster.revocations import Survey
-from raftnode.config.access_file import AccessList, Token, render_revocations, render_token
-from raftnode.daemon.tls.security import Security
-from raftnode.wire.client import Revocations, TlsStatus
+from raftnode.config.access_file import Token, render_token
 from raftnode.wire.identity import CLIENT, Identity
-from raftnode.wire.revocations import ShownCertificates
-from tests.raftctl.facts import make_view
+from tests.raftctl.access import HAS, LACKS, A, B, examined, file, holder
 
-A, B = "name:a", "name:b"
 TOKEN = render_token(Token(Identity("", CLIENT, "ci", ("reader",)), "ab" * 32, datetime.datetime.now(datetime.UTC)))
-
-
-def file(*revocations, more=""):
-    return AccessList.parse(Path("access.toml"), (render_revocations(revocations) + more).encode())
-
-
-def holder(shared=(), access=None):
-    """Return the security of a node or gateway."""
-    security = Security("demo")
-    security.shared, security.access = frozenset(shared), access or AccessList()
-    return security
-
-
-def examined(*nodes, authority=None, gateway=None, old=(), has_lists=True):
-    """Return the view, the gateways and the known access. `old` has those that share no list: ids, or "gateway"."""
-    statuses, answers = [], {}
-    for member, node in zip(make_view().members, nodes, strict=True):
-        revocations = None if member.id in old else node.revocation_status
-        tls = TlsStatus("required", access=node.access.digest, revocations=revocations)
-        statuses.append(replace(member.status, tls=tls))
-        unshared, shown = sorted(node.access.revocations - node.shared), [ShownCertificates(1, "n1", ("01",))]
-        if revocations:
-            answers[member.id] = Revocations(0, sorted(node.shared), unshared, certificates=shown)
-    view, gateways = build_view(statuses), []
-    if gateway is not None:
-        revocations = None if "gateway" in old else gateway.revocation_status
-        gateways = [
-            Gateway(2, "n2", "https://n2:2379", "healthy", access=gateway.access.digest, revocations=revocations)
-        ]
-    return view, gateways, KnownAccess(authority, Survey(view, answers, {}) if has_lists else None)
 
 
 def problems(*nodes, **details):
     return [(each.code, *each.members) for each in access_problems(*examined(*nodes, **details))]
-
-
-HAS, LACKS = holder([A]), holder()
 
 
 @pytest.mark.parametrize("authority", [None, file(), file(A)])

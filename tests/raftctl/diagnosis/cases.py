@@ -36,7 +36,7 @@ from raftnode.wire.past import PastLimit
 from raftnode.wire.revocations import RevocationStatus
 from raftnode.wire.tls import Certificate
 from tests.raftctl import facts
-from tests.raftctl.cluster.test_access import HAS, LACKS, A, examined, file, holder
+from tests.raftctl.access import HAS, LACKS, A, examined, file, holder
 from tests.raftctl.facts import NAMES, describe, event, healthy, make_view, slow, with_n2
 
 KINDS = ("voter", "learner", "observer", "outgoing")

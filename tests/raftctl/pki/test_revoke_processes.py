@@ -235,16 +235,17 @@ def test_a_drill_never_revokes_in_production(cli: Cli, monkeypatch: pytest.Monke
         )
 
 
-def test_without_a_node_nothing_is_written(cli: Cli, one: str) -> None:
+def test_without_a_node_only_the_file_is_written(cli: Cli, one: str) -> None:
     follow(cli, "cluster down c")
+    assert (cli("tls revoke n1 -f c").code, cli("tls revoke billing -f c --dry-run").code, in_file()) == (6, 4, set())
     done = cli("tls revoke billing -f c")
-    assert (done.error, in_file()) == ("E_UNREACHABLE", set())
-    offline = cli(advised(done)[-1])
-    assert (offline.code, "nothing is in effect yet" in offline.err, in_file()) == (0, True, {"name:billing"})
+    assert (done.code, "nothing is in effect yet" in done.err, in_file()) == (7, True, {"name:billing"})
+    offline = cli("tls revoke billing -f c --offline")
+    assert (offline.code, "nothing is in effect yet" in offline.err) == (0, True)
     assert cli("tls revoke billing -f c --install --timeout 1s").error == "E_NOT_COPIED"
     follow(cli, "cluster up c")
     assert not admits(cli, "c/pki/billing")
-    follow(cli, *advised(offline))
+    follow(cli, advised(done)[-1], *advised(offline))
 
 
 def test_a_frozen_gateway_counts_and_a_stopped_one_does_not(cli: Cli) -> None:
