@@ -365,7 +365,8 @@ def test_a_revocation_holds(boot: Boot, ops: Machine) -> None:
         assert_refused(*clients)
 
     n2.type("sudo test ! -e /var/lib/raftnode/tls/access.toml; sudo systemctl start raftnode-backup")
-    ops.type(f"ssh {n2.address} \"sudo sh -c 'cat /var/lib/raftnode-backups/*.snap'\" >backup.snap")
+    newest = max(n2.path("/var/lib/raftnode-backups").glob("*.snap")).name
+    ops.type(f"ssh {n2.address} sudo cat /var/lib/raftnode-backups/{newest} >backup.snap")
     ops.type("mv prod former; mv stale prod")
     for machine in nodes:
         machine.type(WIPE)
