@@ -32,8 +32,9 @@ def restore(site: Loopback, backup: str = "fetched/backup.snap", code: int = 0) 
     return site.deploy(f"--restore {backup} --package {FIRST} --yes", code, directory="copy")
 
 
-def put(site: Loopback, credentials: str | Path, code: int = 0, machine: int = 3) -> None:
-    site.raftctl(f"kv put key value -e 127.0.0.{machine}:{site.port} --credentials {credentials}", code)
+def connect(site: Loopback, credentials: str | Path, code: int = 0, machine: int = 3) -> None:
+    """Ask for no data, because a former member gets none even with a valid certificate."""
+    site.raftctl(f"whoami -e 127.0.0.{machine}:{site.port} --credentials {credentials}", code)
 
 
 @pytest.fixture
@@ -55,9 +56,9 @@ def lost(site: Loopback) -> Loopback:
 
 def assert_locked_out(site: Loopback) -> None:
     for name in ("n1", "n2", "n1-gateway", "n2-gateway"):
-        put(site, f"prod/pki/{name}", 9)
-    put(site, site.data(3) / "tls")
-    put(site, "prod/pki/admin")
+        connect(site, f"prod/pki/{name}", 9)
+    connect(site, site.data(3) / "tls")
+    connect(site, "prod/pki/admin")
 
 
 @pytest.mark.parametrize("has_state", [True, False])
@@ -69,7 +70,7 @@ def test_a_restore_revokes_the_keys_that_only_the_record_shows(lost: Loopback, h
     assert [step["nodes"] for step in planned if step["action"] == "revoke"] == [["n1"], ["n2"]]
     restore(lost)
     assert_locked_out(lost)
-    put(lost, "first", 9)
+    connect(lost, "first", 9)
 
     assert not restore(lost)["changed"]
     revoked = open_pki("copy/pki").access.revoked_serials
@@ -115,12 +116,12 @@ def test_a_restore_names_the_keys_that_it_cannot_judge(site: Loopback) -> None:
 
     notes = restore(site)["notes"]
     assert any("keys of n1 are used again" in note for note in notes)
-    put(site, "copy/pki/n1", machine=1)
-    put(site, "prod/pki/n1", 9, machine=1)
-    put(site, "prod/pki/n2", machine=1)
+    connect(site, "copy/pki/n1", machine=1)
+    connect(site, "prod/pki/n1", 9, machine=1)
+    connect(site, "prod/pki/n2", machine=1)
     (advice,) = (note for note in notes if "tls revoke" in note)
     site.follow(advice)
-    put(site, "prod/pki/n2", 9, machine=1)
+    connect(site, "prod/pki/n2", 9, machine=1)
 
 
 def test_a_restore_does_not_sign_with_a_ca_that_the_record_lists_as_lost(site: Loopback) -> None:
@@ -148,8 +149,8 @@ def test_a_repetition_with_the_record_locks_out_a_machine_whose_address_is_used_
     restore(site, "alone.snap")
     assert any("deployment*.json" in note for note in restore(site, "alone.snap")["notes"])
     restore(site)
-    put(site, "prod/pki/n1", 9, machine=1)
-    put(site, site.data(1) / "tls", machine=1)
+    connect(site, "prod/pki/n1", 9, machine=1)
+    connect(site, site.data(1) / "tls", machine=1)
 
 
 def test_a_listed_machine_that_is_off_is_admitted_until_it_is_removed(site: Loopback) -> None:
@@ -159,7 +160,7 @@ def test_a_listed_machine_that_is_off_is_admitted_until_it_is_removed(site: Loop
     site.power_off(2)
 
     assert any("--remove n2" in note for note in restore(site, code=7)["notes"])
-    put(site, site.data(2) / "tls", machine=1)
+    connect(site, site.data(2) / "tls", machine=1)
     site.write_file(1, directory="copy")
     site.deploy("--remove n2 --yes", directory="copy")
-    put(site, site.data(2) / "tls", 9, machine=1)
+    connect(site, site.data(2) / "tls", 9, machine=1)

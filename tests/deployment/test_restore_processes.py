@@ -41,7 +41,7 @@ def test_a_lost_majority_is_recovered_from_the_best_survivor(site: Loopback, wai
         assert client.get("last").value == b"write"
         assert SHORT.index_at(begun) < client.put("new", "").revision <= SHORT.index_at(time.time() + 1)
     assert waits == [577]
-    site.raftctl("kv get last --credentials prod/pki/n3", 9)
+    site.raftctl("whoami --credentials prod/pki/n3", 9)
     (aside,) = site.data(2).parent.glob("raftnode.old-*")
     site.raftctl(f"snapshot save old.snap --data-dir {aside} --entries all")
     assert site.raftctl("snapshot inspect old.snap")["keys"] == 2
