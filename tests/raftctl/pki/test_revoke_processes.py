@@ -302,3 +302,9 @@ def test_the_last_resort_ends_a_wrong_revocation(cli: Cli, one: str) -> None:
     Path("c/pki/access.toml").write_text(render_revocations(["name:anna"]))
     follow(cli, "cluster up c", "tls revoke anna")
     assert (admits(cli, "c/pki/billing"), admits(cli, "c/pki/anna")) == (True, False)
+
+
+def test_the_revocations_of_the_current_context_do_not_bind_another_clusters_ca(cli: Cli, one: str) -> None:
+    follow(cli, "tls revoke billing -f c", "tls init --name other --pki other")
+    follow(cli, "tls client billing --role reader --pki other")
+    assert cli("tls client billing --role reader -f c").error == "E_REVOKED"
