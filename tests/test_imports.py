@@ -112,8 +112,11 @@ RULES = (
     # It reads certificates, and only it speaks TLS.
     Rule("raftnode.wire.tls", _own("wire"), forbidden=OUTSIDE_WORLD - {"datetime", "os", "pathlib", "ssl", "sys"}),
     Rule("raftnode.machine", _own("machine", "wire", "core"), forbidden=OUTSIDE_WORLD | CLOCK_AND_DICE),
-    # The file holds only revocations that frames can carry.
-    Rule("raftnode.storage.revocation_file", _own("storage", "config", "wire", "core"), forbidden=OUTSIDE_WORLD),
+    # These files may hold only revocations that frames can carry.
+    *(
+        Rule(f"raftnode.storage.{name}_file", _own("storage", "config", "wire", "core"), forbidden=OUTSIDE_WORLD)
+        for name in ("revocation", "snapshot")
+    ),
     Rule(
         "raftnode.storage",
         _own("storage", "config", "quoting", "core"),

@@ -191,7 +191,8 @@ def connect(ctx: CommandContext, home: Home) -> Iterator[Link]:
 
 
 def _is_stopped(forwards: Forwards, member: Member, url: str) -> bool:
-    if not (address := gateway_address(url)):
+    # A login to a machine that does not answer would take longer than the whole command.
+    if (member.is_unreached and not member.up) or not (address := gateway_address(url)):
         return False
     forwards.reach([address], parse_address(member.address)[0])
     return forwards.is_stopped(address, is_refused=probe_from_here(address) is Port.REFUSED)
