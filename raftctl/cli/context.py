@@ -334,9 +334,17 @@ class CommandContext:
         path, given = found[0], set(takewhile(lambda word: word != "--", arguments))
         names_cluster = any(self.flags) or self._file or self.common.get("bundle")
         connection = self._connection_options(registry.load(path), given) if names_cluster else ()
-        pki = ("--pki", self.authority) if path in _ISSUING and self.authority and "--pki" not in given else ()
+        needs_pki = path in _ISSUING and self.authority and "--pki" not in given
+        pki = ("--pki", self._own_authority() or self.authority) if needs_pki else ()
         login = self.option("user") if path == "deploy" and "--user" not in given else None
         return (*connection, *arguments, *pki, *(("--user", login) if login else ()))
+
+    def _own_authority(self) -> str:
+        """Return the authority's directory in which this command works; empty: none. It may not be the caller's."""
+        if self.command.path not in _ISSUING:
+            return ""
+        own = self.option("pki") or os.path.join(os.path.dirname(self.option("cluster_file")), "pki")
+        return os.path.abspath(own) if os.path.exists(os.path.join(own, "ca.crt")) else ""
 
     def _connection_options(self, command: Command, given: Collection[str]) -> Iterator[str]:
         """Give the options with which `command` asks the same cluster as this one, except those that are `given`."""

@@ -86,7 +86,9 @@ def access_problems(view: View, gateways: Sequence["Gateway"], known: KnownAcces
     nodes = _of_nodes(view)
     if not nodes:
         return []
-    of_gateways = {g.member: _InUse(g.access, g.revocations) for g in gateways if g.member and g.access is not None}
+    # A gateway that the nodes refuse soon serves nobody, and has a problem of its own.
+    serving = (each for each in gateways if each.member and not each.is_denied)
+    of_gateways = {each.member: _InUse(each.access, each.revocations) for each in serving if each.access is not None}
     fact = escape_text(f"the CA's access.toml cannot be compared: {known.failure}")
     return [
         *(

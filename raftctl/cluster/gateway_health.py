@@ -10,6 +10,7 @@ from raftctl.cluster.problems import Problem
 from raftctl.cluster.view import DOWN, HEALTHY
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import raftctl
+from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.revocations import RevocationStatus
 
 UNHEALTHY: Final = "unhealthy"
@@ -37,6 +38,8 @@ class Gateway(NamedTuple):
     """Each of its limits, with the number of recent refusals; empty: unknown."""
     revocations: RevocationStatus | None = None
     """None as for `access`, or if its version shares no revocations."""
+    is_denied: bool = False
+    """Whether the nodes refuse its certificate."""
 
     @property
     def is_silent(self) -> bool:
@@ -64,4 +67,7 @@ def gateway_problems(gateways: Sequence[Gateway]) -> Iterator[Problem]:
             problem = Problem(f"gateway.{each.state}", each.member, fact)
             forget = raftctl("member forget-gateway", each.member)
             advice = "start it; or if it was retired" if each.state == DOWN else "if it was retired"
+            if each.is_denied:
+                renew = raftctl("tls renew", each.member + GATEWAY_SUFFIX)
+                problem = problem._replace(advice="find out why; if it is to serve, issue a new one", command=renew)
             yield problem if each.answers else problem._replace(advice=advice, command=forget)

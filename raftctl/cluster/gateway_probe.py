@@ -14,7 +14,14 @@ from raftctl.cluster.gateways import ASK_S, read_metrics
 from raftctl.cluster.view import DOWN, HEALTHY, Member, View
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import is_loopback, parse_address
-from raftnode.wire.gateway import CLIENT_END_METRIC, HEALTHY_METRIC, LEVEL_METRIC, RECENT_REFUSALS_METRIC, TLS_METRIC
+from raftnode.wire.gateway import (
+    CLIENT_END_METRIC,
+    DENIED_METRIC,
+    HEALTHY_METRIC,
+    LEVEL_METRIC,
+    RECENT_REFUSALS_METRIC,
+    TLS_METRIC,
+)
 from raftnode.wire.kv import RANGE_LEVEL
 from raftnode.wire.revocations import RevocationStatus
 
@@ -124,6 +131,8 @@ def _ask(gateway: Gateway, authorities: str | None, level: int) -> Gateway:
     if healthy is None:
         return gateway._replace(state=DOWN, reason="another program answers there")
     state, reason = (HEALTHY, "") if healthy else (UNHEALTHY, "it reaches no leader, or is still copying the store")
+    if any(sample.value for sample in samples if sample.name == DENIED_METRIC):
+        state, reason, gateway = UNHEALTHY, "the nodes refuse its certificate", gateway._replace(is_denied=True)
     if next((sample.value for sample in samples if sample.name == LEVEL_METRIC), RANGE_LEVEL) < level:
         state, reason = UNHEALTHY, f"its version is too old for feature level {level}: upgrade and restart it"
     return gateway._replace(

@@ -11,10 +11,11 @@ from raftctl.cluster.gateway_health import (
     gateway_problems,
 )
 from raftctl.cluster.view import DOWN, HEALTHY
-from raftctl.diagnosis.findings import Facts, Finding, Severity
+from raftctl.diagnosis.findings import AT_AUTHORITY, Facts, Finding, Severity
 from raftctl.diagnosis.remedies import Step
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.text import name_list
+from raftnode.wire.gateway import GATEWAY_SUFFIX
 
 
 def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
@@ -33,9 +34,13 @@ def find_stopped_gateways(facts: Facts) -> Iterator[Finding]:
         is_down = code == f"gateway.{DOWN}"
         node = facts.target(name)
         step = facts.remedies.start_gateway(node, gateway.url) if is_down else facts.remedies.examine_gateway(node)
-        if gateway.state == UNHEALTHY:
+        if gateway.is_denied:
+            step = facts.remedies.renew([name + GATEWAY_SUFFIX], AT_AUTHORITY)
+        elif gateway.state == UNHEALTHY:
             step = facts.after_load(step, step.advice("if no client explains it, look at the gateway"))
-        evidence = ["if it was retired on purpose: " + problem.command] if problem.command else []
+        evidence = (
+            ["if it was retired on purpose: " + problem.command] if problem.command and not gateway.answers else []
+        )
         if is_down and facts.is_on_one_machine:
             evidence += facts.remedies.start_test_gateway(node)
         # A firewall may keep only this machine from the gateways.

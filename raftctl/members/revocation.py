@@ -277,9 +277,9 @@ class Revocation:
             raise UnknownOutcomeError(what, why, error.next_step + "; then " + finish) from error
         if result is None:
             return is_written
-        # The leaver's gateway cannot confirm its own revocation.
+        # The leaver's gateway cannot confirm its own revocation, and a revoked caller cannot ask for confirmations.
         gateways = {name: lack for name, lack in result.gateways.items() if name != self.name + GATEWAY_SUFFIX}
-        result = result._replace(gateways=gateways)
+        result = result._replace(gateways={} if self.revokes_caller else gateways)
         if not result.has_majority:
             raise UnknownOutcomeError(what, result.why_missing, advise("see why", "status") + "; then " + finish)
         if result.missing:

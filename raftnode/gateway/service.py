@@ -51,7 +51,8 @@ class Service:
         """The node's address in the list of members. It differs from `node` behind a forwarded port."""
         self.outage = Outage()
         self._is_healthy = True
-        self._was_denied = False
+        self.was_denied = False
+        """Whether the nodes have refused the gateway's certificate at its last attempt."""
         self._checked_at = self._recovers_until = 0.0
 
     async def open(self, unless: str = "") -> bool:
@@ -111,7 +112,7 @@ class Service:
     @property
     def is_refused(self) -> bool:
         """Whether the gateway is unhealthy because the nodes refuse its certificate."""
-        return self._was_denied and bool(self.store.why_cut_off())
+        return self.was_denied and bool(self.store.why_cut_off())
 
     @contextmanager
     def serving(self, needs_leader: bool = False, needs_copy: bool = False) -> Iterator[Store]:
@@ -153,11 +154,11 @@ class Service:
         old = self.store
         try:
             await old.sync()
-            old.failure, self._was_denied = "", False
+            old.failure, self.was_denied = "", False
             status = (await old.call(GetStatus(0))).status
             old.status = status if status.term >= old.status.term else old.status
         except ClientError as error:
-            self._was_denied = isinstance(error, NotAllowed)
+            self.was_denied = isinstance(error, NotAllowed)
             if not await self.open(unless="" if old.is_replaced else old.status.cluster_id):
                 raise
         else:
@@ -183,7 +184,7 @@ class Service:
         self._checked_at = now
         if self.is_refused:
             self.store.watches.fail_all(gateway_refused())
-        self.outage.update(bool(reason) and not self._was_denied and now >= self._recovers_until)
+        self.outage.update(bool(reason) and not self.was_denied and now >= self._recovers_until)
         if reason and self._is_healthy:
             self._log("warn", "gateway.unhealthy", reason=reason)
         elif not reason and not self._is_healthy:

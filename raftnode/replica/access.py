@@ -52,6 +52,7 @@ _MEANINGS: Final = {
     "writer": "read and change all keys",
     "operator": "add and remove members",
     "backup": "copy all data, and change nothing",
+    "admin": "do everything",
 }
 """What the recommended roles allow."""
 
@@ -128,6 +129,10 @@ class Access(Component):
 
     def _allows_now(self, client: Hashable, request: AnyRequest, identity: Identity) -> bool:
         """Apply the rules that depend on the members, and on whether this node knows all revocations."""
+        if type(request) is wire.GetCaller and self._address_book.shut_out:
+            # It would vouch for a caller that the members have revoked.
+            self._replies.fail(client, request.id, ErrorCode.NO_LEADER, self._address_book.shut_out)
+            return False
         if request.right & _OF_MONITORS or type(request) is wire.FollowRevocations or self._is_for_leader(request):
             return True
         needs_data = not request.right & _OF_OUTSIDERS
@@ -260,17 +265,20 @@ def _missing_right(caller: Caller, request: AnyRequest) -> Denial:
         f"{identity} may not {_ACTIONS[next(iter(needed))]}: that needs the right {_right_words(needed)}, which the "
         f"roles {' and '.join(roles)} have, and {identity} has {' and '.join(identity.roles) or 'no role'}"
     )
-    role = _role_for(needed)
+    role = _role_for(request)
     if (ROLES[role] | identity.rights) & _OVER_CLUSTER:
         return _use_other_client(reason, caller, request)
     return Denial(f"{reason}; to grant it", _wider_command(caller, role=role))
 
 
-def _role_for(needed: Right) -> str:
+def _role_for(request: AnyRequest) -> str:
     """Return the role with the fewest rights that allows a request, and the next requests of the same command.
 
     A snapshot is usually taken to be copied. That needs the role backup; an operator cannot copy it.
     """
+    needed = request.right
+    if type(request) is wire.AddRevocations:
+        return "admin"
     if Right.DUMP in needed:
         return "backup"
     return min((role for role in ROLES if ROLES[role] & needed), key=lambda role: len(ROLES[role]))
@@ -281,7 +289,7 @@ def _use_other_client(reason: str, caller: Caller, request: AnyRequest) -> Denia
 
     A client for some keys should not get rights over the cluster or over all keys, and the reverse.
     """
-    kind, role = "token" if caller.by == "token" else "client", _role_for(request.right)
+    kind, role = "token" if caller.by == "token" else "client", _role_for(request)
     command = ("tls", kind, f"{caller.identity.name}-{role}", "--role", role)
     return Denial(f"{reason}; use another client for that, with the role {role}, which may {_MEANINGS[role]}", command)
 

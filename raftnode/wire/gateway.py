@@ -27,6 +27,7 @@ TLS_METRIC: Final = "raftnode_gateway_tls_info"
 """
 
 HEALTHY_METRIC: Final = "raftnode_gateway_healthy"
+DENIED_METRIC: Final = "raftnode_gateway_denied"
 LEVEL_METRIC: Final = "raftnode_gateway_feature_level"
 """The feature level that a gateway uses. One of 0.3.0 lacks it."""
 

@@ -36,10 +36,11 @@ def test_the_first_format_of_the_shared_revocations_is_read():
     assert (found.certificates[2].node, found.certificates[2].gateway) == ((N3,), (N3_GATEWAY,))
 
 
-def test_the_first_backup_with_revocations_is_restored_with_them(tmp_path):
+def test_the_first_backup_with_revocations_is_restored_with_them(tmp_path, capsys):
     file, cluster_id = tmp_path / "cluster.toml", f"old@{datetime.now(UTC):%Y%m%dT%H%M%SZ}"
     node = {"id": 1, "name": "n1", "address": "127.0.0.1:1", "data_dir": "n1"}
     file.write_text(tomli_w.dumps({"cluster": {"name": "old", "id": cluster_id}, "node": [node]}))
     assert run(["snapshot", "restore", str(REVOCATIONS / "backup.snap"), "-f", str(file), "--name", "n1"]) == 0
+    assert "a node without TLS admits everyone" in capsys.readouterr().err
     found = read_revocations(RealFilesystem(), str(tmp_path / "n1"))
     assert found.revocations == ("name:billing", f"serial:{N3_GATEWAY}", f"serial:{N3}")

@@ -257,6 +257,7 @@ def test_an_admin_and_a_member_may_revoke_and_an_operator_and_a_stranger_may_not
     cluster, _ = secured()
     for client in (join(cluster, "on-call", "operator"), as_node(cluster, "n9")):
         assert "may not revoke billing: that needs the role admin" in denied(revoke(client, 1, BILLING))
+    assert denied(revoke(join(cluster, "app", "writer"), 1, BILLING)).endswith("--role admin")
     assert not listed(cluster, 1)
     assert revoke(as_node(cluster, "n2"), 1, BILLING).changed
 
@@ -383,6 +384,7 @@ def test_a_removed_node_gives_no_data_because_it_learns_of_no_more_revocations()
     admin.ask(1, change(admin, remove(3)))
     cluster.run_until(lambda: cluster.replica(3).is_removed)
     assert failed(admin.ask(3, get(admin, b"k", Consistency.LOCAL))).code is ErrorCode.NO_LEADER
+    assert failed(admin.ask(3, wire.GetCaller(admin.next_id()))).code is ErrorCode.NO_LEADER
     assert isinstance(known(admin, 3), wire.Revocations)
     assert local_value(cluster, 3, b"k") == b"v", "without TLS, nobody can be revoked"
 

@@ -20,6 +20,7 @@ from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import InternalError, RefusedError
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import ClusterFile
+from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.format import leave_template
 from raftnode.provisioning.peer_query import ask_nodes, check_new_directory
 from raftnode.storage.data_dir import DataDirError
@@ -114,6 +115,11 @@ def restore(
         ctx.output.warn(
             "if programs use locks, stop all nodes of the old cluster and wait for the longest TTL of a lock before "
             "you start the new cluster: until then, a holder may still be running"
+        )
+    if stored.revocations and not machine and not os.path.exists(tls_dir_of(path) / "node.crt"):
+        ctx.output.warn(
+            f"the backup has revocations, but {tls_dir_of(path)} has no certificate: put it there before the start, "
+            "because a node without TLS admits everyone"
         )
     ctx.output.emit(Report("snapshot.restore", *record, names=[path]))
     if dry_run:

@@ -41,7 +41,7 @@ from raftnode.cli_common.errors import (
 from raftnode.cli_common.text import name_list
 from raftnode.client.deadline import Deadline
 from raftnode.wire.gateway import GATEWAY_SUFFIX
-from raftnode.wire.revocations import by_name, by_serial, key_and_value, subject_of
+from raftnode.wire.revocations import by_name, by_serial, key_and_value, subject_of, summary_of
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
@@ -124,7 +124,8 @@ def _revoke_offline(ctx: CommandContext, home: Home, which: str) -> Subject:
         pki.add_revocations(new)
     _emit(ctx, pki, f"{which} is revoked in {pki.access_file}", new, changes=bool(new))
     if ctx.option("offline") and not ctx.option("dry_run"):
-        ctx.note("nothing is in effect yet; to tell the nodes: " + _again(ctx, pki, subject, offline=False))
+        again = _again(ctx, pki, subject, offline=False)
+        ctx.note("nothing is in effect yet; copy that file to each node and gateway, or tell the nodes: " + again)
     _finish(ctx, pki, subject)
     return subject
 
@@ -257,9 +258,11 @@ def _describe(ctx: CommandContext, pki: "Pki | None", plan: _Plan) -> None:
     """Name the revocations of the CA's file that are carried over, and those that are not."""
     if pki is None:
         return
-    if plan.carried:
-        verb = "would also share" if ctx.option("dry_run") else "also sharing"
-        ctx.note(f"{verb} these revocations of {pki.access_file}: {', '.join(sorted(map(subject_of, plan.carried)))}")
+    if plan.carried and ctx.option("dry_run"):
+        listed = ", ".join(sorted(map(subject_of, plan.carried)))
+        ctx.note(f"would also share these revocations of {pki.access_file}: {listed}")
+    elif plan.carried:
+        ctx.note(f"also sharing these revocations of {pki.access_file}: {summary_of(plan.carried)}")
     for revocation, holder in plan.skipped.items():
         what = (
             f"warning: {pki.access_file} revokes {subject_of(revocation)}, which {holder} uses, so that is not shared"

@@ -133,8 +133,8 @@ class RevocationRequests(PendingRequests[_Addition]):
         if len(self._shared.revocations) + len(new) > REVOCATIONS_MAX:
             reason = (
                 f"the list has {len(self._shared.revocations)} of at most {REVOCATIONS_MAX} revocations, and no room "
-                f"for {len(new)} more; replace the CA, and then empty the list: see REVOKE A CERTIFICATE in "
-                "raft-operations(7)"
+                f"for {len(new)} more; replace the CA, and then empty the list: see A FULL LIST OR A WRONG REVOCATION "
+                "in raft-operations(7)"
             )
             return refused(request_id, Refusal.LIST_FULL, reason)
         return None

@@ -308,3 +308,36 @@ def test_the_revocations_of_the_current_context_do_not_bind_another_clusters_ca(
     follow(cli, "tls revoke billing -f c", "tls init --name other --pki other")
     follow(cli, "tls client billing --role reader --pki other")
     assert cli("tls client billing --role reader -f c").error == "E_REVOKED"
+
+
+@pytest.mark.parametrize("is_inside", [False, True], ids=["-f drill", "in its directory"])
+def test_the_advice_for_a_stopped_drill_leaves_the_ca_of_the_credentials_alone(cli, monkeypatch, tmp_path, is_inside):
+    follow(cli, f"cluster init c --tls --nodes 1 --base-port {neighboring_ports(1)}", "tls client v --role reader -f c")
+    shutil.copytree("c", "drill")
+    monkeypatch.setenv("RAFTCTL_CREDENTIALS", str(tmp_path / "c/pki/admin"))
+    monkeypatch.chdir("drill" if is_inside else ".")
+    for options in ("--dry-run", "", "--offline"):
+        done = cli(f"tls revoke v --timeout 1s {options}" + " -f drill" * (not is_inside))
+        advice = [line for line in advised(done) if "tls revoke" in line]
+        assert advice
+        assert str(tmp_path / "c/pki") not in " ".join(advice)
+
+
+def test_status_and_doctor_advise_a_new_certificate_for_a_revoked_gateway(cli: Cli) -> None:
+    with running(cli, "c", 1, gateways=True):
+        follow(cli, "tls revoke n1-gateway -f c")
+        wait_until(lambda: "the nodes refuse its certificate" in cli("status").err)
+        status = cli("status")
+        assert "other revocations" not in status.err
+        assert "raftctl tls renew n1-gateway" in cli("doctor").out
+        follow(cli, *advised(status))
+        wait_until(lambda: "1/1 gateway up" in cli("status").out)
+
+
+def test_a_node_that_removes_itself_blames_no_gateway_and_vouches_for_nobody(cli: Cli) -> None:
+    with running(cli, "c", 3, gateways=True) as endpoints:
+        done = cli("member remove n3 --yes --credentials c/data/n3/tls")
+        assert (done.code, "keeps spreading" in done.err) == (0, False), done.err
+        wait_until(lambda: "node.removed" in cli("events list --data-dir c/data/n3").out)
+        removed_first = ",".join(reversed(endpoints.split(",")))
+        assert not admits(cli, "c/pki/n3-gateway", removed_first)
