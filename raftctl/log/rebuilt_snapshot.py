@@ -8,6 +8,7 @@ from typing import Any, Final
 from raftctl.cli.context import CommandContext
 from raftctl.cli.time_range import chosen_moment
 from raftctl.cluster.connection import Cluster
+from raftctl.cluster.revocations import survey
 from raftctl.cluster.view import find_one_member
 from raftctl.local.atomic_write import Writer, destination, is_standard_output
 from raftctl.log.batches import warn_if_inside_deletion, warn_of_unchecked
@@ -19,7 +20,7 @@ from raftctl.offline.revocations import Gathered
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
 from raftctl.snapshots.nodes import SnapshotUnavailable, view_with_time_left
-from raftctl.snapshots.revocations import from_directories, from_members, warn_of_gaps
+from raftctl.snapshots.revocations import from_directories, from_member, warn_of_gaps
 from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.storage.snapshot_file import BlockWriter
@@ -135,7 +136,7 @@ def save_past(
 def _present_revocations(cluster: Cluster, node: str) -> Gathered:
     view = view_with_time_left(cluster)
     try:
-        return from_members(cluster, view, find_one_member(view, node))
+        return from_member(cluster, find_one_member(view, node), survey(cluster, view).shared)
     except SnapshotUnavailable as cause:
         raise cause.error from cause
 

@@ -3,8 +3,7 @@
 from collections.abc import Callable, Sequence
 
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.revocations import survey
-from raftctl.cluster.view import Member, View
+from raftctl.cluster.view import Member
 from raftctl.offline.data_dir import storage_errors
 from raftctl.offline.revocations import Gathered, revocations_in_directory
 from raftctl.output.text import escape_text
@@ -18,8 +17,10 @@ from raftnode.storage.inspect import check_place
 from raftnode.wire.client import GetRevocations
 
 
-def from_members(cluster: Cluster, view: View, source: Member) -> Gathered:
-    """Return the shared list, and the revocations in the access.toml of the member that gives the backup.
+def from_member(cluster: Cluster, source: Member, shared: frozenset[str]) -> Gathered:
+    """Return the revocations of the member that gives the backup, also those in its access.toml, and `shared`.
+
+    `shared` is the list of all members, because the source may have been cut off from a later revocation.
 
     Raises MemberLost, SnapshotUnavailable or CommandError if that member does not give them.
     """
@@ -33,9 +34,7 @@ def from_members(cluster: Cluster, view: View, source: Member) -> Gathered:
         own = []
         if source.status is None or source.status.tls is not None:
             gaps = (f"{source.name} is too old to report those in its {ACCESS_FILE}",)
-    # The source may have been cut off from a later revocation.
-    others = view._replace(members=tuple(member for member in view.members if member.id != source.id))
-    return Gathered(survey(cluster, others).shared.union(own), gaps)
+    return Gathered(shared.union(own), gaps)
 
 
 def from_directories(data_dirs: Sequence[str]) -> Gathered:

@@ -16,6 +16,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_MODE, REPLACE_FILE
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, fetch_view
+from raftctl.cluster.revocations import survey
 from raftctl.cluster.view import Member, View, find_one_member
 from raftctl.local.atomic_write import check_target, destination, is_special, is_standard_output, refuse_terminal
 from raftctl.log.moment import AT, require_one
@@ -42,7 +43,7 @@ from raftctl.snapshots.nodes import (
     snapshot_from_any_member,
     view_with_time_left,
 )
-from raftctl.snapshots.revocations import from_members, warn_of_gaps
+from raftctl.snapshots.revocations import from_member, warn_of_gaps
 from raftctl.snapshots.rotation import Backups, Rotation
 from raftctl.store.revisions import REVISION
 from raftnode.cli_common.advice import advise, join
@@ -263,7 +264,7 @@ def _save_present(
             _save_from,
             ctx,
             cluster,
-            view=view,
+            shared=survey(cluster, view).shared,
             barrier=barrier,
             target=target,
             existing=existing,
@@ -429,7 +430,7 @@ def _save_from(
     cluster: Cluster,
     member: Member,
     *,
-    view: View,
+    shared: frozenset[str],
     barrier: Barrier | None,
     target: _Target,
     existing: bool,
@@ -450,15 +451,17 @@ def _save_from(
             step = advise("check which nodes are up", "status") + _rescue_advice(ctx, member)
             raise SnapshotUnavailable(what, NoLeaderError(what, why, step))
     pieces = read_pieces(ctx, cluster, member, index, term, can_restart=target.is_file, only=only)
-    # Do not open a pipe before there is something to write: until then, another member can give the snapshot.
     first = next(pieces)
     cluster.deadline = Deadline(ctx.timeout)
-    gathered, size_bytes = from_members(cluster, view, member), 0
+    gathered = from_member(cluster, member, shared)
+    rest = _backup_bytes(ctx, chain([first], pieces), member, gathered.revocations)
+    # Do not open a pipe before there is something to write: until then, another member can give the snapshot.
+    begin, size_bytes = next(rest), 0
     try:
         with destination(
             ctx.output, target.file, replace=target.replace, mode=target.mode, shared=target.shared
         ) as write:
-            for data in _backup_bytes(ctx, chain([first], pieces), member, gathered.revocations):
+            for data in chain([begin], rest):
                 write(data)
                 size_bytes += len(data)
     except SnapshotUnavailable as cause:

@@ -112,7 +112,8 @@ def test_a_snapshot_waits_for_the_next_leader(cluster: FakeCluster, cli: Cli, co
     assert '"node":"n2"' in got.out
 
 
-FIRST_PIECE = 100
+PAST_HEAD = 200
+"""The offset of the first piece after those with the head. Nothing is written until the head is whole."""
 
 
 def lose_leader(cluster: FakeCluster, node: SnapshotNode, moment: type, reply: str, *, successor: int = 2) -> None:
@@ -120,7 +121,7 @@ def lose_leader(cluster: FakeCluster, node: SnapshotNode, moment: type, reply: s
     lost: list[bool] = []
 
     def answer(member: int, request: Any) -> Reply | None:
-        if member == 1 and isinstance(request, moment) and getattr(request, "offset", FIRST_PIECE) == FIRST_PIECE:
+        if member == 1 and isinstance(request, moment) and getattr(request, "offset", PAST_HEAD) == PAST_HEAD:
             lost.append(True)
             cluster.leader, cluster.term = successor, 8
         return reply if lost and member == 1 else node(member, request)
@@ -223,7 +224,7 @@ def test_a_copy_into_a_pipe_does_not_begin_again(
     got = cli(f"snapshot save {tmp_path / 'pipe'} --force --timeout 1s")
     written = os.read(reader, 1 << 20)
     os.close(reader)
-    assert (got.code, written) == (4, node.data[:FIRST_PIECE]), got.err
+    assert (got.code, written) == (4, node.data[:PAST_HEAD]), got.err
     assert "only part of it was written" in got.err
 
 
@@ -290,7 +291,7 @@ def slow_down(cluster: FakeCluster, node: SnapshotNode, moment: type, offset: in
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(("moment", "offset"), [(TriggerSnapshot, 0), (ReadSnapshot, 0), (ReadSnapshot, FIRST_PIECE)])
+@pytest.mark.parametrize(("moment", "offset"), [(TriggerSnapshot, 0), (ReadSnapshot, 0), (ReadSnapshot, PAST_HEAD)])
 def test_a_backup_does_not_depend_on_a_slow_leader(
     cluster: FakeCluster, node: SnapshotNode, tmp_path: Path, cli: Cli, moment: type, offset: int
 ) -> None:
@@ -312,9 +313,9 @@ def test_a_backup_into_a_pipe_does_not_depend_on_a_slow_leader(
     slow_down(cluster, node, ReadSnapshot)
     got = cli(f"snapshot save {tmp_path}/pipe --force --timeout 500ms")
     assert (got.code, os.read(reader, 1 << 20)) == (0, node.data), got.err
-    slow_down(cluster, node, ReadSnapshot, FIRST_PIECE)
+    slow_down(cluster, node, ReadSnapshot, PAST_HEAD)
     got = cli(f"snapshot save {tmp_path}/pipe --force --timeout 500ms")
-    assert (got.code, os.read(reader, 1 << 20)) == (4, node.data[:FIRST_PIECE]), got.err
+    assert (got.code, os.read(reader, 1 << 20)) == (4, node.data[:PAST_HEAD]), got.err
     assert "only part of it was written" in got.err
     os.close(reader)
 
