@@ -34,7 +34,7 @@ from raftnode.wire.revocations import by_serial
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
 
-KEEP: Final = Opt("--keep-certificate", "Do not revoke the certificates of the member that leaves: it is to return.")
+KEEP: Final = Opt("--keep-certificate", "Do not revoke: the member is to return.")
 KEEP_REASON: Final = "--keep-certificate was given"
 
 REVOKE_S: Final = 10.0

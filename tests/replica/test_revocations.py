@@ -299,7 +299,7 @@ def test_the_present_certificate_of_a_member_is_refused_until_it_has_another():
     restart(cluster, 1)
     refusal = failed(revoke(admin, 1, old))
     assert refusal.reason_code == Refusal.MEMBER_CERTIFICATE
-    assert "raftctl tls renew n3" in refusal.message
+    assert refusal.message.endswith("is the present certificate of the member n3")
     cluster.nodes[3].serial = "BB03"
     cluster.nodes[3].start()
     cluster.run_for(1)

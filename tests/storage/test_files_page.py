@@ -242,6 +242,7 @@ FILE_STRUCTS: list[tuple[str, type[msgspec.Struct]]] = [
     *((struct.__name__, struct) for struct in (segment.SegmentHead, segment.Batch, types.HardState)),
     *((struct.__name__, struct) for struct in (types.SnapshotPoint, types.LogEntry)),
     ("SnapshotHead", snapshot_file.SnapshotHead),
+    ("BackupHead", snapshot_file.BackupHead),
     ("Watermark", watermark.Watermark),
     ("ConfigurationEntry", membership.ConfigurationEntry),
 ]
@@ -282,10 +283,11 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
         "SnapshotHead": "1; 2 from feature level 3 on",
         "SessionHeader": "1",
         "KvHeader": "1; 2 from feature level 2 on; 3 from level 4 on",
+        "revoked.json": "1",
     }
     text = re.sub(r"\s+", " ", reference("files").replace("`", ""))
     for sentence in (
-        "There are five format versions",
+        "There are six format versions",
         f"The first {segment.HEAD_BYTES} bytes",
         f"from offset {segment.HEAD_BYTES} without a gap",
         f"{segment.SECTOR_BYTES}-byte sectors",

@@ -7,7 +7,6 @@ from collections.abc import Hashable, Set
 from dataclasses import dataclass
 from typing import Final
 
-from raftnode.quoting import quote
 from raftnode.replica.component import ReplicaContext
 from raftnode.replica.process import Process
 from raftnode.replica.requests.pending import PendingRequest, PendingRequests
@@ -121,14 +120,10 @@ class RevocationRequests(PendingRequests[_Addition]):
     def _refusal(self, request_id: int, caller: Caller, new: Set[str]) -> Failed | None:
         for shown in self._shared.certificates:
             if self._address_book.is_member(shown.id) and shown.node and by_serial(shown.node[-1]) in new:
-                name = quote(shown.name)
-                reason = (
-                    f"{shown.node[-1]} is the present certificate of the member {shown.name}; first give it a new one: "
-                    f"raftctl tls renew {name}; or remove the member, which revokes it: raftctl member remove {name}"
-                )
+                reason = f"{shown.node[-1]} is the present certificate of the member {shown.name}"
                 return refused(request_id, Refusal.MEMBER_CERTIFICATE, reason)
         if not (new - self._of_former_members()).isdisjoint(revocations_of(caller)):
-            reason = f"{caller.identity} would revoke itself; use the credentials of another admin"
+            reason = f"{caller.identity} would revoke itself"
             return refused(request_id, Refusal.OWN_CREDENTIALS, reason)
         if len(self._shared.revocations) + len(new) > REVOCATIONS_MAX:
             reason = (

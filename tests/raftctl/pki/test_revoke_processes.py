@@ -340,4 +340,5 @@ def test_a_node_that_removes_itself_blames_no_gateway_and_vouches_for_nobody(cli
         assert (done.code, "keeps spreading" in done.err) == (0, False), done.err
         wait_until(lambda: "node.removed" in cli("events list --data-dir c/data/n3").out)
         removed_first = ",".join(reversed(endpoints.split(",")))
-        assert not admits(cli, "c/pki/n3-gateway", removed_first)
+        asked = cli(f"whoami --credentials c/pki/n3-gateway -e {removed_first} --timeout 5s")
+        assert (asked.out, "the certificate of n3-gateway was revoked" in asked.err) == ("", True)
