@@ -7,6 +7,9 @@ from functools import cached_property
 from pathlib import Path
 from unittest.mock import patch
 
+import pytest
+
+from raftnode.cli_common.errors import EXIT_NOT_ALLOWED
 from raftnode.client.deadline import Deadline
 from tests.support.documents import shell_environment, snippets_of
 from tests.support.processes import free_ports
@@ -132,3 +135,7 @@ def test_one_run_replaces_a_member_at_its_address_after_a_restart_of_the_others(
         assert done.returncode == 0, done.stderr
         assert group.members() == ["n1", "n2", "n4"]
         group.ask("wait --voters 3 --health healthy")
+        # n4 could revoke only once it had joined.
+        with pytest.raises(subprocess.CalledProcessError) as refusal:
+            group.raftctl(f"whoami -e {group.addresses['n1']} --credentials pki/n3")
+        assert refusal.value.returncode == EXIT_NOT_ALLOWED

@@ -79,6 +79,8 @@ class Revocation:
         self._uses_tls, self._had_gateway = view.has_certificates, leaver.id in view.gateway_urls
         self._is_thorough = is_thorough or any(member.id == leaver.id for member in view.members)
         self._again = raftctl("member remove", leaver.id, "--yes")
+        self.is_last = self.revokes_caller or _is_called_by_newcomer(ctx, view)
+        """Whether other changes of the members must come first: they need the caller, or make it a member."""
         self._found: Survey | None = None
         """None: there is nothing to look for."""
         self._pki: Pki | None = None
@@ -377,6 +379,14 @@ def check_not_revoked(ctx: CommandContext, cluster: Cluster, view: View, name: s
     records = sorted((r for r in found.records if r.name == name and r.node), key=lambda record: record.id)
     if not shown and records and by_serial(records[-1].node[-1]) in revocations:
         ctx.note(f"the last certificate of {name} is revoked; unless it has a newer one, issue one" + renew)
+
+
+def _is_called_by_newcomer(ctx: CommandContext, view: View) -> bool:
+    """Return whether the caller has the certificate of a node that is no member. It may remove, but not revoke."""
+    if ctx.trust is None or ctx.trust.credentials.is_anonymous:
+        return False
+    caller = ctx.trust.credentials.certificate.identity
+    return caller.kind == NODE and all(member.name != caller.name for member in view.members)
 
 
 def _is_stored(found: Survey) -> bool:

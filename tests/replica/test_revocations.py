@@ -255,8 +255,9 @@ def test_a_single_node_does_not_wait():
 
 def test_an_admin_and_a_member_may_revoke_and_an_operator_and_a_stranger_may_not():
     cluster, _ = secured()
-    for client in (join(cluster, "on-call", "operator"), as_node(cluster, "n9")):
-        assert "may not revoke billing: that needs the role admin" in denied(revoke(client, 1, BILLING))
+    operator = join(cluster, "on-call", "operator")
+    assert "may not revoke billing: that needs the role admin" in denied(revoke(operator, 1, BILLING))
+    assert "that needs the certificate of a member" in denied(revoke(as_node(cluster, "n9"), 1, BILLING))
     assert denied(revoke(join(cluster, "app", "writer"), 1, BILLING)).endswith("--role admin")
     assert not listed(cluster, 1)
     assert revoke(as_node(cluster, "n2"), 1, BILLING).changed

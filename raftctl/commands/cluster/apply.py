@@ -295,7 +295,7 @@ def apply(
             revocation.confirm(yes=yes)
         try:
             for revocation in revocations:
-                if not revocation.revokes_caller:
+                if not revocation.is_last:
                     revocation.make()
             while steps:
                 _check(ctx, file, view, steps)
@@ -317,9 +317,8 @@ def apply(
                     else:
                         _say_if_it_runs(ctx, file, removed, unlisted.get(removed.id))
                 view, steps = _plan_after_joins(ctx, cluster, file, dead_after)
-            # The steps have needed the caller's certificate.
-            for revocation in revocations:
-                if revocation.revokes_caller:
+            for revocation in sorted(revocations, key=lambda each: each.revokes_caller):
+                if revocation.is_last:
                     revocation.make()
         except CommandError as error:
             if done:
@@ -418,7 +417,7 @@ def _take(
 ) -> list[Revocation]:
     """Take a step, and wait until every member that answers has the change.
 
-    Return the revocation of a removal. It is made already, unless it revokes the caller.
+    Return the revocation of a removal. It is made already, unless it must come last.
     """
     member = find_one_member(view, step.member)
 
@@ -453,7 +452,7 @@ def _take(
 def _remove(change: MemberChange, view: View, member: Member, revocation: Revocation, *, yes: bool) -> Revocation:
     change.is_wanted(removal_question(view, member), yes=yes, dry_run=False, revocation=revocation)
     change.make(view)
-    with nullcontext() if revocation.revokes_caller else revocation.afterward():
+    with nullcontext() if revocation.is_last else revocation.afterward():
         change.wait_everywhere()
     return revocation
 

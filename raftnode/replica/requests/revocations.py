@@ -114,7 +114,8 @@ class RevocationRequests(PendingRequests[_Addition]):
             return None
         if not (others := new - self._of_former_members(who.name if who.kind == NODE else "")):
             return None
-        reason = f"{who} may not revoke {summary_of(others)}: that needs the role admin"
+        needs = "the certificate of a member, or the role admin" if who.kind == NODE else "the role admin"
+        reason = f"{who} may not revoke {summary_of(others)}: that needs {needs}"
         return Failed(request_id, ErrorCode.DENIED, reason)
 
     def _refusal(self, request_id: int, caller: Caller, new: Set[str]) -> Failed | None:
