@@ -17,6 +17,7 @@ from raftctl.cluster.traffic import read_gateways, read_nodes
 from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN
 from raftctl.commands.tls.revoke_subject import Evidence, Subject
 from raftctl.commands.tls.revoke_target import (
+    TO_TLS,
     Home,
     Link,
     caller_of,
@@ -93,6 +94,8 @@ def revoke(
             raise
         if not install_ and (dry_run or not isinstance(error, Unreachable)):
             error.what += ", so nothing was revoked"
+            if error.code == "E_TLS_PLAIN":
+                error.next_step = TO_TLS
             error.next_step += f"; or only write {home.pki.access_file}: " + ctx.command_line(offline=True)
             raise
         subject = _revoke_offline(ctx, home, which)

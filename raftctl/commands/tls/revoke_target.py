@@ -9,7 +9,7 @@ from collections.abc import Iterator, Set
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.named_file import check_answering_cluster, open_cluster_file
@@ -50,6 +50,8 @@ from raftnode.wire.identity import Caller, parse_identity, revocations_of
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
+
+TO_TLS: Final = "see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)"
 
 
 class Home(NamedTuple):
@@ -210,7 +212,7 @@ def _check_tls(ctx: CommandContext, view: View) -> None:
     raise RefusedError(
         f"cluster {view.name} runs without TLS, and admits everyone",
         "a revocation would have no effect",
-        "see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)",
+        TO_TLS,
     )
 
 

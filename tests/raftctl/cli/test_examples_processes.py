@@ -77,7 +77,6 @@ ORDER = (
     "tls client",
     "tls token",
     "tls renew",
-    "tls revoke",
     "tls status",
     "whoami",
     "events list",
@@ -258,8 +257,8 @@ def needs_linux(path: str, line: str) -> bool:
 @pytest.mark.parametrize("system", ["linux", "macos"])
 def test_every_example_works_as_printed(shell: Shell, system: str) -> None:
     """A user who types what the help says gets what it says; only addresses and durations are others here."""
-    # The example of deploy needs machines: see tests/deployment.
-    assert sorted((*ORDER, "deploy")) == sorted(registry.COMMANDS)
+    # The example of deploy needs machines: see tests/deployment. That of tls revoke is below.
+    assert sorted((*ORDER, "deploy", "tls revoke")) == sorted(registry.COMMANDS)
     said: dict[str, str] = {}
     for path in ORDER:
         prepare(shell, path)
@@ -281,3 +280,19 @@ def test_every_example_works_as_printed(shell: Shell, system: str) -> None:
     assert said["member replace"].startswith(f"changed: true  n4 at {shell.new} ")
     assert '"errors":0' in said["cluster bench"]
     assert said["cluster down"].startswith("changed: true  stopped: ")
+
+
+@pytest.mark.parametrize("system", ["linux", "macos"])
+def test_the_example_of_a_revocation_works_in_a_cluster_with_tls(shell: Shell, system: str) -> None:
+    (init,), (up,), (issue,), (revoke,) = map(examples, ("cluster init", "cluster up", "tls client", "tls revoke"))
+    shell.run(f"{init} --tls && {up} && {issue}")
+    shell.use(system)
+    assert shell.run(revoke).startswith("changed: true  billing is revoked")
+    shell.run("raftctl whoami --credentials demo/pki/billing", 9)
+
+
+def test_without_tls_that_example_says_how_to_get_it(shell: Shell) -> None:
+    for path in ("cluster init", "cluster up", "tls init", "tls node", "tls client"):
+        shell.run(*examples(path))
+    (revoke,) = examples("tls revoke")
+    assert "\n  see MOVE A RUNNING CLUSTER TO TLS" in shell.run(f"{revoke} 2>&1", 9)
