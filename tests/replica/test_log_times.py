@@ -47,9 +47,10 @@ def test_discarded_spans_are_forgotten() -> None:
     assert times.complete() == [TimeSpan(4, 6, 4, 6)]
 
 
-def test_applied_entries_count_at_once_and_also_after_a_gap():
+@pytest.mark.parametrize("after_gap", [(), (5, 6)])
+def test_applied_entries_count_at_once_and_also_after_a_gap(after_gap):
     log = CommittedLog(Mock(), Mock(archive=Mock(first_index=1)))
-    for index in (1, 2, 3, 7, 8, 9):
+    for index in (1, 2, 3, *after_gap, 7, 8, 9):
         log.applied([write(index, 10 * index)], 1)
     assert log.spans() == [TimeSpan(1, 3, 10, 30), TimeSpan(7, 9, 70, 90)]
 

@@ -72,6 +72,7 @@ def test_an_old_version_is_named_until_it_has_a_file_with_every_revocation():
     assert problems(installed, installed, installed, old=[3, "gateway"], gateway=installed, authority=file(A)) == []
     assert problems(HAS, HAS, LACKS, old=[3], authority=file(A)) == [("access.differs", "n3")]
     assert problems(HAS, HAS, LACKS, old=[3], has_lists=False) == [("revocations.missing", "n3")]
+    assert problems(HAS, LACKS, LACKS, old=[2, 3], has_lists=False) == [("revocations.missing", "n2", "n3")]
     assert problems(HAS, HAS, HAS, old=["gateway"], gateway=LACKS) == [("gateway.revocations-missing", "n2")]
     assert problems(LACKS, LACKS, LACKS, old=[3, "gateway"], gateway=LACKS) == []
 

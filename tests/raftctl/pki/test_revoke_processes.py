@@ -274,8 +274,11 @@ def test_a_frozen_gateway_counts_and_a_stopped_one_does_not(cli: Cli) -> None:
 
 def test_the_advice_of_status_shares_a_revocation_that_is_only_in_the_file(cli: Cli, one: str) -> None:
     follow(cli, "tls revoke billing --offline -f c")
+    follow(cli, "bundle create b.zip")
+    assert cli("status --bundle b.zip").code == cli("status").code
     follow(cli, *advised(cli("status")))
     assert (admits(cli, "c/pki/billing"), advised(cli("status"))) == (False, [])
+    assert [node["revocations"] for node in cli("tls status -o json").json["nodes"]] == [1]
 
 
 def test_the_optional_mode_gets_a_warning_and_needs_credentials(cli: Cli, one: str) -> None:

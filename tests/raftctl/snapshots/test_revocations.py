@@ -203,3 +203,12 @@ def test_without_the_key_of_the_ca_a_restore_says_how_to_get_an_admin(cli: Cli, 
     Path("aside").rename(missing)
     assert (got.code, cli(got.advice[0]).code) == (0, 0)
     assert "admin2" in open_pki("pki").current
+
+
+@pytest.mark.usefixtures("authority")
+def test_a_restore_says_if_the_file_of_the_ca_has_not_got_the_revocations(cli: Cli) -> None:
+    backup(*LISTED)
+    shutil.copytree("pki/m1", "m1/tls")
+    Path("pki/access.toml").write_text("[[revoked]\n")
+    got = cli("snapshot restore backup.snap -f cluster.toml --name m1")
+    assert (got.code, "pki is not up to date with the backup" in got.err) == (0, True), got.err
