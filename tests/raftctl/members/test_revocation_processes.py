@@ -123,6 +123,14 @@ def test_a_removed_key_cannot_join_again_and_the_advice_brings_the_node_back(dem
     assert is_refused(demo)
 
 
+def test_a_member_that_was_down_learns_of_its_removal_although_its_certificate_is_revoked(demo):
+    kill(N3)
+    demo.ask("member remove n3 --yes")
+    start(demo)
+    assert is_refused(demo)
+    logged("event=node.removed")
+
+
 def test_the_boot_line_and_member_add_say_that_the_certificate_is_revoked(demo):
     lose_the_disk(demo)
     demo.ask("member remove n3 --yes")
