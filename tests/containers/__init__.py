@@ -5,5 +5,5 @@ docker.py      the commands of Docker that our pages use; it refuses any other c
 compose.py     the services of a Compose file, as docker-compose reads them
 images.py      follows a Dockerfile
 container.py   runs an image with bubblewrap, in a network namespace on a bridge
-base_image.py  replaces python:3.12-slim and PyPI
+base_image.py  replaces python:3.15-slim and PyPI
 """

@@ -1,4 +1,4 @@
-"""Replaces python:3.12-slim with this machine's /usr and this Python, whose pip needs no network.
+"""Replaces python:3.15-slim with this machine's /usr and this Python, whose pip needs no network.
 
 So an image has no file of the checkout that its Dockerfile does not copy. But it has more programs than the real one.
 """
@@ -15,7 +15,7 @@ from packaging.requirements import Requirement
 
 from tests.support.paths import ROOT
 
-NAME = "python:3.12-slim"
+NAME = "python:3.15-slim"
 ENVIRONMENT = {"PATH": "/base/bin:/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}
 FILES = {
     "etc/passwd": "root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/nonexistent:/usr/sbin/nologin\n",

@@ -68,10 +68,10 @@ base_images() { # REQUIREMENT...
   cp "$(command -v catatonit)" "$base/pause"
   printf 'FROM scratch\nCOPY root /\nENV PATH=/usr/local/bin:/usr/sbin:/usr/bin LANG=C.UTF-8\n' >"$base/python.txt"
   printf 'FROM scratch\nCOPY pause /\nUSER 65535\nENTRYPOINT ["/pause", "-P"]\n' >"$base/pause.txt"
-  builder build --quiet --pull-never --tag localhost/python:3.12-slim --file "$base/python.txt" "$base" >/dev/null
+  builder build --quiet --pull-never --tag localhost/python:3.15-slim --file "$base/python.txt" "$base" >/dev/null
   builder build --quiet --pull-never --tag localhost/pause --file "$base/pause.txt" "$base" >/dev/null
   builder push --quiet localhost/pause "docker-archive:$base/pause.tar:localhost/pause:latest"
-  rm -rf --one-file-system "$base/root"
+  rm -rf --one-file-system "${base:?}/root"
   touch "$dir/base.done"
 }
 

@@ -50,10 +50,10 @@ find_raftctl() {
 # Prints a Python that is new enough for the programs: $PYTHON, or one on the PATH.
 system_python() {
   local name
-  for name in "${PYTHON:-python3}" python3.{14..11}; do
+  for name in "${PYTHON:-python3}" python3.{15..11}; do
     if "$name" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then type -P "$name"; return; fi
   done
-  fail "Python 3.11 or newer is not found" "install it, or name it: PYTHON=/usr/bin/python3.12"
+  fail "Python 3.11 or newer is not found" "install it, or name it: PYTHON=/usr/bin/python3.15"
 }
 
 # The directory that stands for / in the paths of a machine. Only tests set it.
