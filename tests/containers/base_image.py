@@ -16,6 +16,7 @@ from packaging.requirements import Requirement
 from tests.support.paths import ROOT
 
 NAME = "python:3.15-slim"
+PREFIX = Path(sys.base_prefix).resolve()
 ENVIRONMENT = {"PATH": "/base/bin:/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}
 FILES = {
     "etc/passwd": "root:x:0:0::/root:/bin/sh\nnobody:x:65534:65534::/nonexistent:/usr/sbin/nologin\n",
@@ -27,12 +28,12 @@ FILES = {
 
 def system_options() -> list[str]:
     """Return the options of bubblewrap that add the base's programs to a root directory."""
-    binds = [word for path in ("/usr", sys.base_prefix) for word in ("--ro-bind", path, path)]
+    binds = [word for path in ("/usr", str(PREFIX)) for word in ("--ro-bind", path, path)]
     return [*binds, "--dev", "/dev", "--proc", "/proc", "--unshare-pid", "--unshare-uts", "--clearenv"]
 
 
 def make_base(root: Path) -> None:
-    for folder in ("etc", "root", "tmp", sys.base_prefix.lstrip("/")):
+    for folder in ("etc", "root", "tmp", PREFIX.relative_to("/")):
         (root / folder).mkdir(parents=True, exist_ok=True)
     (root / "tmp").chmod(0o1777)
     for name, text in FILES.items():

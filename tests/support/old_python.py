@@ -52,6 +52,9 @@ sys.modules["_scproxy"] = types.SimpleNamespace(_get_proxies=dict, _get_proxy_se
 
 import os
 
+# The module has chosen this function while it had sched_getaffinity().
+os.process_cpu_count = os.cpu_count
+
 def refuse_hidden(path):
     if isinstance(path, (str, bytes, os.PathLike)) and (os.fsdecode(path) + "/").startswith({_HIDDEN}):
         raise FileNotFoundError(2, os.strerror(2), path)

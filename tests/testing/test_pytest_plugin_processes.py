@@ -29,23 +29,6 @@ PROJECT = """
     from raftnode.testing.cluster import RaftCluster
 
 
-    def write_without_end(endpoint: str) -> None:
-        with Client(endpoint, timeout=0.2) as client:
-            while True:
-                time.sleep(0.01)
-                with suppress(ClientError):
-                    client.put("late", "1")
-
-
-    @pytest.mark.parametrize("run", range(4))
-    def test_store_is_empty(raft_client: Client, run: int) -> None:
-        assert list(raft_client.list()) == []
-        raft_client.put("first", "1")
-        (member,) = raft_client.members()
-        threading.Thread(target=write_without_end, args=(member.address,), daemon=True).start()
-        assert run != 1, "fails in the middle"
-
-
     def call_service(endpoints: str) -> None:
         with Client(endpoints, timeout=30.0) as client:
             client.incr("calls")
@@ -68,6 +51,23 @@ PROJECT = """
         with raft_cluster.cut():
             call("fork")
         assert raft_cluster.client().incr("calls") == 4
+
+
+    def write_without_end(endpoint: str) -> None:
+        with Client(endpoint, timeout=0.2) as client:
+            while True:
+                time.sleep(0.01)
+                with suppress(ClientError):
+                    client.put("late", "1")
+
+
+    @pytest.mark.parametrize("run", range(4))
+    def test_store_is_empty(raft_client: Client, run: int) -> None:
+        assert list(raft_client.list()) == []
+        raft_client.put("first", "1")
+        (member,) = raft_client.members()
+        threading.Thread(target=write_without_end, args=(member.address,), daemon=True).start()
+        assert run != 1, "fails in the middle"
 """
 
 HANGING = """
@@ -118,7 +118,11 @@ def is_alive(group: int) -> bool:
     return True
 
 
-@pytest.mark.parametrize("options", [(), ("-n", "4")], ids=["alone", "xdist"])
+XDIST = ("-n", "4", "-W", "ignore:This process:DeprecationWarning")
+"""A worker of xdist has threads, so Python warns at a fork there. Without xdist, a warning would be the plugin's."""
+
+
+@pytest.mark.parametrize("options", [(), XDIST], ids=["alone", "xdist"])
 def test_a_project_runs_with_and_without_xdist(project: pytest.Pytester, options: tuple[str, ...]) -> None:
     """Each test has an empty store, also after one that failed, and while threads of earlier tests go on writing.
 
