@@ -72,7 +72,12 @@ _STORE = SimpleNamespace(
     problem=str, lease_count=0, is_removed=False, mirror=Mirror([], 0), watches=SimpleNamespace(count=0)
 )
 _SERVICE = SimpleNamespace(
-    store=_STORE, serving=lambda *_: nullcontext(), outage=Outage(), is_refused=False, options=DEFAULTS
+    store=_STORE,
+    serving=lambda *_: nullcontext(),
+    outage=Outage(),
+    is_refused=False,
+    was_denied=False,
+    options=DEFAULTS,
 )
 
 
