@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Coroutine
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -143,6 +144,26 @@ def test_failures_are_the_same_as_the_blocking_clients() -> None:
                 await client.get("k")
 
     run(story())
+
+
+def test_a_refusal_by_a_cluster_id_that_was_corrected_since_does_not_count() -> None:
+    """The outcome of a handshake reaches its callers a turn later. A search may choose the cluster in between."""
+
+    class Correcting(ClusterGuard):
+        def admit(self, address: str, body: bytes) -> Welcome:
+            if self.cluster_id == "beef":
+                asyncio.get_running_loop().call_soon(self.decide, nodes.cluster_id)
+            return super().admit(address, body)
+
+    async def story() -> None:
+        stranger = nodes.format_wrongly(3)
+        with closing(AsyncioNetwork(Correcting())) as network:
+            await network.call(stranger.address, wire.GetStatus(0), Deadline(5.0), 5.0)
+            answer = await network.call(nodes.nodes[1].address, wire.GetStatus(0), Deadline(5.0), 5.0)
+        assert answer.status.node_id == 1
+
+    with FakeCluster() as nodes:
+        run(story())
 
 
 def test_a_connection_is_kept_for_the_next_call_if_its_caller_gives_up() -> None:

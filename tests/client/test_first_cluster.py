@@ -3,14 +3,17 @@
 import asyncio
 import inspect
 from collections.abc import Iterator
-from contextlib import AsyncExitStack, nullcontext
+from contextlib import AsyncExitStack, closing, nullcontext
 
 import pytest
+from msgspec.structs import replace
 
 from raftnode.client import AsyncClient, Client, NoLeader, Put, WrongCluster
 from raftnode.client.connections.guard import ClusterGuard
+from raftnode.client.deadline import Deadline
 from raftnode.wire import client as wire
 from tests.client.helpers import put
+from tests.client.relay import Relay
 from tests.support.fake_node import CLUSTER_ID, HANG_UP, FakeCluster
 from tests.support.replacement import replaced
 
@@ -145,6 +148,28 @@ def test_a_wrongly_formatted_node_that_starts_first_does_not_capture_a_writer(ca
     with replaced(nodes, [1, 2], CLUSTER_ID) as requests:
         call("put")
     assert wire.Write in map(type, requests)
+
+
+@pytest.mark.parametrize("kind", [Client, AsyncClient])
+def test_a_member_whose_handshake_outlasts_a_wrong_first_choice_is_not_called_foreign(kind, caplog):
+    """n4 is formatted wrongly, and answers first. n3 gets its first Hello after the client has corrected its choice."""
+
+    async def story():
+        await network.call(stranger.address, wire.GetStatus(0), Deadline(5), 5)
+        found = client.status()
+        return await found if kind is AsyncClient else found
+
+    with FakeCluster(4) as nodes, closing(Relay([nodes.nodes[3].address])) as slow, asyncio.Runner() as runner:
+        nodes.members[2] = replace(nodes.members[2], address=slow.address)
+        stranger = nodes.format_wrongly(4)
+        client = kind([member.address for member in nodes.members])
+        network = client._network
+        slow.held = {0}
+        nodes.interfere = lambda _node, _request: slow.held.clear() if network.guard.is_decided else None
+        with closing(network):
+            statuses = runner.run(story())
+    assert sorted(status.node_id for status in statuses) == [1, 2, 3]
+    assert caplog.messages == [f"asking cluster {CLUSTER_ID} without {stranger.address}, where another cluster answers"]
 
 
 def test_a_concurrent_search_cannot_change_the_decision():

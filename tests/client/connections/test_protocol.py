@@ -185,12 +185,19 @@ def test_the_first_cluster_that_answers_is_the_only_one() -> None:
     welcomed(guard)
     assert guard.cluster_id == "c1"
     other = ClientProtocol(guard, "n9:7001")
-    (hello,) = FrameDecoder().feed(other.data_to_send())
-    assert decode_hello(hello).cluster_id == "c1"
     with pytest.raises(ConnectionFailed, match="another cluster answers there: this is cluster c2, not c1") as raised:
         other.receive_data(encode_frame(Welcome(PROTOCOL_VERSION, "c2", 1, "instance", version=__version__)))
     assert raised.value.foreign
     assert not raised.value.sent
+
+
+def test_a_hello_names_the_cluster_only_once_the_choice_is_final() -> None:
+    """A node of the right cluster would refuse a wrong first choice, perhaps after the client has corrected it."""
+    guard = ClusterGuard()
+    welcomed(guard)
+    assert guard.hello().cluster_id == ""
+    guard.stay()
+    assert guard.hello().cluster_id == "c1"
 
 
 @pytest.mark.parametrize(
