@@ -2,7 +2,7 @@
 # A Kubernetes of one node for the tests: apiserver, controllers, scheduler, kubelet, containerd and CoreDNS.
 # tests/README.md lists what it needs. RAFT_TEST_HELM names the directory for its images, volumes and logs.
 #
-#   node.sh up REQUIREMENT...     start it; the first run builds the base images, with wheels of these requirements
+#   node.sh up REQUIREMENT...     start it; build the base images first, unless they have wheels of these requirements
 #   node.sh build NAME FILE DIR   build the image localhost/NAME from a Dockerfile and its context, and load it
 #   node.sh exec COMMAND...       run a command on the node, where it reaches the pods and resolves their names
 #   node.sh down                  end everything, and remove the volumes and cgroups
@@ -53,8 +53,8 @@ builder() { # buildah, without a network, and with mounts that end with it
 }
 
 base_images() { # REQUIREMENT...
-  local base=$dir/base mirror suite
-  [ ! -e "$dir/base.done" ] || return 0
+  local base=$dir/base python=localhost/python:3.15-slim mirror suite
+  if grep -qsxF "$python $*" "$dir/base.done"; then return; fi
   suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
   mirror=$(apt-get indextargets --format '$(REPO_URI)' "Release: $suite" 'Origin: Debian' | sed -n 1p)
   [ -n "$mirror" ] || die "apt knows no mirror of Debian $suite: run apt-get update"
@@ -68,11 +68,11 @@ base_images() { # REQUIREMENT...
   cp "$(command -v catatonit)" "$base/pause"
   printf 'FROM scratch\nCOPY root /\nENV PATH=/usr/local/bin:/usr/sbin:/usr/bin LANG=C.UTF-8\n' >"$base/python.txt"
   printf 'FROM scratch\nCOPY pause /\nUSER 65535\nENTRYPOINT ["/pause", "-P"]\n' >"$base/pause.txt"
-  builder build --quiet --pull-never --tag localhost/python:3.15-slim --file "$base/python.txt" "$base" >/dev/null
+  builder build --quiet --pull-never --tag "$python" --file "$base/python.txt" "$base" >/dev/null
   builder build --quiet --pull-never --tag localhost/pause --file "$base/pause.txt" "$base" >/dev/null
   builder push --quiet localhost/pause "docker-archive:$base/pause.tar:localhost/pause:latest"
   rm -rf --one-file-system "${base:?}/root"
-  touch "$dir/base.done"
+  echo "$python $*" >"$dir/base.done"
 }
 
 configure() {
