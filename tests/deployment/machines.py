@@ -16,6 +16,8 @@ import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from tests.compatibility.releases import COMMITS
+from tests.support.git import git_output
 from tests.support.paths import ROOT
 
 PACKAGES = "systemd,systemd-sysv,dbus,openssh-server,sudo,python3,python3-venv,man-db,fish,tcsh"
@@ -58,6 +60,18 @@ def wait_until(condition: Callable[[], object], what: str) -> None:
         time.sleep(0.2)
 
 
+def requirement_sets() -> Iterator[list[str]]:
+    """Yield the libraries of this checkout, and of each release that tests install. Their ranges may conflict."""
+    released = [git_output("show", f"{commit}:pyproject.toml").decode() for commit in COMMITS.values()]
+    for text in ((ROOT / "pyproject.toml").read_text(), *released):
+        project = tomllib.loads(text)["project"]
+        extras = project["optional-dependencies"]
+        yield [
+            *project["dependencies"],
+            *(name for extra in ("etcd", "speed", "tls") for name in extras.get(extra, ())),
+        ]
+
+
 def make_image(cache: Path) -> Path:
     """Return the root directory of a fresh machine, which is built once. Its /srv/wheels stands in for PyPI."""
     image = cache / "image"
@@ -71,13 +85,11 @@ def make_image(cache: Path) -> Path:
         host("unshare", "--mount", "debootstrap", *options, suite, partial, mirrors.split()[0])
         host("chroot", partial, "bash", "-ec", PREPARE_IMAGE)
         partial.rename(image)
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    extras = [name for extra in ("etcd", "speed") for name in project["optional-dependencies"][extra]]
-    # Version 0.3.0 and the tests' gRPC client need it.
-    extras.append("h2")
     version = host("chroot", image, "/usr/bin/python3", "--version").split()[1]
     options = ("--only-binary", ":all:", "--python-version", version, "--dest", str(image / "srv" / "wheels"))
-    host(sys.executable, "-m", "pip", "download", *options, *project["dependencies"], *extras, "pip", "setuptools")
+    # The tests' gRPC client needs h2.
+    for requirements in (["pip", "setuptools", "h2"], *requirement_sets()):
+        host(sys.executable, "-m", "pip", "download", *options, *requirements)
     host(sys.executable, "-m", "pip", "download", *options, "--requirement", ROOT / "packaging/requirements.txt")
     return image
 

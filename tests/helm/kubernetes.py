@@ -6,11 +6,10 @@ import os
 import shutil
 import subprocess
 import sys
-import tomllib
 from collections.abc import Iterator
 from pathlib import Path
 
-from tests.deployment.machines import STEP_SECONDS, host, wait_until
+from tests.deployment.machines import STEP_SECONDS, host, requirement_sets, wait_until
 from tests.support.paths import ROOT
 
 NODE = Path(__file__).with_name("node.sh")
@@ -35,10 +34,8 @@ def obstacle() -> str:
 @contextlib.contextmanager
 def running_node(image: str) -> Iterator[None]:
     """Run Kubernetes, with the project's Dockerfile built as localhost/IMAGE."""
-    project = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
-    extras = [name for extra in ("etcd", "speed") for name in project["optional-dependencies"][extra]]
     Path(os.environ["RAFT_TEST_HELM"]).mkdir(parents=True, exist_ok=True)
-    host(NODE, "up", "setuptools", *project["dependencies"], *extras)
+    host(NODE, "up", "setuptools", *map("\n".join, requirement_sets()))
     try:
         build_image(image, ROOT)
         yield

@@ -2,7 +2,7 @@
 # A Kubernetes of one node for the tests: apiserver, controllers, scheduler, kubelet, containerd and CoreDNS.
 # tests/README.md lists what it needs. RAFT_TEST_HELM names the directory for its images, volumes and logs.
 #
-#   node.sh up REQUIREMENT...     start it; build the base images first, unless they have wheels of these requirements
+#   node.sh up REQUIREMENTS...    start it, with wheels for each argument, which is the text of a requirements file
 #   node.sh build NAME FILE DIR   build the image localhost/NAME from a Dockerfile and its context, and load it
 #   node.sh exec COMMAND...       run a command on the node, where it reaches the pods and resolves their names
 #   node.sh down                  end everything, and remove the volumes and cgroups
@@ -52,27 +52,30 @@ builder() { # buildah, without a network, and with mounts that end with it
     'mount -t tmpfs tmpfs /run; mount --bind "$0/lib" /var/lib; exec buildah --root "$0/root" --storage-driver overlay "$@"' "$dir/buildah" "$@"
 }
 
-base_images() { # REQUIREMENT...
-  local base=$dir/base python=localhost/python:3.15-slim mirror suite
-  if grep -qsxF "$python $*" "$dir/base.done"; then return; fi
+base_images() { # REQUIREMENTS...
+  local base=$dir/base mirror suite version requirements
+  if cmp -s "$dir/base.done" <<<"$*"; then return; fi
   suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
   mirror=$(apt-get indextargets --format '$(REPO_URI)' "Release: $suite" 'Origin: Debian' | sed -n 1p)
   [ -n "$mirror" ] || die "apt knows no mirror of Debian $suite: run apt-get update"
   rm -rf --one-file-system "$base" && mkdir -p "$base"
   unshare -m debootstrap --variant=minbase --include=python3,python3-venv,python3-pip,python-is-python3 \
     "$suite" "$base/root" "$mirror" >"$dir/debootstrap.log" 2>&1 || die "debootstrap failed: see $dir/debootstrap.log"
-  python3 -m pip download --quiet --disable-pip-version-check --only-binary :all: --dest "$base/root/srv/wheels" \
-    --python-version "$(chroot "$base/root" /usr/bin/python3 -c 'import sys; print("%d.%d" % sys.version_info[:2])')" "$@"
+  version=$(chroot "$base/root" /usr/bin/python3 -c 'import sys; print("%d.%d" % sys.version_info[:2])')
+  for requirements; do
+    python3 -m pip download --quiet --disable-pip-version-check --only-binary :all: --dest "$base/root/srv/wheels" \
+      --python-version "$version" --requirement /dev/stdin <<<"$requirements"
+  done
   printf '[global]\nno-index = true\nfind-links = /srv/wheels\n' >"$base/root/etc/pip.conf"
   rm -rf "$base"/root/{var/cache/apt/archives/*.deb,var/lib/apt/lists/*,usr/share/{doc,man,locale},dev/*}
   cp "$(command -v catatonit)" "$base/pause"
   printf 'FROM scratch\nCOPY root /\nENV PATH=/usr/local/bin:/usr/sbin:/usr/bin LANG=C.UTF-8\n' >"$base/python.txt"
   printf 'FROM scratch\nCOPY pause /\nUSER 65535\nENTRYPOINT ["/pause", "-P"]\n' >"$base/pause.txt"
-  builder build --quiet --pull-never --tag "$python" --file "$base/python.txt" "$base" >/dev/null
+  builder build --quiet --pull-never --tag localhost/python --file "$base/python.txt" "$base" >/dev/null
   builder build --quiet --pull-never --tag localhost/pause --file "$base/pause.txt" "$base" >/dev/null
   builder push --quiet localhost/pause "docker-archive:$base/pause.tar:localhost/pause:latest"
   rm -rf --one-file-system "${base:?}/root"
-  echo "$python $*" >"$dir/base.done"
+  echo "$*" >"$dir/base.done"
 }
 
 configure() {
@@ -226,6 +229,7 @@ case $command in
     ;;
   build)
     [ $# = 3 ] || die "usage: build NAME FILE DIR"
+    builder tag localhost/python "localhost/$(grep -om 1 'python:[^ ]*' "$2")"
     builder build --pull-never --tag "localhost/$1" --file "$2" "$3" >"$dir/build.log" 2>&1 || die "the build failed: see $dir/build.log"
     rm -f "$dir/image.tar"
     builder push --quiet "localhost/$1" "docker-archive:$dir/image.tar:localhost/$1"
