@@ -11,6 +11,7 @@ import posixpath
 import stat
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 from raftnode.core.errors import StorageError
@@ -330,7 +331,8 @@ class RealFilesystem:
         if not os.path.isdir(parent):
             self.make_directory(parent)
         if not os.path.isdir(path):
-            self._call("make the directory", path, lambda: os.mkdir(path, 0o700))
+            # Nodes that start together may make the same parent.
+            self._call("make the directory", path, lambda: Path(path).mkdir(0o700, exist_ok=True))
             pass_to_owner(path)
         # Do this even if it exists: the process that made it may have died before it was durable.
         self.sync_directory(parent)

@@ -225,3 +225,29 @@ def test_a_full_disk_does_not_keep_a_lock_from_being_taken(tmp_path: Path, monke
     with pytest.raises(LockHeldError):
         fs.lock(path, "2\n")
     lock.release()
+
+
+@pytest.mark.parametrize("shared", ["data", "data/n1"])
+def test_a_directory_that_another_node_makes_at_the_same_time_is_no_error(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, shared: str
+) -> None:
+    """Nodes that start together may all find the parent of their data directories missing."""
+    mkdir = os.mkdir
+
+    def lose_the_race(path, mode):
+        if Path(path) == tmp_path / shared:
+            mkdir(path)
+        mkdir(path, mode)
+
+    monkeypatch.setattr(os, "mkdir", lose_the_race)
+    RealFilesystem().make_directory(str(tmp_path / "data" / "n1"))
+    assert (tmp_path / "data" / "n1").is_dir()
+
+
+@pytest.mark.parametrize("wanted", ["file", "file/n1", "dangling", "dangling/n1"])
+def test_no_directory_is_made_in_place_of_another_entry(tmp_path: Path, wanted: str) -> None:
+    (tmp_path / "file").touch()
+    (tmp_path / "dangling").symlink_to(tmp_path / "unmounted")
+    with pytest.raises(StorageError, match="cannot make the directory"):
+        RealFilesystem().make_directory(str(tmp_path / wanted))
+    assert not (tmp_path / "unmounted").exists()
