@@ -251,3 +251,9 @@ def test_no_directory_is_made_in_place_of_another_entry(tmp_path: Path, wanted: 
     with pytest.raises(StorageError, match="cannot make the directory"):
         RealFilesystem().make_directory(str(tmp_path / wanted))
     assert not (tmp_path / "unmounted").exists()
+
+
+def test_a_new_directory_and_its_new_parent_are_private(tmp_path: Path) -> None:
+    path = tmp_path / "data" / "n1"
+    RealFilesystem().make_directory(str(path))
+    assert [made.stat().st_mode & 0o777 for made in (path.parent, path)] == [0o700, 0o700]
