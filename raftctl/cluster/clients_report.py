@@ -8,6 +8,7 @@ from raftctl.cluster.client_rates import MANY_WATCHES, ClientRow, ranked, withou
 from raftctl.cluster.top_report import rate
 from raftctl.cluster.traffic import Listing
 from raftctl.output.report import Column, Json, Report, table_rows
+from raftctl.output.rights import grants, rights_record
 from raftctl.output.table import cell_width, column_widths, fold
 from raftctl.output.text import escape_text, format_bytes, shown_time
 from raftnode.config.values import rfc3339
@@ -90,6 +91,7 @@ COLUMNS: Final = (
     Column("REQUESTS", wide=True),
     Column("IN", wide=True, of=lambda record: _size(record["bytes_in"])),
     Column("OUT", wide=True, of=lambda record: _size(record["bytes_out"])),
+    Column("MAY", wide=True),
 )
 
 IMPORTANCE: Final = ("PROGRAM", "CLIENT", "HOST", "REQ/S", "WATCHES", "IN/S", "OUT/S", "VIA", "CONNS", "SEEN")
@@ -150,6 +152,8 @@ def _record(client: ClientRow) -> dict[str, Any]:
         "bytes_out": row.bytes_out,
         "watches": row.watches,
         "work_ms_per_second": round(rates.work_s * 1000, 3) if rates else None,
+        **rights_record(row.identity),
+        "may": row.identity and grants(row.identity),
     }
 
 

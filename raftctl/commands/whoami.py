@@ -6,7 +6,8 @@ from datetime import datetime
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.output.report import Report
-from raftctl.output.text import escape_bytes, escape_key, escape_text
+from raftctl.output.rights import key_limits, rights_record
+from raftctl.output.text import escape_text
 from raftctl.pki.rules import SERIAL_DIGITS_MIN
 from raftnode.wire.client import CallerResult, GetCaller, GetStatus
 from raftnode.wire.counted import counted
@@ -28,7 +29,7 @@ def whoami(ctx: CommandContext) -> None:
             ctx.output.emit(Report("whoami", {"name": None, "cluster": name, "tls": False}, text))
             return
         caller = cluster.call_any(GetCaller(0))
-    identity = parse_identity(caller.uri)
+    identity = parse_identity(caller.uri, caller.read_uri)
     rights = [str(right.name).lower() for right in Right if right in identity.rights and right is not Right.CONNECT]
     ctx.output.emit(
         Report(
@@ -41,8 +42,7 @@ def whoami(ctx: CommandContext) -> None:
                 "by": caller.by,
                 "serial": caller.serial or None,
                 "until": caller.until or None,
-                "roles": list(identity.roles),
-                "prefixes": [escape_bytes(prefix) for prefix in identity.prefixes],
+                **rights_record(identity),
                 "rights": rights,
             },
             describe(identity, caller, rights, time.time()),
@@ -58,6 +58,5 @@ def describe(identity: Identity, caller: CallerResult, rights: list[str], now: f
     if caller.until:
         left = datetime.fromisoformat(caller.until).timestamp() - now
         proof += f" until {caller.until[:10]} ({counted(round(left / 86400), 'day') if left > 0 else 'expired'})"
-    keys = ", ".join(map(escape_key, identity.prefixes))
-    limit = f"; only keys that begin with {keys}" if keys else ""
+    limit = f"; {key_limits(identity)}" if identity.prefixes else ""
     return f"{identity} of {identity.cluster}, by {proof}, may: {', '.join(rights) or 'nothing'}{limit}"

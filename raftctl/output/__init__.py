@@ -9,5 +9,6 @@ shell_commands.py   breaks long lines, and gives each advised command its own li
 screen.py           draws on the whole terminal, and reads its keys
 progress.py         shows the progress of long work
 text.py             keys, durations, times and sizes as text
+rights.py           the rights of a certificate or token
 lookalikes.py       finds the characters of a key that must be shown as escapes
 """

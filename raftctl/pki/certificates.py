@@ -63,7 +63,8 @@ class Signer:
 
         A client with hosts is a gateway, and may also accept connections.
         """
-        names = [x509.UniformResourceIdentifier(identity.uri), *(name for host in hosts for name in _host_names(host))]
+        uris = [x509.UniformResourceIdentifier(uri) for uri in (identity.uri, identity.read_uri) if uri]
+        names = [*uris, *(name for host in hosts for name in _host_names(host))]
         key = ec.generate_private_key(ec.SECP256R1())
         uses = [ExtendedKeyUsageOID.CLIENT_AUTH]
         if identity.kind == NODE or hosts:

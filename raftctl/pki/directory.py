@@ -35,6 +35,7 @@ from raftnode.wire.files import decode_text, open_regular, read_limited
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import CLIENT, NODE, Caller, Identity, revocations_of
 from raftnode.wire.revocations import by_name
+from raftnode.wire.rights import options_for
 from raftnode.wire.tls import CA_FILE, Certificate, Credentials, CredentialsError, TlsError
 
 KEY_FILE: Final = "ca.key"
@@ -234,11 +235,7 @@ class Pki:
         node = client.name.removesuffix(GATEWAY_SUFFIX)
         if client == gateway_identity(self.cluster, node):
             return raftctl("tls gateway", node, *self.option)
-        rights = [
-            *(f"--role={role}" for role in client.roles),
-            *(f"--prefix={os.fsdecode(p)}" for p in client.prefixes),
-        ]
-        return raftctl("tls client", client.name, *rights, *self.option)
+        return raftctl("tls client", client.name, *options_for(client), *self.option)
 
     def files_of(self, name: str) -> dict[str, Path]:
         """Return the files for the machine of a node or gateway. Its copies of the common ones may be out of date."""

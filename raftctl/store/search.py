@@ -10,7 +10,7 @@ from unicodedata import normalize
 from raftnode.cli_common.text import nearest
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, GetCaller, Read, Request
-from raftnode.wire.identity import Right, parse_identity
+from raftnode.wire.identity import ALL_KEYS, Identity, Right, parse_identity
 
 Ask = Callable[[Request[Any]], Any]
 """Sends a request to any node and returns the answer."""
@@ -19,12 +19,15 @@ COMPARED: Final = 100
 """How many keys are compared with a missing one."""
 
 
+def own_identity(ask: Ask) -> Identity:
+    """Return the identity of a caller with credentials, as the node sees it."""
+    caller = ask(GetCaller(0))
+    return parse_identity(caller.uri, caller.read_uri)
+
+
 def readable_prefixes(ask: Ask, *, named: bool) -> tuple[bytes, ...]:
-    """Return the prefixes of the keys that the caller may read; b"" means all. `named`: the caller has credentials."""
-    if not named:
-        return (b"",)
-    identity = parse_identity(ask(GetCaller(0)).uri)
-    return (identity.prefixes or (b"",)) if Right.READ in identity.rights else ()
+    """Return the prefixes of the keys that the caller may read. `named`: the caller has credentials."""
+    return own_identity(ask).readable if named else ALL_KEYS
 
 
 def may_read_log(ask: Ask, *, named: bool) -> bool:

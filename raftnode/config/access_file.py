@@ -7,8 +7,15 @@
     prefixes = ["ci/"]                      # as in a certificate's URI: %XX for other bytes; may be left out
     until = 2027-03-01T00:00:00Z            # may be left out
 
+    [[token]]                               # the same name, sha256 and until: further keys that it may only read
+    ...
+    roles = ["reader"]
+    prefixes = ["config/"]
+
     [[revoked]]
     serial = "7EAC04F1"                     # one certificate or token; or name = "billing": all of a client's
+
+Version 0.13.0 uses only the first section of a token, and so grants less. An unknown key would stop its start.
 
 A revoked name matches regardless of case and surrounding spaces. It may also have the form client/billing, as in the
 certificate. Each node reads its own copy, in the `tls` directory of its data directory.
@@ -19,11 +26,12 @@ import hashlib
 import hmac
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
 import tomli_w
 
 from raftnode.config.settings import SettingsError, parse_toml, read_file, unknown
@@ -38,6 +46,7 @@ from raftnode.wire.identity import (
     format_prefix,
     parse_prefix,
     parse_serial,
+    with_read_prefixes,
 )
 from raftnode.wire.revocations import by_name, by_serial, digest_of, is_serial, key_and_value
 
@@ -80,6 +89,8 @@ class AccessList:
     """Revoked names that no client can have."""
     digest: str = ""
     """The SHA-256 of the file, in hexadecimal digits; "" if there is none."""
+    useless_sections: tuple[str, ...] = ()
+    """The names in the [[token]] sections that repeat a SHA-256, and have no effect."""
 
     @classmethod
     def load(cls, path: Path) -> "AccessList":
@@ -98,7 +109,7 @@ class AccessList:
             for entry in entries:
                 if odd := next((key for key in entry if key not in _KEYS[section]), None):
                     raise SettingsError(path, f"{section}.{odd}", entry[odd], unknown("key", odd, _KEYS[section]))
-        tokens = tuple(_token(path, entry) for entry in document.get("token", ()))
+        tokens, useless_sections = _joined(_token(path, entry) for entry in document.get("token", ()))
         revoked = [_revoked(path, entry) for entry in document.get("revoked", ())]
         names = {value: _holder(value) for key, value in revoked if key == "name"}
         return cls(
@@ -107,6 +118,7 @@ class AccessList:
             frozenset(filter(None, names.values())),
             tuple(text for text, name in names.items() if not name),
             "" if data is None else hashlib.sha256(data).hexdigest(),
+            useless_sections,
         )
 
     def find(self, secret: str, cluster: str) -> Caller | None:
@@ -114,17 +126,15 @@ class AccessList:
         digest = hashlib.sha256(secret.encode()).hexdigest()
         for token in self.tokens:
             if hmac.compare_digest(token.sha256, digest):
-                found = token.identity
-                identity = Identity(cluster, CLIENT, found.name, found.roles, found.prefixes)
+                identity = msgspec.structs.replace(token.identity, cluster=cluster)
                 return Caller(identity, "token", token.serial, until=token.ends_at, sha256=digest)
         return None
 
     def has_token(self, caller: Caller) -> bool:
         """Return whether a caller with a token could still connect with the same token."""
-        found = caller.identity
+        own = msgspec.structs.replace(caller.identity, cluster="")
         return any(
-            (token.identity.name, token.identity.roles, token.identity.prefixes, token.ends_at)
-            == (found.name, found.roles, found.prefixes, caller.until)
+            token.identity == own and token.ends_at == caller.until
             for token in self.tokens
             if token.sha256 == caller.sha256
         )
@@ -150,9 +160,16 @@ class AccessList:
 
     @property
     def warning(self) -> str:
-        """Text that names the revocations without effect; "": there are none."""
-        names = ", ".join(map(repr, self.useless_names))
-        return names and f"access.toml revokes {names}, but no client can have such a name: this has no effect"
+        """Text that names the sections without effect; "": there are none."""
+        found = []
+        if names := ", ".join(map(repr, self.useless_names)):
+            found.append(f"access.toml revokes {names}, but no client can have such a name: this has no effect")
+        if names := ", ".join(self.useless_sections):
+            found.append(
+                f"in access.toml, a [[token]] of {names} repeats a sha256, and has no effect: a writer or reader may "
+                'have one more section, with the same name and until, and with roles = ["reader"]'
+            )
+        return "; ".join(found)
 
     def names(self, name: str) -> bool:
         """Return whether every client of this name is revoked."""
@@ -160,11 +177,18 @@ class AccessList:
 
 
 def render_token(token: Token) -> str:
-    """Return the section for a token, to be added at the end of the file."""
+    """Return the sections for a token, to be added at the end of the file."""
     found = token.identity
-    entry: dict[str, Any] = {"name": found.name, "sha256": token.sha256, "roles": list(found.roles)}
-    if found.prefixes:
-        entry["prefixes"] = [format_prefix(prefix) for prefix in found.prefixes]
+    text = _render_section(token, found.roles, found.prefixes)
+    if found.read_prefixes:
+        text += "\n" + _render_section(token, ["reader"], filter(None, found.read_prefixes))
+    return text
+
+
+def _render_section(token: Token, roles: Iterable[str], prefixes: Iterable[bytes]) -> str:
+    entry: dict[str, Any] = {"name": token.identity.name, "sha256": token.sha256, "roles": list(roles)}
+    if formatted := [format_prefix(prefix) for prefix in prefixes]:
+        entry["prefixes"] = formatted
     if token.until is not None:
         entry["until"] = token.until
     # Do not give tomli_w a list of tables: it may write a form after which no section can follow.
@@ -203,6 +227,29 @@ def _token(path: Path, entry: Mapping[str, Any]) -> Token:
     except ValueError as error:
         raise SettingsError(path, "token", entry.get("name"), str(error)) from None
     return Token(Identity("", CLIENT, name, tuple(entry.get("roles", [])), prefixes), digest.lower(), until)
+
+
+def _joined(sections: Iterable[Token]) -> tuple[tuple[Token, ...], tuple[str, ...]]:
+    """Return one token for each SHA-256, and the names in the sections that have no effect."""
+    tokens: dict[str, Token] = {}
+    useless = []
+    for section in sections:
+        first = tokens.get(section.sha256)
+        try:
+            tokens[section.sha256] = section if first is None else _with_second(first, section)
+        except ValueError:
+            # Earlier versions start with such a file.
+            useless.append(section.identity.name)
+    return tuple(tokens.values()), tuple(useless)
+
+
+def _with_second(first: Token, second: Token) -> Token:
+    """Return a token that may also read the keys of its second section. Raises ValueError if that does not fit."""
+    prefixes = second.identity.prefixes
+    expected = replace(first, identity=Identity("", CLIENT, first.identity.name, ("reader",), prefixes))
+    if second != expected or first.identity.read_prefixes:
+        raise ValueError("is not the token's second section")
+    return replace(first, identity=with_read_prefixes(first.identity, prefixes))
 
 
 def _holder(text: str) -> str:

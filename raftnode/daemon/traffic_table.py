@@ -10,25 +10,28 @@ from collections.abc import Callable
 from operator import attrgetter
 from typing import Final, NamedTuple
 
+from raftnode.wire.identity import Identity
 from raftnode.wire.traffic import TEXT_LENGTH_MAX, Traffic, TrafficPage
 
 CLOSED_ROWS_MAX: Final = 1000
 """How many rows without a connection are kept. The limit on connections bounds the others."""
 
 ROWS_AT_ONCE: Final = 1000
+PREFIX_BYTES_AT_ONCE: Final = 256 * 1024
+"""A page also ends when the prefixes of its rows exceed this."""
 
 _number: Final[Callable[[Traffic], int]] = attrgetter("number")
 
 
 class _Key(NamedTuple):
-    client: str
+    identity: Identity | None
     program: str
     host: str
     run: str
 
 
 class TrafficTable:
-    """One row for each name, program and host.
+    """One row for each identity, program and host.
 
     A client that lists the table also names its run. It gets a separate row while it is connected, so that leaving out
     this row hides no other client.
@@ -47,14 +50,15 @@ class TrafficTable:
         """The rows without a connection, in the order in which they lost their last one."""
 
     def join(
-        self, client: str, program: bytes, version: bytes, host: str, *, is_new: bool = True, run: str = ""
+        self, client: Identity | None, program: bytes, version: bytes, host: str, *, is_new: bool = True, run: str = ""
     ) -> Traffic:
         """Return the row into which a connection counts until `leave()`. `is_new`: the client has just opened it."""
         key = _Key(client, _text(program), host.strip("[]"), run)
         row = self._rows.get(key)
         if row is None:
             self._last_number += 1
-            row = self._rows[key] = Traffic(self._last_number, key.client, key.program, key.host)
+            name = "" if client is None else str(client)
+            row = self._rows[key] = Traffic(self._last_number, name, key.program, key.host, identity=client)
             self._keys[row.number] = key
             self._by_number.append(row)
         self._closed.pop(key, None)
@@ -89,7 +93,7 @@ class TrafficTable:
     def page(self, cluster_id: str, node_id: int, after: int, asker: Traffic) -> TrafficPage:
         """Return the rows with a number above `after`. The asker's own row is left out, because a long list is load."""
         begin = bisect_right(self._by_number, after, key=_number)
-        rows = self._by_number[begin : begin + ROWS_AT_ONCE]
+        rows = _fitting(self._by_number[begin : begin + ROWS_AT_ONCE])
         return TrafficPage(
             cluster_id=cluster_id,
             node_id=node_id,
@@ -99,9 +103,19 @@ class TrafficTable:
             complete_since=self._complete_since,
             dropped=self._dropped,
             rows=[row for row in rows if row is not asker],
-            following=rows[-1].number if begin + ROWS_AT_ONCE < len(self._by_number) else 0,
+            following=rows[-1].number if begin + len(rows) < len(self._by_number) else 0,
             has_work=True,
         )
+
+
+def _fitting(rows: list[Traffic]) -> list[Traffic]:
+    size = 0
+    for count, row in enumerate(rows, 1):
+        if row.identity is not None:
+            size += sum(map(len, row.identity.prefixes + row.identity.read_prefixes))
+        if size > PREFIX_BYTES_AT_ONCE:
+            return rows[:count]
+    return rows
 
 
 def _text(chosen: bytes) -> str:

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, NoReturn
 from raftnode.gateway.errors import denied
 from raftnode.gateway.keys import Span
 from raftnode.wire.gateway import OWN
-from raftnode.wire.identity import ROLES, Right, format_prefix
+from raftnode.wire.identity import ROLES, Identity, Right, format_prefix
 from raftnode.wire.limits import Limit
 from raftnode.wire.traffic import REQUEST_S, Traffic
 
@@ -17,11 +17,12 @@ KEY_S: Final = 0.000005
 
 
 class Caller(NamedTuple):
-    """A client's name, the rights of its roles, and its key prefixes. Without prefixes, it may use all keys."""
+    """A client's name, the rights of its roles, and the identity that limits its keys."""
 
     name: str
     rights: Right
-    prefixes: tuple[bytes, ...] = ()
+    identity: Identity | None = None
+    """None without TLS."""
     on_denied: Callable[[str, str], None] = lambda name, reason: None
     """Logs the reason for a denial, which etcd's error has no room for."""
     remote: str = ""
@@ -38,12 +39,17 @@ class Caller(NamedTuple):
             self.traffic.work_s += seconds
 
     def require(self, right: Right, span: Span | None = None) -> None:
-        """Raise EtcdError unless the caller has this right, and `span` lies within one of its prefixes."""
+        """Raise EtcdError unless the caller has this right, and may use it on all keys of `span`."""
         if right not in self.rights:
             self.deny(f"its roles lack the right {str(right.name).lower()}")
-        if span is not None and self.prefixes and not span.prefix.startswith(self.prefixes):
-            self.deny(f"a key or range is outside its prefixes {', '.join(map(format_prefix, self.prefixes))}")
-        if span is not None and right is Right.WRITE and span.start.startswith(OWN):
+        if span is None:
+            return
+        identity, writes = self.identity, right is Right.WRITE
+        if identity is not None and identity.prefixes and not identity.may_use(span.prefix, writes=writes):
+            verb, prefixes = ("write", identity.writable) if writes else ("read", identity.readable)
+            allowed = ", ".join(map(format_prefix, prefixes))
+            self.deny(f"a key or range is outside the prefixes that it may {verb}: {allowed}")
+        if writes and span.start.startswith(OWN):
             self.deny("the key belongs to the gateways")
 
     @property

@@ -3,7 +3,7 @@
 Begin with replica.py. Everything that arrives is queued, and one turn handles it in the order that durability requires:
 
     messages of peers           peers.py, snapshots/scheduler.py
-    requests of clients         requests/router.py, after access.py has checked their rights
+    requests of clients         requests/router.py, after access.py has checked their rights; denials.py says why not
     the core                    raftnode/core
     messages without promises   are sent now
     one write and one fsync     durability.py: group commit

@@ -7,7 +7,7 @@ the store's commands        kv.py, txn.py and leases.py; calls.py has those of a
 the store's other queries   usage.py measures keys; replay.py copies the store for a gateway
 between nodes               peer.py; versions.py says which nodes are too old
 in the log and snapshots    entries.py, snapshot.py; window.py limits the chunks of a snapshot in flight
-security                    tls.py, pem.py, identity.py, revocations.py
+security                    tls.py, pem.py, identity.py, revocations.py; rights.py combines and compares rights
 reasons for programs        codes.py; legacy.py derives them from old events and bundles
 names                       address.py for nodes, slots.py for the keys of a lock, gateway.py for gateways
 text for people             describe.py for entries, counted.py for numbers

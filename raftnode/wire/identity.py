@@ -1,7 +1,11 @@
-"""A caller's identity and rights. A certificate has both in its only URI:
+"""A caller's identity and rights. A certificate has both in one of these URIs:
 
     raft://CLUSTER/node/NAME
     raft://CLUSTER/client/NAME?role=ROLE&role=ROLE&prefix=PREFIX
+
+A client that may read more than it may write has a second URI. Version 0.13.0 ignores it, and so grants less:
+
+    raft-read://CLUSTER/client/NAME?prefix=PREFIX&prefix=PREFIX
 
 In PREFIX every byte but letters, digits and `-._~/:` is written as %XX. Nothing else in a certificate is looked at, and
 nothing is replicated: there is no list of users to bootstrap, to lose, or to need a quorum for.
@@ -34,9 +38,12 @@ ROLES: Final = {
 PREFIXES_MAX: Final = 100
 PREFIX_BYTES_MAX: Final = 1024
 
+ALL_KEYS: Final = (b"",)
+"""The prefixes of all keys."""
 
-class Identity(msgspec.Struct, frozen=True, array_like=True):
-    """A node or a client of a cluster. `prefixes` limit a client's keys for reading and writing; none: all keys."""
+
+class Identity(msgspec.Struct, frozen=True, array_like=True, dict=True, cache_hash=True):
+    """A node or a client of a cluster."""
 
     cluster: str
     """The cluster's name."""
@@ -45,6 +52,9 @@ class Identity(msgspec.Struct, frozen=True, array_like=True):
     name: str
     roles: tuple[str, ...] = ()
     prefixes: tuple[bytes, ...] = ()
+    """The keys to which its roles apply. Without prefixes, they apply to all keys."""
+    read_prefixes: tuple[bytes, ...] = ()
+    """Further keys that it may only read. This may be ALL_KEYS."""
 
     def __str__(self) -> str:
         return f"node {self.name}" if self.kind == NODE else self.name
@@ -56,12 +66,38 @@ class Identity(msgspec.Struct, frozen=True, array_like=True):
             return ~Right(0)
         return functools.reduce(operator.or_, (ROLES[role] for role in self.roles), Right.CONNECT)
 
+    @functools.cached_property
+    def readable(self) -> tuple[bytes, ...]:
+        """The prefixes of the keys that it may read."""
+        return (self.prefixes or ALL_KEYS) + self.read_prefixes if Right.READ in self.rights else ()
+
+    @functools.cached_property
+    def writable(self) -> tuple[bytes, ...]:
+        """The prefixes of the keys that it may change. It may also read them."""
+        return (self.prefixes or ALL_KEYS) if Right.WRITE in self.rights else ()
+
+    def may_use(self, prefix: bytes, *, writes: bool) -> bool:
+        """Return whether it may read, or also write, every key that begins with `prefix`.
+
+        This decides for nodes and gateways alike.
+        """
+        return prefix.startswith(self.writable if writes else self.readable)
+
     @property
     def uri(self) -> str:
-        """The URI for its certificate, which `parse_identity()` turns into an equal identity."""
+        """Its first URI, which names it."""
         grants = [f"role={role}" for role in self.roles]
         grants += [f"prefix={format_prefix(prefix)}" for prefix in self.prefixes]
-        return f"raft://{self.cluster}/{self.kind}/{self.name}" + ("?" if grants else "") + "&".join(grants)
+        return self._uri(SCHEME, grants)
+
+    @property
+    def read_uri(self) -> str:
+        """Its second URI; empty if it has no `read_prefixes`."""
+        grants = [f"prefix={format_prefix(prefix)}" for prefix in self.read_prefixes if prefix]
+        return self._uri(READ_SCHEME, grants) if self.read_prefixes else ""
+
+    def _uri(self, scheme: str, grants: list[str]) -> str:
+        return f"{scheme}{self.cluster}/{self.kind}/{self.name}" + ("?" if grants else "") + "&".join(grants)
 
 
 class Caller(msgspec.Struct, frozen=True):
@@ -85,6 +121,7 @@ class Caller(msgspec.Struct, frozen=True):
 NODE: Final = "node"
 CLIENT: Final = "client"
 SCHEME: Final = "raft://"
+READ_SCHEME: Final = "raft-read://"
 
 _URI: Final = r"raft://([^/?#]*)/([^/?#]*)/([^/?#]*)(?:\?([^#]*))?"
 _PLAIN: Final = r"[A-Za-z0-9._~/:-]"
@@ -97,8 +134,29 @@ def revocations_of(caller: Caller) -> tuple[str, ...]:
     return (serial,) if caller.identity.kind == NODE else (serial, by_name(caller.identity.name))
 
 
-def parse_identity(uri: str) -> Identity:
-    """Return the identity in a certificate's URI. Raises ValueError, whose text says what is wrong with it."""
+def parse_identity(uri: str, read_uri: str = "") -> Identity:
+    """Return the identity in a certificate's URIs. Raises ValueError, whose text says what is wrong with them."""
+    identity = _parse_uri(uri)
+    if not read_uri:
+        return identity
+    try:
+        reader = _parse_uri(read_uri.replace(READ_SCHEME, SCHEME, 1))
+        if reader != Identity(identity.cluster, CLIENT, identity.name, prefixes=reader.prefixes):
+            raise ValueError("must name the same client, and no role")
+        return with_read_prefixes(identity, reader.prefixes)
+    except ValueError as error:
+        raise ValueError(f"comes with the URI {read_uri[:200]!r}, which {error}") from None
+
+
+def with_read_prefixes(identity: Identity, prefixes: tuple[bytes, ...]) -> Identity:
+    """Add the prefixes of a second URI, or of a token's second section. None means all keys. Raises ValueError."""
+    if identity.kind != CLIENT or Right.READ not in identity.rights:
+        raise ValueError("is valid only for a client with the role writer or reader")
+    check_prefixes(identity.prefixes + prefixes)
+    return msgspec.structs.replace(identity, read_prefixes=prefixes or ALL_KEYS)
+
+
+def _parse_uri(uri: str) -> Identity:
     match = re.fullmatch(_URI, uri)
     if match is None:
         raise ValueError("is not raft://CLUSTER/node/NAME or raft://CLUSTER/client/NAME?role=ROLE")

@@ -28,7 +28,7 @@ from typing import Final, NamedTuple, cast
 from raftnode.wire import pem
 from raftnode.wire.files import exposure, open_regular, read_limited
 from raftnode.wire.hello import REJECT_TLS_CA, REJECT_TLS_EXPIRED, REJECT_TLS_NAME, REJECT_TLS_NOT_YET, REJECT_TLS_PLAIN
-from raftnode.wire.identity import CLIENT, NODE, SCHEME, Identity, parse_identity
+from raftnode.wire.identity import CLIENT, NODE, READ_SCHEME, SCHEME, Identity, parse_identity
 
 CA_FILE: Final = "ca.crt"
 """The certificates of the authorities that are trusted; several while one replaces another."""
@@ -130,8 +130,11 @@ class Certificate(NamedTuple):
         found = [uri for uri in self.uris if uri.startswith(SCHEME)]
         if len(found) != 1:
             raise TlsError(REJECT_TLS_NAME, f"certificate {self.serial} has {len(found)} {SCHEME} URIs instead of one")
+        reading = [uri for uri in self.uris if uri.startswith(READ_SCHEME)]
+        if len(reading) > 1:
+            raise TlsError(REJECT_TLS_NAME, f"certificate {self.serial} has more than one {READ_SCHEME} URI")
         try:
-            return parse_identity(found[0])
+            return parse_identity(found[0], *reading)
         except ValueError as error:
             raise TlsError(
                 REJECT_TLS_NAME, f"the URI {found[0][:200]!r} of certificate {self.serial} {error}"
@@ -543,7 +546,7 @@ class Credentials:
     def owner(self) -> Identity | None:
         """The owner named in this side's own certificate; None without one. Raises CredentialsError.
 
-        This only searches the file: `certificate` has more, but takes ten times as long.
+        This only searches the file for the first URI: `certificate` has more, but takes ten times as long.
         """
         if self.is_anonymous:
             return None

@@ -6,6 +6,7 @@ from typing import Annotated, Final
 import msgspec
 
 from raftnode.core.types import Number
+from raftnode.wire.identity import Identity
 
 TEXT_LENGTH_MAX: Final = 64
 """A server keeps this many characters of a program's name and of its version."""
@@ -30,7 +31,7 @@ Moment = Annotated[float, msgspec.Meta(ge=0, le=1e10)]
 
 @dataclass(slots=True)
 class Traffic:
-    """The totals of all connections of one name, program and host. Empty text means unknown.
+    """The totals of all connections of one identity, program and host. Empty text means unknown.
 
     Not a Struct, because each batch of requests changes it, and Python assigns to a slot faster.
     """
@@ -58,6 +59,8 @@ class Traffic:
     """How many are open now."""
     work_s: Annotated[float, msgspec.Meta(ge=0, le=1e10)] = 0.0
     """How long its requests have kept the server busy, in steps above REQUEST_S. Bytes do not show a scan's cost."""
+    identity: Identity | None = None
+    """Its rights; None without TLS, and from version 0.13.0."""
 
 
 class TrafficPage(msgspec.Struct):

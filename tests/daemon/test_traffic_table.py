@@ -9,10 +9,13 @@ from msgspec.structs import replace
 from raftnode.daemon.traffic_table import CLOSED_ROWS_MAX, ROWS_AT_ONCE, TrafficTable
 from raftnode.wire import client as wire
 from raftnode.wire.frame import HEADER_BYTES, encode_frame
+from raftnode.wire.identity import CLIENT, Identity
 from raftnode.wire.traffic import TEXT_LENGTH_MAX, Traffic, decode_page, encode_page
 from tests.daemon.loop_helpers import echo
 from tests.daemon.tls_helpers import TlsWire
 from tests.replica.fakes import CLIENT_HELLO, Wire, running, until
+
+BILLING = Identity("demo", CLIENT, "billing", ("writer",), (b"svc/",), (b"config/",))
 
 
 @pytest.fixture
@@ -26,15 +29,15 @@ def page(table, after=0):
 
 
 def visit(table, program):
-    row = table.join("", program, b"1", "10.0.0.1")
+    row = table.join(None, program, b"1", "10.0.0.1")
     row.requests += 1
     table.leave(row)
     return row
 
 
 def test_a_run_has_a_separate_row_until_its_last_connection_closes(table):
-    shared = table.join("", b"lister", b"", "10.0.0.1")
-    own, again = (table.join("", b"lister", b"", "10.0.0.1", run="a") for _ in range(2))
+    shared = table.join(None, b"lister", b"", "10.0.0.1")
+    own, again = (table.join(None, b"lister", b"", "10.0.0.1", run="a") for _ in range(2))
     own.requests += 1
     assert own is again
     assert table.page("c0ffee", 1, 0, own).rows == [shared]
@@ -45,11 +48,11 @@ def test_a_run_has_a_separate_row_until_its_last_connection_closes(table):
 
 
 def test_a_row_is_a_name_a_program_and_a_host(table):
-    first = table.join("billing", b"worker.py", b"0.12.0", "10.0.0.1")
-    assert table.join("billing", b"worker.py", b"0.13.0", "10.0.0.1") is first
-    table.join("reports", b"worker.py", b"", "10.0.0.1")
-    table.join("billing", b"cron.py", b"", "10.0.0.1")
-    table.join("billing", b"worker.py", b"", "[::1]", is_new=False)
+    first = table.join(BILLING, b"worker.py", b"0.12.0", "10.0.0.1")
+    assert table.join(BILLING, b"worker.py", b"0.13.0", "10.0.0.1") is first
+    table.join(Identity("demo", CLIENT, "reports"), b"worker.py", b"", "10.0.0.1")
+    table.join(BILLING, b"cron.py", b"", "10.0.0.1")
+    table.join(BILLING, b"worker.py", b"", "[::1]", is_new=False)
     assert [(r.client, r.program, r.host, r.version, r.connections, r.opened) for r in page(table).rows] == [
         ("billing", "worker.py", "10.0.0.1", "0.13.0", 2, 2),
         ("reports", "worker.py", "10.0.0.1", "", 1, 1),
@@ -59,7 +62,7 @@ def test_a_row_is_a_name_a_program_and_a_host(table):
 
 
 def test_a_closed_row_stays_unless_it_had_no_request(table):
-    silent = [table.join("", b"scanner", b"", "10.0.0.1") for _ in range(2)]
+    silent = [table.join(None, b"scanner", b"", "10.0.0.1") for _ in range(2)]
     table.leave(silent[0])
     assert len(page(table).rows) == 1
     table.leave(silent[1])
@@ -74,7 +77,7 @@ def test_the_row_that_closed_first_is_dropped_and_never_an_open_one(table):
     visit(table, b"back")
     visit(table, b"hourly")
     once = visit(table, b"once")
-    table.join("", b"back", b"", "10.0.0.1")
+    table.join(None, b"back", b"", "10.0.0.1")
     visit(table, b"hourly")
     for number in range(CLOSED_ROWS_MAX - 2):
         visit(table, b"%d" % number)
@@ -102,13 +105,13 @@ def test_ever_new_names_do_not_grow_the_memory(table):
 
 
 def test_chosen_text_is_bounded_and_need_not_be_utf_8(table):
-    table.join("", b"caf\xe9" + b"x" * 4000, "é".encode() * 4000, "10.0.0.1")
+    table.join(None, b"caf\xe9" + b"x" * 4000, "é".encode() * 4000, "10.0.0.1")
     (row,) = page(table).rows
     assert (row.program, row.version) == ("caf\ufffd".ljust(TEXT_LENGTH_MAX, "x"), "é" * TEXT_LENGTH_MAX)
 
 
 def test_pages_have_each_row_once_while_rows_come_and_go(table):
-    rows = [table.join("", b"%d" % number, b"", "10.0.0.1") for number in range(2 * ROWS_AT_ONCE)]
+    rows = [table.join(None, b"%d" % number, b"", "10.0.0.1") for number in range(2 * ROWS_AT_ONCE)]
     first = page(table)
     table.leave(rows[0])
     table.leave(rows[ROWS_AT_ONCE - 1])

@@ -19,6 +19,7 @@ from raftnode.gateway.calls import CALLS, Calls
 from raftnode.gateway.errors import EtcdError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
+from raftnode.wire.identity import CLIENT, Identity
 from raftnode.wire.leases import LEASE_LEVEL
 from tests.support.fake_node import FakeCluster
 
@@ -146,6 +147,14 @@ def with_gateways(test: Callable[..., Any]) -> Callable[..., None]:
 
     wrapper.__signature__ = inspect.Signature(list(inspect.signature(test).parameters.values())[1:])
     return wrapper
+
+
+def caller_with(identity: Identity) -> Caller:
+    return Caller(identity.name, identity.rights, identity)
+
+
+def limited_to(name: str, role: str, prefixes: tuple[bytes, ...]) -> Caller:
+    return caller_with(Identity("demo", CLIENT, name, (role,), prefixes))
 
 
 async def until(condition: Callable[[], object]) -> None:

@@ -8,10 +8,21 @@ from msgspec.structs import replace
 
 from raftnode.gateway import messages as etcd
 from raftnode.gateway import watches
-from raftnode.gateway.caller import ANONYMOUS, Caller
-from raftnode.wire.identity import ROLES
+from raftnode.gateway.caller import ANONYMOUS
 from raftnode.wire.txn import Assign, DeleteRange, Txn
-from tests.gateway.services import Gateways, Service, error_of, grant, keys, only, put, read, until, with_gateways
+from tests.gateway.services import (
+    Gateways,
+    Service,
+    error_of,
+    grant,
+    keys,
+    limited_to,
+    only,
+    put,
+    read,
+    until,
+    with_gateways,
+)
 
 Waiter = asyncio.Task[etcd.LockResponse]
 
@@ -87,7 +98,7 @@ async def test_a_call_that_is_canceled_during_its_put_leaves_the_lock_as_it_was(
 @with_gateways
 async def test_a_refused_call_leaves_no_key(gateways: Gateways, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(watches, "WATCHERS_MAX", 0)
-    service, caller = await gateways.start(), Caller("app", ROLES["writer"], (b"job/",))
+    service, caller = await gateways.start(), limited_to("app", "writer", (b"job/",))
     held = await service.lock(caller, etcd.LockRequest(b"job"))
     assert await error_of(service.lock(caller, etcd.LockRequest(b"other"))) == "permission denied"
     assert len((await service.lease_leases(ANONYMOUS, etcd.LeaseLeasesRequest())).leases) == 1

@@ -18,6 +18,7 @@ from tests.gateway.services import (
     Service,
     grant,
     keys,
+    limited_to,
     only,
     put,
     txn,
@@ -105,7 +106,7 @@ async def test_each_role_may_make_only_its_calls(gateways: Gateways, role: str) 
 )
 @with_gateways
 async def test_a_range_must_lie_within_one_prefix(gateways: Gateways, span: dict[str, bytes], allowed: bool) -> None:
-    service, caller = await gateways.start(), Caller("app", ROLES["writer"], (b"a/", b"b/"))
+    service, caller = await gateways.start(), limited_to("app", "writer", (b"a/", b"b/"))
     operations = {"range": etcd.RangeRequest(**span), "delete_range": etcd.DeleteRangeRequest(**span)}
     if "range_end" not in span:
         operations["put"] = etcd.PutRequest(**span)
@@ -116,7 +117,7 @@ async def test_a_range_must_lie_within_one_prefix(gateways: Gateways, span: dict
 
 @with_gateways
 async def test_a_lease_belongs_to_its_owner_and_hides_keys_of_other_prefixes(gateways: Gateways) -> None:
-    service, other = await gateways.start(), Caller("other", ROLES["writer"], (b"b/",))
+    service, other = await gateways.start(), limited_to("other", "writer", (b"b/",))
     await put(service, b"a/1", lease=await grant(service, LEASE, Caller("app", ROLES["writer"])))
     for name, request in (
         ("put", attach := etcd.PutRequest(b"b/1", lease=LEASE)),

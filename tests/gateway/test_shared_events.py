@@ -5,12 +5,10 @@ from unittest.mock import Mock
 import pytest
 
 from raftnode.gateway import as_json, as_protobuf
-from raftnode.gateway.caller import Caller
 from raftnode.gateway.messages import EventType, FilterType
 from raftnode.gateway.mirror import Mirror
 from raftnode.wire import kv
-from raftnode.wire.identity import ROLES
-from tests.gateway.services import Gateways, Watching, put, under, with_gateways
+from tests.gateway.services import Gateways, Watching, limited_to, put, under, with_gateways
 
 ALL = [(b"p/a", EventType.PUT, None), (b"p/a", EventType.PUT, None), (b"p/b", EventType.PUT, None)]
 ALL += [(b"p/a", EventType.DELETE, None)]
@@ -87,7 +85,7 @@ async def test_a_caller_without_the_right_gets_nothing_of_an_equal_watch(gateway
     service = await gateways.start()
     request = under(b"p/") | {"start_revision": write_four(gateways)}
     assert await changes(await gateways.watch(service, **request), 4) == ALL
-    limited = await gateways.watch(service, Caller("billing", ROLES["reader"], (b"p/b",)), **request)
+    limited = await gateways.watch(service, limited_to("billing", "reader", (b"p/b",)), **request)
     assert (limited.created.canceled, limited.created.events) == (True, [])
     assert not (await limited.create(key=b"p/b", start_revision=request["start_revision"])).canceled
     assert await changes(limited, 1) == [ALL[2]]

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from raftnode.machine.kv.machine import KvMachine
-from raftnode.machine.protocol import CommandRefused, LevelNeeded
+from raftnode.machine.protocol import CommandRefused, LevelNeeded, Scope
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.wire import kv
 from raftnode.wire.kv import (
@@ -197,28 +197,26 @@ def test_a_transaction_can_be_evaluated() -> None:
 @pytest.mark.parametrize(
     ("command", "line", "keys"),
     [
-        (PutExpiring(b"k", b"abc", 30_000), 'put "k" (3 bytes) with a TTL of 30 s', (b"k",)),
-        (PutExpiring(b"k", b"", 0, 7), 'put "k" (0 bytes) with no TTL if revision 7', (b"k",)),
-        (Expire([(b"a", 1), (b"b", 2)]), 'expire "a", "b"', (b"a", b"b")),
-        (DeletePrefix(b"tmp/", 50), 'delete up to 50 keys that begin with "tmp/"', (b"tmp/",)),
+        (PutExpiring(b"k", b"abc", 30_000), 'put "k" (3 bytes) with a TTL of 30 s', Scope(writes=(b"k",))),
+        (PutExpiring(b"k", b"", 0, 7), 'put "k" (0 bytes) with no TTL if revision 7', Scope(writes=(b"k",))),
+        (Expire([(b"a", 1), (b"b", 2)]), 'expire "a", "b"', Scope(writes=(b"a", b"b"))),
+        (DeletePrefix(b"tmp/", 50), 'delete up to 50 keys that begin with "tmp/"', Scope(writes=(b"tmp/",))),
         (
             Renew([(b"%d" % n, 1) for n in range(5)]),
             'renew "0", "1", "2" and 2 more keys',
-            tuple(b"01234"[i : i + 1] for i in range(5)),
+            Scope(writes=tuple(b"01234"[i : i + 1] for i in range(5))),
         ),
-        (Clock(60_000), "advance the cluster clock by 60 s", ()),
+        (Clock(60_000), "advance the cluster clock by 60 s", Scope()),
         (
             Transact([ValueIs(b"x", None)], [Put(b"a", b"1"), GetKey(b"b")], [Delete(b"c")]),
             'transaction (1 condition): put "a" (1 byte), get "b"; else delete "c"',
-            (b"x", b"a", b"b", b"c"),
+            Scope(reads=(b"x", b"b"), writes=(b"a", b"c")),
         ),
-        (Transact([], []), "transaction: nothing", ()),
+        (Transact([], []), "transaction: nothing", Scope()),
     ],
     ids=str,
 )
-def test_a_later_command_is_described_and_names_its_keys(
-    command: KvCommand, line: str, keys: tuple[bytes, ...]
-) -> None:
+def test_a_later_command_is_described_and_names_its_keys(command: KvCommand, line: str, keys: Scope) -> None:
     """For the log, and for callers that may use only some keys: they see what a condition compares, too."""
     assert KvMachine().describe(encode(command)) == line
     assert KvMachine().command_keys(encode(command)) == keys

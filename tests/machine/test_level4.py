@@ -6,11 +6,11 @@ from msgspec.structs import replace
 from raftnode.core.errors import SerializationError
 from raftnode.machine.kv import txn
 from raftnode.machine.kv.machine import KvMachine
-from raftnode.machine.kv.scope import ALL_KEYS
-from raftnode.machine.protocol import CommandRefused, LevelNeeded
+from raftnode.machine.protocol import CommandRefused, LevelNeeded, Scope
 from raftnode.wire import kv
 from raftnode.wire.client import ReadResult
 from raftnode.wire.frame import FRAME_BYTES_MAX, encode_frame
+from raftnode.wire.identity import ALL_KEYS
 from raftnode.wire.leases import Grant, ListLeases, Revoke, lease_key
 from raftnode.wire.replay import Record, Replay, Scan
 from raftnode.wire.snapshot import KvBatch, KvHeader, KvLeases, KvTimes
@@ -147,15 +147,15 @@ def test_an_expiry_ends_whole_leases_until_its_entry_is_full():
 @pytest.mark.parametrize(
     ("command", "scope"),
     [
-        (Grant(1, 6000, "me"), ()),
-        (Grant(1, 6000, "other"), ALL_KEYS),
-        (Revoke(1, "me"), ()),
-        (Revoke(1), ALL_KEYS),
-        (DeleteRange(b"a/", b"a0"), (b"a/",)),
-        (DeleteRange(b"a/", b""), ALL_KEYS),
-        (Txn([], [], [Txn([Compare(b"a/1", b"a/3", Target.MOD, Relation.LESS, 1)], [])]), (b"a/",)),
-        (Txn([], [Assign(b"a", b"", 1)], [DeleteRange(b"b")], "me"), (b"a", b"b")),
-        (Txn([], [Txn([], [Assign(b"a", b"", 1)], [], "me")]), ALL_KEYS),
+        (Grant(1, 6000, "me"), Scope()),
+        (Grant(1, 6000, "other"), Scope(writes=ALL_KEYS)),
+        (Revoke(1, "me"), Scope()),
+        (Revoke(1), Scope(writes=ALL_KEYS)),
+        (DeleteRange(b"a/", b"a0"), Scope(writes=(b"a/",))),
+        (DeleteRange(b"a/", b""), Scope(writes=ALL_KEYS)),
+        (Txn([], [], [Txn([Compare(b"a/1", b"a/3", Target.MOD, Relation.LESS, 1)], [])]), Scope(reads=(b"a/",))),
+        (Txn([], [Assign(b"a", b"", 1)], [DeleteRange(b"b")], "me"), Scope(writes=(b"a", b"b"))),
+        (Txn([], [Txn([], [Assign(b"a", b"", 1)], [], "me")]), Scope(writes=ALL_KEYS)),
     ],
 )
 def test_a_command_uses_the_keys_of_all_its_branches_and_a_foreign_lease_all_keys(command, scope):

@@ -69,7 +69,7 @@ class Run:
         data = kv.encode(command)
         if isinstance(command, Txn | DeleteRange):
             scope = self.machine.command_keys(data, "client a")
-            assert all(record.key.startswith(scope) for record in model.changes), command
+            assert all(record.key.startswith(scope.writes) for record in model.changes), command
             evaluated = result_of(self.machine.evaluate(data))
             assert evaluated == expected or (model.changes and type(evaluated) is type(expected)), command
         for machine in (self.machine, self.twin):

@@ -1,7 +1,9 @@
 """The roles that may make each request, and clients that have a certificate."""
 
+import shlex
 from collections.abc import Callable
 
+from raftctl.commands.tls.rights import RightOptions, client_identity
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.client import NOT_DONE, Answer, AnyRequest, ErrorCode
@@ -80,6 +82,14 @@ def join(cluster: Cluster, name: str, *roles: str, prefixes: tuple[bytes, ...] =
     client = cluster.client(name)
     client.caller = caller(name, *roles, prefixes=prefixes)
     return client
+
+
+def advised_identity(arguments: str) -> Identity:
+    """Return the client that `raftctl tls client` makes of these arguments."""
+    name, *words = (word for word in shlex.split(arguments) if word != "--replace")
+    pairs = list(zip(words[::2], words[1::2], strict=True))
+    options = (tuple(value for option, value in pairs if option == f"--{field}") for field in RightOptions._fields)
+    return client_identity(None, "demo", name, RightOptions(*options))
 
 
 def denied(answer: Answer | None) -> str:

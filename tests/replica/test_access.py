@@ -15,8 +15,9 @@ from raftnode.wire import kv
 from raftnode.wire.client import NOT_DONE, AnyRequest, ErrorCode, EventRecord, Failed
 from raftnode.wire.identity import NODE, ROLES
 from raftnode.wire.leases import ListAttached
+from raftnode.wire.rights import includes
 from raftnode.wire.usage import MeasureKeys
-from tests.replica.access import ALL, ALLOWED, PUT, SAMPLES, caller, denied, join
+from tests.replica.access import ALL, ALLOWED, PUT, SAMPLES, advised_identity, caller, denied, join
 from tests.support.recorder import Recorder
 from tests.support.replicas import (
     Client,
@@ -90,12 +91,14 @@ def test_each_request_is_allowed_to_the_roles_in_the_table_and_to_no_other() -> 
                 refused += 1
                 assert cluster.replica(1).node.last_log_index == before
                 assert f"a-{role} may not " in denied(answer)
-                (wanted,) = re.findall(r"raftctl tls client (\S+) (.*)", denied(answer))
-                if wanted[0] == f"a-{role}":
-                    assert {role, wanted[1].rpartition(" ")[2]} <= {"monitor", "reader", "writer"}, "it works with keys"
+                (advice,) = re.findall(r"raftctl tls client (.*)", denied(answer))
+                wanted = advised_identity(advice)
+                assert has_right(wanted, request)
+                if wanted.name == f"a-{role}":
+                    assert {role, *wanted.roles} <= {"monitor", "reader", "writer"}, "it works with keys"
+                    assert includes(wanted, client.caller.identity)
                 else:
-                    assert wanted == (f"a-{role}-{wanted[1][7:]}", f"--role {wanted[1][7:]}")
-                assert wanted[1].rpartition(" ")[2] in roles
+                    assert [wanted.name] == [f"a-{role}-{each}" for each in wanted.roles]
     assert refused == sum(len(ALL - roles) for roles in ALLOWED.values())
 
 
@@ -162,7 +165,7 @@ def test_prefixes_limit_every_request_about_keys() -> None:
     last = cluster.replica(1).node.last_log_index
     for make in commands:
         command = kv.encode(make(b"other"))
-        assert 'only keys that begin with "app/", and this request uses "other"' in denied(
+        assert 'write only keys that begin with "app/", and this request writes "other"' in denied(
             client.ask(1, wire.Write(client.next_id(), 0, 1, 0, command))
         )
         denied(client.ask(1, wire.EvaluateWrite(client.next_id(), command)))
@@ -417,10 +420,10 @@ def test_a_refusal_names_the_command_that_grants_what_is_missing() -> None:
     app = join(cluster, "app", "reader", prefixes=(b"app/", b"it's", b"\xff", b"more"))
     assert denied(app.ask(1, put(app, b"app/1"))) == (
         "app may not write keys: that needs the right write, which the roles writer and admin have, and app has "
-        "reader; to grant it: raftctl tls client app --replace --role reader --role writer "
-        "--prefix app/ --prefix 'it'\"'\"'s' --prefix $'\\377' --prefix more"
+        "reader; to allow it: raftctl tls client app --replace "
+        "--read app/ --read 'it'\"'\"'s' --read more --read $'\\377' --write app/1"
     )
-    assert denied(app.ask(1, get(app, b"b"))).endswith("--prefix more --prefix b")
+    assert denied(app.ask(1, get(app, b"b"))).count("--read app/ --read b --read ") == 1
     everything = app.ask(1, wire.Read(app.next_id(), kv.encode(kv.List(b""))))
     assert denied(everything).endswith("raftctl tls client app-reader --role reader")
     assert everything.advice[1:] == ("tls", "client", "app-reader", "--role", "reader")
@@ -435,12 +438,12 @@ def test_a_refusal_names_the_command_that_grants_what_is_missing() -> None:
     ci = join(cluster, "ci", "reader", "backup", prefixes=(b"ci/",))
     ci.caller = caller("ci", "reader", "backup", prefixes=(b"ci/",), by="token")
     assert denied(ci.ask(1, wire.GetLog(ci.next_id(), 1, 1))) == (
-        'ci may use only keys that begin with "ci/", and this request uses all keys; '
+        'ci may read only keys that begin with "ci/", and this request reads all keys; '
         "use another client for that, with the role backup, which may copy all data, and change nothing: "
         "raftctl tls token ci-backup --role backup"
     )
     ci.caller = caller("ci", "reader", prefixes=(b"ci/",), by="token")
-    wanted = "raftctl tls token ci-writer --role reader --role writer --prefix ci/"
+    wanted = "raftctl tls token ci-more --read ci/ --write ci/1"
     assert denied(ci.ask(1, put(ci, b"ci/1"))).endswith(wanted)
 
 

@@ -25,15 +25,13 @@ from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, escape_key, escape_text, key_shown_as
 from raftctl.store.pipeline import Pipeline
 from raftctl.store.requests import DRY_RUN
-from raftctl.store.search import may_read_log, readable_prefixes
+from raftctl.store.search import may_read_log, own_identity, readable_prefixes
 from raftctl.store.values import decode_key
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NotAllowedError, NotFound, UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.config.values import WHOLE_MAX
-from raftnode.wire.client import GetCaller
 from raftnode.wire.counted import counted
-from raftnode.wire.identity import parse_identity
 
 DELETION = Opt("--deletion", "Undo the deletion that has this revision.", "N", bounds=(1, WHOLE_MAX))
 THROUGH = Opt("--through", "With --deletion: also undo the deletions up to this revision.", "N", bounds=(1, WHOLE_MAX))
@@ -317,7 +315,7 @@ def _check_rights(cluster: Cluster) -> None:
     ask, named = cluster.call_any, cluster.uses_tls
     if may_read_log(ask, named=named) and readable_prefixes(ask, named=named):
         return
-    name = parse_identity(ask(GetCaller(0)).uri).name
+    name = own_identity(ask).name
     raise NotAllowedError(
         "cannot look for the deletion",
         "that needs the role admin, or backup and writer, without a limit to prefixes",

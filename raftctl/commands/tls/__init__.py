@@ -3,6 +3,7 @@
 init.py             init: creates or rotates the CA
 commands.py         node, gateway, client, token and renew
 issued.py           what the commands that make certificates and tokens share
+rights.py           the options that give a client its rights
 revoke.py           revoke
 revoke_target.py    finds and checks its cluster
 revoke_subject.py   decides what its argument means

@@ -15,20 +15,17 @@ from raftctl.cli.options import CLUSTER_FILE
 from raftctl.commands.tls.issued import (
     DIRECTORY,
     DRY_RUN,
-    PREFIX,
-    ROLE,
     check_new_client,
-    client_identity,
     find_pki,
-    grants,
     issue,
-    say_if_literal,
     say_whose,
 )
+from raftctl.commands.tls.rights import PREFIX, READ, ROLE, WRITE, RightOptions, client_identity
 from raftctl.deploy.tls_install import INSTALL, USER, install, installing
 from raftctl.deploy.tls_places import find_places, learn_revocations, own_cluster_file
 from raftctl.local.atomic_write import destination, is_standard_output
 from raftctl.output.report import Report
+from raftctl.output.rights import grants, rights_record
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, lifetime_days
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotFound, UsageError
@@ -132,6 +129,8 @@ def client(
     name: Annotated[str, Arg("NAME", "The name of the person or program, as the nodes' events show it.")],
     *,
     role: Annotated[tuple[str, ...], ROLE] = (),
+    read: Annotated[tuple[str, ...], READ] = (),
+    write: Annotated[tuple[str, ...], WRITE] = (),
     prefix: Annotated[tuple[str, ...], PREFIX] = (),
     days: Annotated[int, Opt("--days", "How long the certificate is valid.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
     replace: Annotated[
@@ -143,20 +142,19 @@ def client(
 ) -> None:
     """Issue a certificate for a client, in a subdirectory of the CA's directory that is named after the client.
 
-    Nothing has to be copied to the nodes. The roles are:
+    Nothing has to be copied to the nodes. --read and --write grant some keys, and need no role. The roles are:
 
     - monitor: Read the status, the events and the list of clients.
-    - reader: Read keys.
-    - writer: Read and write keys.
+    - reader: Read all keys.
+    - writer: Read and write all keys.
     - operator: Read the status, change members and take snapshots, but see no data.
     - backup: Read the status, and copy the log and the snapshots.
     - admin: Everything.
 
-    Example: raftctl tls client billing --role writer --prefix billing/ --days 30 -f demo/cluster.toml
+    Example: raftctl tls client billing --read config/ --write billing/ --days 30 -f demo/cluster.toml
     """
     authority = find_pki(cluster_file, pki)
-    identity = client_identity(authority.cluster, name, role, prefix)
-    say_if_literal(ctx, prefix)
+    identity = client_identity(ctx, authority.cluster, name, RightOptions(role, prefix, read, write))
     issue(ctx, authority, [(identity, days)], cluster_file, replaces=replace, dry_run=dry_run)
 
 
@@ -167,6 +165,8 @@ def token(
     name: Annotated[str, Arg("NAME", "The program's name, as the nodes' events show it.")],
     *,
     role: Annotated[tuple[str, ...], ROLE] = (),
+    read: Annotated[tuple[str, ...], READ] = (),
+    write: Annotated[tuple[str, ...], WRITE] = (),
     prefix: Annotated[tuple[str, ...], PREFIX] = (),
     days: Annotated[int, Opt("--days", "How long the token is valid.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
     file: Annotated[
@@ -185,13 +185,12 @@ def token(
 
     To replace a token, issue a second one with --file; both are valid until they expire.
 
-    Example: raftctl tls token ci --role writer --prefix ci/ -f demo/cluster.toml
+    Example: raftctl tls token ci --write ci/ -f demo/cluster.toml
     """
     authority = find_pki(cluster_file, pki)
     authority.check_exists()
-    identity = client_identity("", name, role, prefix)
+    identity = client_identity(ctx, "", name, RightOptions(role, prefix, read, write))
     learn_revocations(ctx, authority, cluster_file)
-    say_if_literal(ctx, prefix)
     until = datetime.datetime.now(datetime.UTC).replace(microsecond=0) + datetime.timedelta(days=days)
     place = file or str(authority.directory / name / "token")
     if not dry_run:
@@ -203,17 +202,17 @@ def token(
             with (
                 authority.token_directory(name)
                 if file is None
-                else destination(ctx.output, file, replace=False) as write
+                else destination(ctx.output, file, replace=False) as write_token
             ):
                 authority.add_access(entry)
-                write(f"{secret}\n".encode())
+                write_token(f"{secret}\n".encode())
     emit = ctx.output.emit_beside if is_standard_output(place) and not dry_run else ctx.output.emit
     record, line = ctx.changed(
         True,
         f"token for {name}: {grants(identity)}, until {until:%Y-%m-%d}",
         f"would make a token for {name}: {grants(identity)}",
         name=name,
-        roles=list(identity.roles),
+        **rights_record(identity),
         until=rfc3339(until.timestamp()),
         file=place,
     )
@@ -252,7 +251,7 @@ def renew(
     user: Annotated[str | None, USER] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Renew certificates, with the same names and roles, and new keys.
+    """Renew certificates, with the same names and rights, and new keys.
 
     The old certificates stay valid until they expire, unless you revoke them. If a certificate is damaged, the others
     are still renewed, and the exit code is 3.

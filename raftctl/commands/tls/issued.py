@@ -12,7 +12,7 @@ from raftctl.deploy.state import CLUSTER_FILE, State, load_state
 from raftctl.deploy.tls_install import install
 from raftctl.deploy.tls_places import find_places, learn_revocations, own_cluster_file
 from raftctl.output.report import Column, Report
-from raftctl.output.text import escape_key
+from raftctl.output.rights import grants, rights_record
 from raftctl.pki import open_pki, pki_beside
 from raftctl.pki.rules import certificate_host
 from raftctl.recovery.rescue import HOST
@@ -20,9 +20,8 @@ from raftnode.cli_common.advice import advise_shell, raftctl
 from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.config.values import rfc3339
-from raftnode.wire.address import parse_node_name
 from raftnode.wire.gateway import GATEWAY_SUFFIX
-from raftnode.wire.identity import CLIENT, NODE, ROLES, Identity, Right, check_prefixes
+from raftnode.wire.identity import CLIENT, NODE, Identity
 from raftnode.wire.tls import Certificate
 
 if TYPE_CHECKING:
@@ -30,8 +29,6 @@ if TYPE_CHECKING:
 
 DIRECTORY: Final = Opt("--pki", "The CA's directory.", "DIR", default_text="pki next to the cluster file")
 DRY_RUN: Final = Opt("--dry-run", "Show what would be done, and do nothing.")
-ROLE: Final = Opt("--role", "The role to grant; may be repeated.", "ROLE", choices=tuple(ROLES))
-PREFIX: Final = Opt("--prefix", "Allow only keys that begin with PREFIX. May be repeated.", "PREFIX")
 
 
 def find_pki(cluster_file: str, directory: str | None) -> "Pki":
@@ -45,44 +42,6 @@ def find_pki(cluster_file: str, directory: str | None) -> "Pki":
     if own.name == "pki":
         state = load_state(own.with_name(CLUSTER_FILE))
     return open_pki(directory, lambda: state.lost_authorities)
-
-
-def client_identity(cluster: str, name: str, roles: Sequence[str], prefixes: Sequence[str]) -> Identity:
-    """Return a client's identity. Raises UsageError if it is invalid."""
-    if not roles:
-        raise UsageError(
-            f"{name} needs a role",
-            "a client without a role has no permissions",
-            f"give --role, one of {', '.join(ROLES)}",
-        )
-    identity = Identity(cluster, CLIENT, name, tuple(dict.fromkeys(roles)), tuple(map(os.fsencode, prefixes)))
-    try:
-        parse_node_name(name)
-        check_prefixes(identity.prefixes)
-    except ValueError as error:
-        raise UsageError(
-            f"{name!r} is not a valid client", f"it {error}", "correct the name or the prefixes"
-        ) from error
-    reason = ""
-    if Right.DUMP in identity.rights:
-        reason = f"with the role {'admin' if 'admin' in roles else 'backup'} it may read the log, which has every key"
-    elif Right.READ not in identity.rights:
-        reason = f"with the role {' and '.join(identity.roles)} it may read and write no keys"
-    if prefixes and reason:
-        next_step = "leave out --prefix, or give the roles reader or writer"
-        raise UsageError(f"--prefix does not limit {name}", reason, next_step)
-    return identity
-
-
-def say_if_literal(ctx: CommandContext, prefixes: Sequence[str]) -> None:
-    """Warn if a prefix looks like a pattern, because it is taken literally."""
-    for prefix in prefixes:
-        if (meant := prefix.rstrip("*")) != prefix:
-            wanted = f"for all keys that begin with {escape_key(os.fsencode(meant))}: --prefix {quote(meant)}"
-            ctx.note(
-                f"warning: --prefix {quote(prefix)} allows only keys that have the * too; "
-                f"{wanted if meant else 'for all keys: leave --prefix out'}"
-            )
 
 
 def issue(
@@ -237,14 +196,6 @@ def _check(pki: "Pki", identity: Identity, current: Certificate | None, *, repla
         )
 
 
-def grants(identity: Identity) -> str:
-    """Return what an identity may do, for people."""
-    if identity.kind == NODE:
-        return "everything, as a node"
-    within = ", ".join(map(escape_key, identity.prefixes))
-    return ", ".join(identity.roles) + (f" within {within}" if within else "")
-
-
 def certificate_record(certificate: Certificate) -> dict[str, object]:
     """Return a certificate as JSON."""
     identity = certificate.identity
@@ -252,6 +203,7 @@ def certificate_record(certificate: Certificate) -> dict[str, object]:
         "name": identity.name,
         "kind": identity.kind,
         "uri": identity.uri,
+        **rights_record(identity),
         "serial": certificate.serial,
         "issuer": certificate.issuer,
         "from": rfc3339(certificate.not_before),

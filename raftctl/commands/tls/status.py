@@ -13,9 +13,10 @@ from raftctl.cluster.gateway_health import Gateway
 from raftctl.cluster.gateway_summary import gateways_of
 from raftctl.cluster.gateways import ASK_S
 from raftctl.cluster.view import View
-from raftctl.commands.tls.issued import certificate_record, grants
+from raftctl.commands.tls.issued import certificate_record
 from raftctl.diagnosis.remedies import ask_remedies
 from raftctl.output.report import Column, Report
+from raftctl.output.rights import grants, rights_record
 from raftctl.output.text import escape_text
 from raftctl.pki import open_pki
 from raftctl.pki.rules import DAY_S
@@ -196,7 +197,8 @@ def issued_report(pki: "Pki", now: float) -> Report:
     for token in access.tokens:
         name, end = token.identity.name, None if token.until is None else token.until.timestamp()
         state = "revoked" if access.names(name) or token.serial in access.revoked_serials else "valid"
-        add({"name": name, "kind": "token", "serial": token.serial}, f"{grants(token.identity)} (token)", end, state)
+        record = {"name": name, "kind": "token", **rights_record(token.identity), "serial": token.serial}
+        add(record, f"{grants(token.identity)} (token)", end, state)
     data = {"directory": str(pki.directory), "certificates": items}
     columns = [Column(title) for title in ("NAME", "MAY", "UNTIL", "STATE", "SERIAL")]
     names = [item["name"] for item in items]

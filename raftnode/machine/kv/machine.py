@@ -41,7 +41,7 @@ from raftnode.machine.kv.ttl_table import TtlTable
 from raftnode.machine.kv.txn import plain_swap, range_work
 from raftnode.machine.kv.upgrade import RETIRED, RETIRED_REASON, convert_gateway_keys
 from raftnode.machine.kv.watch import KvWatch
-from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LevelNeeded, load_all
+from raftnode.machine.protocol import SLOW_COMMAND, CommandRefused, LevelNeeded, Scope, load_all
 from raftnode.wire.digests import keys_digest_input, times_digest_input
 from raftnode.wire.frame import UNREADABLE
 from raftnode.wire.gateway import GATEWAYS_MAX, URL_BYTES_MAX, registered_gateways, url_prefix
@@ -443,7 +443,7 @@ class KvMachine:
         """Grows by at least 1 while the history is replaced once."""
         return self._history.turnover
 
-    def command_keys(self, command: bytes, by: str = "") -> tuple[bytes, ...]:
+    def command_keys(self, command: bytes, by: str = "") -> Scope:
         """See `KeyedMachine`. Raises CommandRefused."""
         return command_scope(_decoded(command), by)
 

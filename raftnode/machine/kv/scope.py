@@ -3,47 +3,62 @@
 Each function returns prefixes of these keys. The lease of another owner may have any key, so it counts as all keys.
 """
 
-from typing import Final
-
 from raftnode.machine.kv.txn import check_txn
+from raftnode.machine.protocol import Scope
 from raftnode.wire import kv
+from raftnode.wire.identity import ALL_KEYS
 from raftnode.wire.leases import Grant, Revoke
 from raftnode.wire.slots import slot_keys
 from raftnode.wire.txn import Assign, Compare, DeleteRange, Txn, parts_of
 from raftnode.wire.usage import MeasureKeys
 
-ALL_KEYS: Final = (b"",)
 
-
-def command_scope(command: kv.KvCommand, by: str) -> tuple[bytes, ...]:
-    """Return what a command of the caller `by` may change or show. Raises CommandRefused."""
+def command_scope(command: kv.KvCommand, by: str) -> Scope:
+    """Return what a command of the caller `by` may show or change. Raises CommandRefused."""
     match command:
         case kv.Put() | kv.Delete() | kv.CompareAndSet() | kv.Increment() | kv.PutExpiring():
-            return (command.key,)
+            return Scope(writes=(command.key,))
         case kv.Transact([kv.CreateRevisionIs(slot, 0), kv.CreateRevisionIs(lock)], [kv.PutExpiring(key)], []) if (
             key == slot and slot in slot_keys(lock, 2)
         ):
             # Whoever may take the slot KEY/1 or KEY/2 must be able to check that KEY is not held.
-            return (slot,)
-        case kv.Transact(when=when, then=then, otherwise=otherwise):
-            parts = (*when, *then, *otherwise)
-            return tuple(kv.range_prefix(p.key, p.end) if type(p) is kv.RangeIs else p.key for p in parts)
+            return Scope(writes=(slot,))
+        case kv.Transact():
+            return _transact_scope(command)
         case kv.DeletePrefix(prefix=prefix):
-            return (prefix,)
+            return Scope(writes=(prefix,))
         case kv.Expire(keys=keys) | kv.Renew(keys=keys):
-            return tuple(key for key, _ in keys)
+            return Scope(writes=tuple(key for key, _ in keys))
         case kv.Clock():
-            return ()
+            return Scope()
         case Grant(owner=owner) | Revoke(owner=owner):
-            return () if owner == by else ALL_KEYS
+            return Scope(writes=() if owner == by else ALL_KEYS)
         case DeleteRange():
-            return (_prefix(command),)
+            return Scope(writes=(_prefix(command),))
         case Txn():
-            # A frame has room for millions of parts.
-            check_txn(command)
-            keyed = [part for part in parts_of(command) if isinstance(part, Assign | Compare | DeleteRange)]
-            attaches = any(type(part) is Assign and part.lease for part in keyed)
-            return ALL_KEYS if attaches and command.owner != by else tuple(map(_prefix, keyed))
+            return _txn_scope(command, by)
+
+
+def _transact_scope(command: kv.Transact) -> Scope:
+    reads = [kv.range_prefix(part.key, part.end) if type(part) is kv.RangeIs else part.key for part in command.when]
+    writes = []
+    for operation in (*command.then, *command.otherwise):
+        if type(operation) is kv.GetKey:
+            reads.append(operation.key)
+        else:
+            writes.append(operation.key)
+    return Scope(tuple(reads), tuple(writes))
+
+
+def _txn_scope(command: Txn, by: str) -> Scope:
+    # A frame has room for millions of parts.
+    check_txn(command)
+    parts = parts_of(command)
+    if command.owner != by and any(type(part) is Assign and part.lease for part in parts):
+        return Scope(writes=ALL_KEYS)
+    reads = tuple(_prefix(part) for part in parts if isinstance(part, Compare))
+    writes = tuple(_prefix(part) for part in parts if isinstance(part, Assign | DeleteRange))
+    return Scope(reads, writes)
 
 
 def query_scope(query: kv.KvQuery) -> tuple[bytes, ...]:

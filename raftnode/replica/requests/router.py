@@ -440,4 +440,4 @@ def caller_result(request_id: int, caller: Caller | None) -> CallerResult:
     if caller is None:
         return CallerResult(request_id)
     until = "" if caller.until is None else rfc3339(caller.until)
-    return CallerResult(request_id, caller.identity.uri, caller.by, until, caller.serial)
+    return CallerResult(request_id, caller.identity.uri, caller.by, until, caller.serial, caller.identity.read_uri)

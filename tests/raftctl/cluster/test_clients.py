@@ -15,6 +15,7 @@ from raftctl.cluster.gateway_health import Gateway
 from raftnode.daemon.traffic_table import CLOSED_ROWS_MAX, ROWS_AT_ONCE, TrafficTable
 from raftnode.wire import client as wire
 from raftnode.wire.details import Durations, NodeDetails
+from raftnode.wire.identity import CLIENT, Identity
 from raftnode.wire.tls import Credentials
 from raftnode.wire.traffic import Traffic, TrafficPage, encode_page
 from tests.support.certificates import authority
@@ -37,7 +38,8 @@ class Server:
         self.table = TrafficTable(lambda: self.now)
 
     def add(self, program, client="", **rates):
-        row = self.table.join(client, program.encode(), b"1.0", "10.0.0.31")
+        identity = Identity("demo", CLIENT, client, ("writer",), (b"svc/",), (b"config/",)) if client else None
+        row = self.table.join(identity, program.encode(), b"1.0", "10.0.0.31")
         row.requests = 1
         self.rates.append((row, rates))
         return row
