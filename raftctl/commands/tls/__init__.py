@@ -4,7 +4,9 @@ init.py             init: creates or rotates the CA
 commands.py         node, gateway, client, token and renew
 issued.py           what the commands that make certificates and tokens share
 rights.py           the options that give a client its rights
+narrowing.py        client --replace: revokes the certificates that have more rights
 revoke.py           revoke
+revoking.py         the steps of a revocation
 revoke_target.py    finds and checks its cluster
 revoke_subject.py   decides what its argument means
 status.py           status

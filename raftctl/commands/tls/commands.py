@@ -20,6 +20,7 @@ from raftctl.commands.tls.issued import (
     issue,
     say_whose,
 )
+from raftctl.commands.tls.narrowing import narrow, say_what_still_works, wider_certificates
 from raftctl.commands.tls.rights import PREFIX, READ, ROLE, WRITE, RightOptions, client_identity
 from raftctl.deploy.tls_install import INSTALL, USER, install, installing
 from raftctl.deploy.tls_places import find_places, learn_revocations, own_cluster_file
@@ -63,7 +64,7 @@ def node(
     _check_names(names)
     authority = find_pki(cluster_file, pki)
     wanted = [(Identity(authority.cluster, NODE, name), days) for name in dict.fromkeys(names)]
-    issue(ctx, authority, wanted, cluster_file, installs=install_, dry_run=dry_run)
+    issue(ctx, authority, wanted, cluster_file, installs=install_)
 
 
 def _check_names(names: Sequence[str]) -> None:
@@ -106,7 +107,7 @@ def gateway(
     gateways = {identity.name: hosts for identity, _ in wanted}
     for name in gateways.keys() - authority.gateways:
         authority.check_name(name)
-    issue(ctx, authority, wanted, cluster_file, gateways=gateways, installs=install_, dry_run=dry_run)
+    issue(ctx, authority, wanted, cluster_file, gateways=gateways, installs=install_)
 
 
 def _parse_host(text: str) -> str:
@@ -133,9 +134,8 @@ def client(
     write: Annotated[tuple[str, ...], WRITE] = (),
     prefix: Annotated[tuple[str, ...], PREFIX] = (),
     days: Annotated[int, Opt("--days", "How long the certificate is valid.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
-    replace: Annotated[
-        bool, Opt("--replace", "Replace the client's certificate if it has other roles or prefixes.")
-    ] = False,
+    replace: Annotated[bool, Opt("--replace", "Change its rights, and revoke certificates with more.")] = False,
+    offline: Annotated[bool, Opt("--offline", "Only write the CA's directory, and ask no node.")] = False,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
@@ -151,11 +151,19 @@ def client(
     - backup: Read the status, and copy the log and the snapshots.
     - admin: Everything.
 
-    Example: raftctl tls client billing --read config/ --write billing/ --days 30 -f demo/cluster.toml
+    --replace revokes each older certificate of this name that has a right that the new one lacks. It then has the exit
+    codes of `raftctl tls revoke`. Other certificates and all tokens keep working.
+
+    Example: raftctl tls client billing --read config/ --write billing/ -f demo
     """
     authority = find_pki(cluster_file, pki)
     identity = client_identity(ctx, authority.cluster, name, RightOptions(role, prefix, read, write))
-    issue(ctx, authority, [(identity, days)], cluster_file, replaces=replace, dry_run=dry_run)
+    if replace and (wider := wider_certificates(authority, identity)):
+        narrow(ctx, authority, identity, days, wider)
+    else:
+        issue(ctx, authority, [(identity, days)], cluster_file)
+    if not dry_run:
+        say_what_still_works(ctx, authority, identity)
 
 
 @command("tls token", connects=True)
@@ -170,7 +178,7 @@ def token(
     prefix: Annotated[tuple[str, ...], PREFIX] = (),
     days: Annotated[int, Opt("--days", "How long the token is valid.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
     file: Annotated[
-        str | None, Opt("--file", "Write the token to this new file, or to standard output for -.", "FILE")
+        str | None, Opt("--file", "Write the token to a new file, or - for standard output.", "FILE")
     ] = None,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
@@ -300,7 +308,7 @@ def renew(
     wanted = [(c.identity, days or lifetime_days(c)) for c in chosen]
     if wanted or damage is None:
         renewed = {identity.name: () for identity, _ in wanted if identity.name in gateways}
-        issue(ctx, authority, wanted, cluster_file, gateways=renewed, renews=True, installs=install_, dry_run=dry_run)
+        issue(ctx, authority, wanted, cluster_file, gateways=renewed, renews=True, installs=install_)
     if damage is not None:
         raise damage
 

@@ -4,7 +4,7 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
@@ -16,12 +16,13 @@ from raftctl.output.rights import grants, rights_record
 from raftctl.pki import open_pki, pki_beside
 from raftctl.pki.rules import certificate_host
 from raftctl.recovery.rescue import HOST
-from raftnode.cli_common.advice import advise_shell, raftctl
+from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.config.values import rfc3339
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import CLIENT, NODE, Identity
+from raftnode.wire.rights import includes
 from raftnode.wire.tls import Certificate
 
 if TYPE_CHECKING:
@@ -44,6 +45,15 @@ def find_pki(cluster_file: str, directory: str | None) -> "Pki":
     return open_pki(directory, lambda: state.lost_authorities)
 
 
+class Issued(NamedTuple):
+    """The holders' certificates by name, before and after a command. In a dry run, they are the same."""
+
+    former: Mapping[str, Certificate | None]
+    current: Mapping[str, Certificate]
+    new: Sequence[str]
+    """The holders that have got a new certificate, or would get it."""
+
+
 def issue(
     ctx: CommandContext,
     pki: "Pki",
@@ -52,33 +62,55 @@ def issue(
     *,
     gateways: Mapping[str, Sequence[str]] | None = None,
     renews: bool = False,
-    replaces: bool = False,
     installs: bool = False,
-    dry_run: bool = False,
 ) -> None:
     """Issue a certificate for each identity and number of days, print them all, and say what to copy where.
 
-    A holder keeps a valid certificate, unless the command `renews` it, or `replaces` a client's with other rights.
-    `gateways` has further hosts for the holders that are or become gateways. Raises CommandError.
+    A holder keeps a valid certificate, unless the command `renews` it. `gateways` has further hosts for the holders
+    that are or become gateways. Raises CommandError.
     """
-    gateways = gateways or {}
+    gateways, dry_run = gateways or {}, ctx.option("dry_run")
     nodes = [identity.name for identity, _ in wanted if identity.kind == NODE]
     # `tls renew` has asked before it chose the holders.
-    silence = "" if renews else learn_revocations(ctx, pki, cluster_file)
+    silence = "" if renews or ctx.option("offline") else learn_revocations(ctx, pki, cluster_file)
     hosts = _hosts(ctx, pki, nodes, gateways, cluster_file) if gateways or (nodes and not dry_run) else {}
+    issued = write_certificates(ctx, pki, wanted, hosts, renews=renews)
+    if silence and (kept := [name for name in issued.former if name not in issued.new]):
+        ctx.note(f"only {pki.access_file} was checked for a revocation of {', '.join(kept)}: {silence}")
+    ctx.output.emit(issued_report(ctx, pki, issued, changes=bool(issued.new)))
+    if dry_run:
+        return
+    # A new node gets its first certificate when its machine is set up.
+    servers = [*nodes, *gateways]
+    if not installs:
+        renewed = [name for name in nodes if issued.former[name] is not None]
+        _say_what_to_copy(ctx, pki, [*renewed, *gateways], cluster_file)
+    for name in issued.former:
+        if name not in servers:
+            say_whose(ctx, name, pki.directory / name)
+    if installs and servers:
+        install(ctx, pki, cluster_file, servers)
+
+
+def write_certificates(
+    ctx: CommandContext,
+    pki: "Pki",
+    wanted: Sequence[tuple[Identity, int]],
+    hosts: Mapping[str, Sequence[str]],
+    *,
+    renews: bool = False,
+) -> Issued:
+    """Put the certificates that are due into the CA's directory, unless this is a dry run. Raises CommandError."""
+    dry_run = ctx.option("dry_run")
     with nullcontext() if dry_run else pki.changing():
         current = pki.current
-        for identity, _ in wanted:
-            _check(pki, identity, current.get(identity.name), replaces=replaces)
         former = {identity.name: current.get(identity.name) for identity, _ in wanted}
+        for identity, _ in wanted:
+            check_holder(ctx, pki, identity, former[identity.name])
         new = [
             (identity, days)
             for identity, days in wanted
-            if renews
-            or (found := former[identity.name]) is None
-            or found.identity != identity
-            or not pki.is_usable(found)
-            or (identity.name in gateways and not set(hosts[identity.name]) <= set(pki.hosts_of(identity.name)))
+            if renews or _is_due(pki, identity, former[identity.name], hosts.get(identity.name, ()))
         ]
         if new and dry_run:
             pki.check_can_sign()
@@ -87,34 +119,25 @@ def issue(
             for identity, days in new:
                 current[identity.name] = pki.issue(identity, days, signer, *hosts.get(identity.name, ()))
     names = [identity.name for identity, _ in new]
-    if silence and (kept := [name for name in former if name not in names]):
-        ctx.note(f"only {pki.access_file} was checked for a revocation of {', '.join(kept)}: {silence}")
     for name in names:
         if (old := former[name]) is not None and pki.is_revoked(old):
             ctx.note(
                 f"warning: somebody revoked the certificate of {name} on purpose, and a new one undoes that; before "
                 f"you copy it, find out why, and check that {name} should have access and its machine can be trusted"
             )
-    schema = ctx.command.path.replace(" ", ".")
-    if dry_run:
-        would = f"would issue certificates for {', '.join(names)}" if names else "all certificates exist already"
-        record, line = ctx.changed(bool(names), would=would)
-        ctx.output.emit(Report(schema, {**record, "names": names}, line, names=names))
-        return
-    ctx.output.emit(_issued_report(ctx, schema, pki, [current[identity.name] for identity, _ in wanted], names))
-    # A new node gets its first certificate when its machine is set up.
-    servers = [*nodes, *gateways]
-    if not installs:
-        _say_what_to_copy(ctx, pki, [*(name for name in nodes if former[name] is not None), *gateways], cluster_file)
-    for name in former:
-        if name not in servers:
-            say_whose(ctx, name, pki.directory / name)
-    if installs and servers:
-        install(ctx, pki, cluster_file, servers)
-    for name in names if replaces else ():
-        if (old := former[name]) is not None:
-            revoke = raftctl("tls revoke", old.serial, *pki.option)
-            ctx.note(f"the old certificate expires on {rfc3339(old.not_after)[:10]}; to revoke it now: " + revoke)
+    return Issued(former, current, names)
+
+
+def _is_due(pki: "Pki", identity: Identity, found: Certificate | None, hosts: Sequence[str]) -> bool:
+    """Return whether a holder needs a new certificate. Only a gateway's must have all `hosts`."""
+    if found is None or not _is_equivalent(found.identity, identity) or not pki.is_usable(found):
+        return True
+    return identity.kind == CLIENT and bool(hosts) and not set(hosts) <= set(pki.hosts_of(identity.name))
+
+
+def _is_equivalent(one: Identity, other: Identity) -> bool:
+    is_same_holder = (one.cluster, one.kind, one.name) == (other.cluster, other.kind, other.name)
+    return is_same_holder and includes(one, other) and includes(other, one)
 
 
 def _hosts(
@@ -177,17 +200,17 @@ def check_new_client(pki: "Pki", name: str, *, needs_directory: bool = True) -> 
         pki.check_name(name)
 
 
-def _check(pki: "Pki", identity: Identity, current: Certificate | None, *, replaces: bool) -> None:
-    """Raise CommandError if this identity cannot get a certificate, or `current` has a different identity."""
+def check_holder(ctx: CommandContext, pki: "Pki", identity: Identity, current: Certificate | None) -> None:
+    """Raise CommandError if this identity cannot get a certificate, or if `current` differs and must stay."""
     name = identity.name
     if identity.kind == CLIENT:
         check_new_client(pki, name, needs_directory=current is None)
     elif current is None:
         pki.check_name(name)
-    if current is None or current.identity == identity:
+    if current is None or _is_equivalent(current.identity, identity):
         return
     is_client = identity.kind == CLIENT == current.identity.kind and name not in pki.gateways
-    if not (is_client and replaces):
+    if not (is_client and ctx.option("replace")):
         raise RefusedError(
             f"{name} already has a different certificate",
             f"it is for {grants(current.identity)}, not for {grants(identity)}",
@@ -214,16 +237,21 @@ def certificate_record(certificate: Certificate) -> dict[str, object]:
 COLUMNS: Final = (*map(Column, ("NAME", "MAY", "UNTIL", "NEW", "DIRECTORY")), Column("SERIAL", wide=True))
 
 
-def _issued_report(
-    ctx: CommandContext, schema: str, pki: "Pki", found: Sequence[Certificate], new: Sequence[str]
+def issued_report(
+    ctx: CommandContext, pki: "Pki", issued: Issued, *, changes: bool, also: str = "", **fields: Any
 ) -> Report:
-    """Return the report of the certificates `found`, of which those of the holders `new` were just issued."""
-    names = [certificate.identity.name for certificate in found]
+    """Return the report of the holders' certificates. `also` and `fields` describe the command's other changes."""
+    schema, new = ctx.command.path.replace(" ", "."), issued.new
+    if ctx.option("dry_run"):
+        would = f"would issue certificates for {', '.join(new)}" if new else "all certificates exist already"
+        record, line = ctx.changed(changes, would=f"{would}; {also}" if also else would)
+        return Report(schema, {**record, "names": new, **fields}, line, names=new)
     records, rows = [], []
-    for name, certificate in zip(names, found, strict=True):
+    for name in issued.former:
+        certificate = issued.current[name]
         directory, until = str(pki.directory / name), rfc3339(certificate.not_after)[:10]
         records.append(certificate_record(certificate) | {"changed": name in new, "directory": directory})
         is_new = "yes" if name in new else "no"
         rows.append([name, grants(certificate.identity), until, is_new, directory, certificate.serial])
-    record, line = ctx.changed(bool(new), certificates=records)
-    return Report(schema, record, line, COLUMNS, rows, "certificates", "tls.certificate", names)
+    record, line = ctx.changed(changes, also, certificates=records, **fields)
+    return Report(schema, record, line, COLUMNS, rows, "certificates", "tls.certificate", list(issued.former))

@@ -1,48 +1,31 @@
-"""raftctl tls revoke: ends the access of a client, a certificate or a token.
+"""raftctl tls revoke: ends the access of a client, a certificate or a token."""
 
-Every check comes first, including the nodes' dry run, so a refusal changes nothing. Then pki/access.toml is written,
-and only then are the nodes told. After an interruption, the next run carries the file's revocations over.
-"""
-
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Any
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE
-from raftctl.cluster.gateway_probe import ask_gateways
-from raftctl.cluster.revocations import ASK_S, Lack, Spread, Survey, carry_over, spread, survey, try_out
+from raftctl.cluster.revocations import ASK_S
 from raftctl.cluster.traffic import read_gateways, read_nodes
 from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN
 from raftctl.commands.tls.revoke_subject import Evidence, Subject
 from raftctl.commands.tls.revoke_target import (
-    TO_TLS,
-    Home,
     Link,
-    caller_of,
     choose_target,
-    connect,
     find_home,
-    home_of_credentials,
-    keep_access,
 )
-from raftctl.deploy.tls_install import USER, install, install_options, installing
+from raftctl.commands.tls.revoking import revoke_everywhere, revoke_offline
+from raftctl.deploy.tls_install import USER, installing
 from raftctl.output.report import Report
-from raftnode.cli_common.advice import Advice, advise, join, raftctl
+from raftnode.cli_common.advice import Advice, advise
 from raftnode.cli_common.errors import (
-    CommandError,
-    NotAllowedError,
     NotFound,
-    RefusedError,
-    UnknownOutcomeError,
-    Unreachable,
     UsageError,
 )
 from raftnode.cli_common.text import name_list
-from raftnode.client.deadline import Deadline
-from raftnode.wire.gateway import GATEWAY_SUFFIX
-from raftnode.wire.revocations import by_name, by_serial, key_and_value, subject_of, summary_of
+from raftnode.wire.revocations import by_name, subject_of
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
@@ -81,111 +64,38 @@ def revoke(
     if offline and install_:
         raise UsageError("--offline and --install exclude each other", "nothing was revoked", "give only one")
     home = find_home(ctx, cluster_file, pki, needs_pki=offline or install_)
+    order = _Named(ctx, which)
     if offline:
-        _revoke_offline(ctx, home, which)
+        revoke_offline(ctx, home, order)
         return
     choose_target(ctx, home, installs=install_)
-    try:
-        # The second turn has other credentials.
-        while not _revoke_at_nodes(ctx, home, which):
-            pass
-    except (Unreachable, NotAllowedError) as error:
-        if home.pki is None or not (isinstance(error, Unreachable) or error.code == "E_TLS_PLAIN"):
-            raise
-        if not install_ and (dry_run or not isinstance(error, Unreachable)):
-            error.what += ", so nothing was revoked"
-            if error.code == "E_TLS_PLAIN":
-                error.next_step = TO_TLS
-            error.next_step += f"; or only write {home.pki.access_file}: " + ctx.command_line(offline=True)
-            raise
-        subject = _revoke_offline(ctx, home, which)
-        if not install_:
-            raise UnknownOutcomeError(
-                "no node has the revocation, so nothing is in effect yet",
-                f"{error.what}: {error.why}",
-                error.next_step + "; then repeat: " + _again(ctx, home.pki, subject),
-                code="E_NOT_COPIED",
-            ) from error
-        if not dry_run:
-            install(ctx, home.pki, cluster_file, files=home.pki.access_file.name)
+    revoke_everywhere(ctx, home, order)
 
 
-def _revoke_offline(ctx: CommandContext, home: Home, which: str) -> Subject:
-    """Write only the CA's file. The nodes' checks follow when its revocations are carried over."""
-    pki = home.pki
-    assert pki is not None, "`find_home()` has checked that"
-    evidence = Evidence(pki)
-    subject = _find_subject(ctx, pki, evidence, which, None)
-    server = pki.current.get(subject.server)
-    if server and by_serial(server.serial) in subject.revocations and subject.server not in pki.gateways:
-        if not ctx.option("offline") and home.file and home.file.node(subject.server):
-            raise _lockout(ctx, pki, subject.server, {server.serial})
-        locks_out = f"warning: if {subject.server} is a member, a copy of this file locks it out; first renew it"
-        ctx.output.warn(ctx.render(advise(locks_out, "tls renew", subject.server, *pki.option)))
-    new = subject.revocations - pki.access.revocations
-    if not ctx.option("dry_run"):
-        pki.add_revocations(new)
-    _emit(ctx, pki, f"{which} is revoked in {pki.access_file}", new, changes=bool(new))
-    if ctx.option("offline") and not ctx.option("dry_run"):
-        again = _again(ctx, pki, subject, offline=False)
-        ctx.note("nothing is in effect yet; copy that file to each node and gateway, or tell the nodes: " + again)
-    _finish(ctx, pki, subject)
-    return subject
+class _Named:
+    """The `Order` for the name or serial number on the command line."""
 
+    def __init__(self, ctx: CommandContext, which: str) -> None:
+        self._ctx, self._which = ctx, which
 
-class _Plan(NamedTuple):
-    """What the nodes have accepted in a dry run."""
+    def subject(self, pki: "Pki | None", evidence: Evidence, link: Link | None) -> Subject:
+        return _find_subject(self._ctx, pki, evidence, self._which, link)
 
-    subject: Subject
-    carried: frozenset[str]
-    """The other revocations of the CA's file that the shared list lacks."""
-    skipped: Mapping[str, str]
-    """Those that would lock out a member or its gateway, each with that holder."""
+    def begin(self) -> None:
+        """This command changes nothing else."""
 
-    @property
-    def revocations(self) -> frozenset[str]:
-        return self.subject.revocations | self.carried
+    def report(self, state: str, *, changes: bool, new: Collection[str], fields: Mapping[str, Any]) -> None:
+        record, line = self._ctx.changed(changes, f"{self._which} {state}".rstrip(), **fields)
+        self._ctx.output.emit(Report("tls.revoke", record, line, names=sorted(map(subject_of, new))))
 
-
-def _revoke_at_nodes(ctx: CommandContext, home: Home, which: str) -> bool:
-    """Revoke it on the nodes. Return False if nothing was done, because the command has changed its credentials."""
-    with connect(ctx, home) as link:
-        pki = home.pki or (None if home.file else home_of_credentials(ctx, link.view).pki)
-        found = survey(link.cluster, link.view)
-        own = caller_of(ctx, link.cluster)
-        evidence = Evidence(pki, found, own)
-        subject = _find_subject(ctx, pki, evidence, which, link)
-        if member := evidence.locked_out(subject):
-            raise _lockout(ctx, pki, member, evidence.present[member], evidence.earlier(member))
-        others = pki.access.revocations - subject.revocations if pki else frozenset()
-        plan = _Plan(subject, *carry_over(found, others, evidence.present))
-        if keep_access(ctx, pki, own, plan.revocations | found.shared):
-            return False
-        plan = _tried_out(ctx, link, found, plan)
-        _describe(ctx, pki, plan)
-        new = subject.revocations - (found.shared & pki.access.revocations if pki else found.shared)
-        fields = {"carried_over": _records(plan.carried), "skipped": _skipped_records(plan.skipped)}
-        if ctx.option("dry_run"):
-            _emit(ctx, pki, "", new, changes=bool(new or plan.carried), **fields)
-            return True
-        if pki is not None:
-            pki.add_revocations(subject.revocations)
-        is_token = not subject.revocations.isdisjoint(map(by_serial, evidence.tokens))
-        result, with_file, failure = _put_in_force(ctx, link, found, pki, plan, is_token=is_token)
-    text = f"{which} is not yet revoked everywhere" if result.missing else f"{which} is revoked"
-    for kind, lacks in (("nodes", result.nodes), ("gateways", result.gateways)):
-        fields[kind] = [_server_record(name, lack, with_file) for name, lack in lacks.items()]
-    _emit(ctx, pki, text, new, changes=bool(new or plan.carried), **fields)
-    if not result.missing:
-        ctx.note(f"in effect on {name_list([*result.nodes, *result.gateways])}")
-    if subject.server in evidence.present and subject.server not in evidence.members:
-        _note_gateway(ctx, subject, evidence.present[subject.server])
-    _finish(ctx, pki, subject)
-    if failure is not None:
-        raise failure
-    if result.missing:
-        raise _not_everywhere(pki, result, partial(_again, ctx, pki, subject), is_token=is_token)
-    return True
+    def again(self, pki: "Pki | None", subject: Subject, **changes: Any) -> Advice:
+        """Name a server by its serial number, because its name would then also revoke a newer certificate."""
+        if not subject.is_by_name:
+            return self._ctx.command_line(**changes)
+        # A repetition carries the others over from the CA's file, except the one that a gateway uses.
+        newest = pki.current.get(subject.server) if pki else None
+        which = newest.serial if newest else subject_of(min(subject.revocations))
+        return self._ctx.command_line(which=which, **changes)
 
 
 def _find_subject(ctx: CommandContext, pki: "Pki | None", evidence: Evidence, which: str, link: Link | None) -> Subject:
@@ -217,175 +127,3 @@ def _recent_clients(link: Link | None) -> set[str]:
     cluster, view = link.cluster, link.view
     listings = [*read_nodes(cluster, view.members, ASK_S), *read_gateways(cluster, view, view.members, ASK_S)]
     return {row.client for listing in listings for row in listing.rows if row.client}
-
-
-def _lockout(
-    ctx: CommandContext, pki: "Pki | None", member: str, present: Collection[str], earlier: Collection[str] = ()
-) -> RefusedError:
-    """Return the refusal of a member's certificate.
-
-    The member's name does not revoke only the `earlier` ones, because a stolen present key would then seem revoked.
-    """
-
-    def revoking(serials: Collection[str]) -> Advice:
-        return join("; ", (ctx.command_line(which=serial, dry_run=False) for serial in sorted(serials)))
-
-    if pki is None:
-        advice = advise("first renew it, on the machine that has the CA", "tls renew", member, "--install")
-    else:
-        advice = advise("first renew it", "tls renew", member, *install_options(ctx, pki))
-    advice += "; then revoke the old certificate: " + revoking(present or ["SERIAL"])
-    if earlier:
-        advice += "; its earlier certificates can be revoked now: " + revoking(earlier)
-    return RefusedError(
-        f"revoking the present certificate of {member} would lock a member out",
-        "the other nodes would refuse it at once, and that cannot be undone; nothing was revoked",
-        advice + advise("; or remove the member, which revokes them all", "member remove", member),
-    )
-
-
-def _tried_out(ctx: CommandContext, link: Link, found: Survey, plan: _Plan) -> _Plan:
-    """Return the plan that the nodes accept. The file's other revocations must not prevent the one that was asked."""
-    try:
-        try_out(link.cluster, found, plan.revocations)
-    except RefusedError as error:
-        if not plan.carried:
-            raise
-        try_out(link.cluster, found, plan.subject.revocations)
-        ctx.output.warn(f"warning: the other revocations of access.toml are not shared: {error.what}: {error.why}")
-        return plan._replace(carried=frozenset())
-    return plan
-
-
-def _describe(ctx: CommandContext, pki: "Pki | None", plan: _Plan) -> None:
-    """Name the revocations of the CA's file that are carried over, and those that are not."""
-    if pki is None:
-        return
-    if plan.carried and ctx.option("dry_run"):
-        listed = ", ".join(sorted(map(subject_of, plan.carried)))
-        ctx.note(f"would also share these revocations of {pki.access_file}: {listed}")
-    elif plan.carried:
-        ctx.note(f"also sharing these revocations of {pki.access_file}: {summary_of(plan.carried)}")
-    for revocation, holder in plan.skipped.items():
-        what = (
-            f"warning: {pki.access_file} revokes {subject_of(revocation)}, which {holder} uses, so that is not shared"
-        )
-        advice: str = f"{what}; delete its [[revoked]] section"
-        if revocation != by_name(holder):
-            advice = advise(f"{advice}, or renew it", "tls renew", holder, *install_options(ctx, pki))
-        ctx.output.warn(ctx.render(advice))
-
-
-def _put_in_force(
-    ctx: CommandContext, link: Link, found: Survey, pki: "Pki | None", plan: _Plan, *, is_token: bool
-) -> tuple[Spread, dict[str, bool], CommandError | None]:
-    """Send the revocations, and wait. Return where they hold, who has the CA's file, and the error of --install."""
-    send = partial(spread, link.cluster, plan.revocations, found=found, is_stopped=link.is_stopped)
-    failure, is_installed = None, False
-    link.cluster.deadline = Deadline(ctx.timeout)
-    if pki is not None and ctx.option("install_"):
-        # Do not let ssh delay the nodes that share revocations.
-        send(enough=lambda _: True)
-        try:
-            install(ctx, pki, ctx.option("cluster_file"), files=pki.access_file.name)
-            is_installed = True
-        except CommandError as error:
-            failure = error
-        link.cluster.deadline = Deadline(0 if failure else ctx.timeout)
-    elif awaited := [m.name for m in found.view.members if m.id in found.silent and m.status is None]:
-        ctx.note(f"waiting up to {ctx.timeout:g} s for {name_list(awaited)}")
-    result = send()
-    if optional := [
-        m.name for m in found.view.members if m.status and m.status.tls and m.status.tls.mode == "optional"
-    ]:
-        ctx.output.warn(f"warning: callers without TLS are admitted by {', '.join(optional)}, without authentication")
-    if pki is None:
-        return result, {}, failure
-    with_file = dict.fromkeys((*result.nodes, *result.gateways), True) if is_installed else _with_file(link, pki)
-
-    def remaining(lacks: Mapping[str, Lack | None]) -> dict[str, Lack | None]:
-        # Version 0.13.0 enforces its file, except for the serial number of a token.
-        served = [name for name, lack in lacks.items() if lack and lack.is_old and with_file.get(name) and not is_token]
-        return {**lacks, **dict.fromkeys(served)}
-
-    return result._replace(nodes=remaining(result.nodes), gateways=remaining(result.gateways)), with_file, failure
-
-
-def _with_file(link: Link, pki: "Pki") -> dict[str, bool]:
-    """Return whether each node and gateway that answers uses the CA's present access.toml."""
-    digests = {m.name: m.status.tls.access for m in link.view.members if m.status and m.status.tls}
-    for gateway in ask_gateways(link.view, link.cluster.authorities):
-        if gateway.access is not None:
-            digests[gateway.member + GATEWAY_SUFFIX] = gateway.access
-    return {name: digest == pki.access.digest for name, digest in digests.items()}
-
-
-def _again(ctx: CommandContext, pki: "Pki | None", subject: Subject, **changes: Any) -> Advice:
-    """Return this command for a repetition. A server's name would then also revoke a newer certificate."""
-    if not subject.is_by_name:
-        return ctx.command_line(**changes)
-    # A repetition carries the others over from the CA's file, except the one that a gateway uses.
-    newest = pki.current.get(subject.server) if pki else None
-    return ctx.command_line(which=newest.serial if newest else subject_of(min(subject.revocations)), **changes)
-
-
-def _not_everywhere(
-    pki: "Pki | None", result: Spread, again: Callable[..., Advice], *, is_token: bool
-) -> UnknownOutcomeError:
-    old = [name for name, lack in result.missing.items() if lack.is_old]
-    steps: list[str] = []
-    if old and is_token:
-        steps.append(f"version 0.13.0 cannot refuse a single token: revoke its name, or upgrade {name_list(old)}")
-    elif old and pki is not None:
-        steps.append(f"give {name_list(old)} the CA's access.toml: " + again(install_=True))
-    elif old:
-        steps.append(f"upgrade {name_list(old)}, or repeat the command with --install on the machine that has the CA")
-    if len(old) < len(result.missing):
-        is_spreading = any(lack is None for lack in result.nodes.values())
-        spreads = "the others get it as soon as they reach a member that has it" if is_spreading else "correct that"
-        steps.append(f"{spreads}; check again: " + again())
-    return UnknownOutcomeError(
-        f"the revocation may not be in effect on {name_list(result.missing)}",
-        result.why_missing,
-        join("; ", steps),
-        code="E_NOT_COPIED",
-    )
-
-
-def _note_gateway(ctx: CommandContext, subject: Subject, present: Collection[str]) -> None:
-    if not subject.revocations.isdisjoint(map(by_serial, present)):
-        renew = raftctl("tls gateway", subject.server.removesuffix(GATEWAY_SUFFIX), "--install")
-        ctx.note(f"the nodes refuse {subject.server} until it has a new certificate" + ctx.at_authority(renew))
-
-
-def _finish(ctx: CommandContext, pki: "Pki | None", subject: Subject) -> None:
-    """Say what the revocation of a server's certificate leaves open. Raises CommandError if one may be missing."""
-    if subject.server:
-        ctx.note("if the key was stolen, clients still trust it: see AFTER A STOLEN NODE KEY in raft-operations(7)")
-    if subject.is_by_name and pki is not None and (damage := pki.damage()):
-        raise damage
-
-
-def _emit(
-    ctx: CommandContext, pki: "Pki | None", text: str, new: Collection[str], *, changes: bool, **fields: Any
-) -> None:
-    record, line = ctx.changed(
-        changes,
-        ctx.option("which") if ctx.option("dry_run") else text,
-        file=str(pki.access_file) if pki else None,
-        revoked=_records(new),
-        **fields,
-    )
-    ctx.output.emit(Report("tls.revoke", record, line, names=sorted(map(subject_of, new))))
-
-
-def _records(revocations: Collection[str]) -> list[dict[str, Any]]:
-    return [dict([key_and_value(revocation)]) for revocation in sorted(revocations)]
-
-
-def _skipped_records(skipped: Mapping[str, str]) -> list[dict[str, Any]]:
-    return [dict([key_and_value(revocation)], holder=holder) for revocation, holder in skipped.items()]
-
-
-def _server_record(name: str, lack: Lack | None, with_file: Mapping[str, bool]) -> dict[str, Any]:
-    return {"name": name, "in_effect": lack is None, "reason": lack and lack.reason, "has_file": with_file.get(name)}

@@ -50,7 +50,7 @@ class Evidence:
         self.members: set[str] = set()
         self._newest: dict[str, str] = {}
         self._issued: dict[str, set[str]] = {}
-        self._shared = found.shared if found else frozenset()
+        self.shared = found.shared if found else frozenset()
         self._ended: set[str] = set()
         if pki is not None:
             self._read_pki(pki)
@@ -135,7 +135,7 @@ class Evidence:
     def earlier(self, member: str) -> list[str]:
         """Return the serial numbers of a member's replaced certificates that the nodes still accept."""
         replaced = self.servers[member] - self.present[member] - self._ended - {self._newest.get(member, "")}
-        return sorted(serial for serial in replaced if by_serial(serial) not in self._shared)
+        return sorted(serial for serial in replaced if by_serial(serial) not in self.shared)
 
     def _check_not_mistyped(self, which: str, serial: str) -> None:
         """Raise NotFound for a part or a typo of a known serial number. The nodes know no client's serial number."""
@@ -152,7 +152,7 @@ class Evidence:
         """Return the member whose present certificate this would revoke; empty if there is none."""
         if subject.server in self.members and subject.is_by_name:
             return subject.server
-        new = subject.revocations - self._shared
+        new = subject.revocations - self.shared
         return next((name for name in sorted(self.members) if new & _by_serials(self.present[name])), "")
 
 

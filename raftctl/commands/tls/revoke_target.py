@@ -46,7 +46,7 @@ from raftnode.config.paths import exists
 from raftnode.wire.address import parse_address
 from raftnode.wire.client import GetCaller, GetStatus
 from raftnode.wire.hello import REJECT_TLS_CA
-from raftnode.wire.identity import Caller, parse_identity, revocations_of
+from raftnode.wire.identity import NODE, Caller, parse_identity, revocations_of
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
@@ -151,6 +151,16 @@ def keep_access(ctx: CommandContext, pki: "Pki | None", own: Caller, revocations
         "a revocation cannot be undone, so another admin must remain; nothing was revoked",
         advice,
     )
+
+
+def prefer_admin(ctx: CommandContext, pki: "Pki", revocations: Set[str]) -> None:
+    """Switch to the CA's credentials if those of a context or a variable may not revoke."""
+    own = own_caller(ctx, pki)
+    if ctx.option("credentials") or (own and (own.identity.kind == NODE or "admin" in own.identity.roles)):
+        return
+    if directory := _other_admin(pki, revocations) or next(iter(node_credentials(pki)), ""):
+        ctx.note(f"using {directory}, because only an admin or a node may revoke")
+        ctx.use_credentials(directory)
 
 
 def _other_admin(pki: "Pki", revocations: Set[str]) -> str:

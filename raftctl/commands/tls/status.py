@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
@@ -19,10 +19,8 @@ from raftctl.output.report import Column, Report
 from raftctl.output.rights import grants, rights_record
 from raftctl.output.text import escape_text
 from raftctl.pki import open_pki
-from raftctl.pki.rules import DAY_S
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import TlsStatus
-from raftnode.wire.counted import counted
 
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
@@ -174,32 +172,58 @@ def _row(node: Mapping[str, Any]) -> Sequence[str | None]:
 
 
 def issued_report(pki: "Pki", now: float) -> Report:
-    """Return what an authority has issued: certificates and tokens."""
+    """Return an authority's own certificates, and then what it has issued, by name."""
     access = pki.access
     current = {found.serial for found in pki.current.values()}
-    items: list[dict[str, Any]] = []
-    rows: list[list[str | None]] = []
-
-    def add(record: Mapping[str, object], may: str, until: float | None, state: str) -> None:
-        if until is not None and until <= now and state != "revoked":
-            state = "expired"
-        items.append({**record, "until": None if until is None else rfc3339(until), "state": state})
-        days = "" if until is None or until <= now else f" ({counted(int((until - now) // DAY_S), 'day')})"
-        end = None if until is None else rfc3339(until)[:10] + days
-        rows.append([str(record["name"]), may, end, state, str(record["serial"] or "") or None])
-
-    for found in pki.authorities:
-        authority = {"name": found.issuer, "kind": "authority", "serial": found.serial}
-        add(authority, "sign the others", found.not_after, "valid")
+    listed = []
     for found in pki.issued:
         state = "revoked" if pki.is_revoked(found) else "valid" if found.serial in current else "replaced"
-        add(certificate_record(found), grants(found.identity), found.not_after, state)
+        is_trusted = not pki.has_forgotten_ca(found)
+        listed.append(_Listed(certificate_record(found), grants(found.identity), found.not_after, state, is_trusted))
     for token in access.tokens:
-        name, end = token.identity.name, None if token.until is None else token.until.timestamp()
+        name = token.identity.name
         state = "revoked" if access.names(name) or token.serial in access.revoked_serials else "valid"
         record = {"name": name, "kind": "token", **rights_record(token.identity), "serial": token.serial}
-        add(record, f"{grants(token.identity)} (token)", end, state)
+        listed.append(_Listed(record, f"{grants(token.identity)} (token)", token.ends_at, state))
+    listed.sort(key=lambda each: each.record["name"].lower())
+    authorities = [
+        _Listed({"name": found.issuer, "kind": "authority", "serial": found.serial}, "sign the others", found.not_after)
+        for found in pki.authorities
+    ]
+    items, rows = [], []
+    for each in (*authorities, *listed):
+        item = each.item(now)
+        items.append(item)
+        # The name of a CA begins with that of its cluster.
+        name, until = item["name"].rpartition(", ")[2], item["until"] and item["until"][:10]
+        rows.append([name, each.may, until, _state(item), item["serial"]])
     data = {"directory": str(pki.directory), "certificates": items}
     columns = [Column(title) for title in ("NAME", "MAY", "UNTIL", "STATE", "SERIAL")]
     names = [item["name"] for item in items]
     return Report("tls.issued", data, "", columns, rows, "certificates", "tls.certificate", names)
+
+
+class _Listed(NamedTuple):
+    """A certificate or token in the CA's directory."""
+
+    record: Mapping[str, Any]
+    may: str
+    until: float | None
+    state: str = "valid"
+    is_trusted: bool = True
+    """Whether ca.crt still has its CA."""
+
+    def item(self, now: float) -> dict[str, Any]:
+        """Return it as JSON."""
+        has_expired = self.until is not None and self.until <= now
+        state = "expired" if has_expired and self.state != "revoked" else self.state
+        until = None if self.until is None else rfc3339(self.until)
+        works = self.is_trusted and state in ("valid", "replaced")
+        return {**self.record, "until": until, "state": state, "works": works}
+
+
+def _state(item: Mapping[str, Any]) -> str:
+    state: str = item["state"]
+    if item["works"]:
+        return "replaced, still works" if state == "replaced" else state
+    return state if state in ("revoked", "expired") else "CA forgotten"
