@@ -1,17 +1,13 @@
 """Loads raftctl's credentials: a directory with certificates, and perhaps a file with a token."""
 
 import os
-from typing import Final
 
 from raftnode.cli_common.denials import unusable_credentials
 from raftnode.cli_common.text import nearest
 from raftnode.client.connections.tls import TlsConfig
+from raftnode.client.connections.token_file import TOKEN_FILE as TOKEN_FILE
 from raftnode.config.paths import is_directory
-from raftnode.wire.files import decode_text, exposure, open_regular, read_limited
 from raftnode.wire.tls import CredentialsError
-
-TOKEN_FILE: Final = "token"
-"""The token's default file in a directory of credentials."""
 
 
 def load_credentials(directory: str, token_file: str = "") -> TlsConfig:
@@ -25,8 +21,7 @@ def load_credentials(directory: str, token_file: str = "") -> TlsConfig:
         raise unusable_credentials(f"{what}; did you mean {near}?" if near else what)
     try:
         trust = TlsConfig(directory)
-        if trust.credentials.is_anonymous:
-            trust.token = _read_token(directory, token_file)
+        trust.load_token(token_file)
         return trust
     except CredentialsError as error:
         reason = str(error)
@@ -58,25 +53,3 @@ def _nearest_directory(path: str) -> str:
         # Suggest nothing if permission is denied.
         return ""
     return os.path.join(within, found) if found else ""
-
-
-def _read_token(directory: str, path: str) -> str:
-    """Return the token in a file that others cannot read. Raises CredentialsError."""
-    path = path or os.path.join(directory, TOKEN_FILE)
-    if not os.path.lexists(path):
-        raise CredentialsError(f"{directory} has no client.crt and client.key, and there is no token in {path}")
-    try:
-        with open(path, "rb", opener=open_regular) as file:
-            reason = exposure(path, os.fstat(file.fileno()))
-            token = decode_text(read_limited(file)).strip()
-    except OSError as error:
-        raise CredentialsError(f"{path} cannot be read: {error.strerror}") from error
-    except ValueError as error:
-        raise CredentialsError(f"{path} contains no token: it {error}") from error
-    if reason:
-        raise CredentialsError(reason)
-    if not token:
-        raise CredentialsError(f"{path} is empty")
-    if not token.isascii():
-        raise CredentialsError(f"{path} contains no token")
-    return token

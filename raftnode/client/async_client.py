@@ -8,7 +8,7 @@ from contextlib import suppress
 from functools import partial
 
 from raftnode.client.arguments import Duration, Text, check_text, parse_endpoints
-from raftnode.client.connections.guard import ClusterGuard, load_tls_config
+from raftnode.client.connections.guard import ClusterGuard, load_client_credentials
 from raftnode.client.deadline import TIMEOUT_S
 from raftnode.client.dispatch.async_network import AsyncioNetwork
 from raftnode.client.dispatch.lanes import LoopEvent
@@ -46,7 +46,7 @@ class AsyncClient(Operations):
         program: str | None = None,
     ) -> None:
         addresses = parse_endpoints(endpoints)
-        trust = load_tls_config(credentials, check_text("token", token))
+        trust = load_client_credentials(credentials, check_text("token", token))
         program = "" if program is None else check_text("program", program)
         guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust, program=program)
         self._network = AsyncioNetwork(guard)

@@ -15,7 +15,7 @@ from functools import partial
 from typing import TypeVar
 
 from raftnode.client.arguments import Duration, Reading, Text, check_text, parse_endpoints
-from raftnode.client.connections.guard import ClusterGuard, load_tls_config
+from raftnode.client.connections.guard import ClusterGuard, load_client_credentials
 from raftnode.client.deadline import TIMEOUT_S
 from raftnode.client.dispatch.blocking import BlockingNetwork, ThreadEvent, run
 from raftnode.client.errors import LeaseLost, LockLost
@@ -53,8 +53,9 @@ class Client:
     fail: create a new client.
 
     `credentials` is a directory with ca.crt, client.crt and client.key. With it, the client uses TLS, and connects only
-    to nodes of the cluster in its certificate. New connections use renewed files. With a `token`, only ca.crt is
-    needed. Raises CredentialsError if the files cannot be used.
+    to nodes of the cluster in its certificate. New connections use renewed certificates. A directory without a
+    certificate needs ca.crt and a token: either `token`, or else its file `token`, which is read once. Raises
+    CredentialsError if the files cannot be used.
 
     `program` names this program in `raftctl clients`, which shows up to 64 characters. If it is None or empty, the name
     is that of the main script or package, or else "python".
@@ -81,7 +82,7 @@ class Client:
         program: str | None = None,
     ) -> None:
         addresses = parse_endpoints(endpoints)
-        trust = load_tls_config(credentials, check_text("token", token))
+        trust = load_client_credentials(credentials, check_text("token", token))
         program = "" if program is None else check_text("program", program)
         guard = ClusterGuard(check_text("cluster_id", cluster_id or ""), trust=trust, program=program)
         self._network = BlockingNetwork(guard)

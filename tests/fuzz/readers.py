@@ -147,7 +147,7 @@ READERS = {
     "raftctl.store.watch_state:StateFile.load": "the state of a watch",
     "raftctl.snapshots.files:read_stream.chunks": "raftctl snapshot",
     "raftctl.snapshots.files:sha256_of": "raftctl snapshot",
-    "raftctl.local.credentials:_read_token": "a token's file",
+    "raftnode.client.connections.token_file:read_token": "a token's file",
     "raftctl.local.processes:Child.log_tail": "raftnode.log",
     "raftctl.local.contexts:load_contexts": "contexts.toml",
     "raftctl.offline.snapshot_contents:_StoreReader.feed": "raftctl snapshot, of a sealed state",

@@ -12,5 +12,5 @@ round_trips.py        measures the distance to the nodes, and leaves time for th
 guard.py              admits only the nodes of one cluster; membership.py has its members
 program_name.py       the name that the nodes show for this program
 member_address.py     an address that admits only one member
-tls.py                the client's credentials, and the nodes that it accepts
+tls.py                the client's credentials, and the nodes that it accepts; token_file.py reads a token
 """

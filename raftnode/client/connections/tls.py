@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable
 from typing import Final
 
 from raftnode.client.connections.member_address import MemberAddress
+from raftnode.client.connections.token_file import read_token
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed
 from raftnode.client.stats import log_warning
 from raftnode.wire.address import is_loopback, same_address
@@ -57,6 +58,14 @@ class TlsConfig:
         self._has_tunnel: bool | None = None
         """Whether that is a loopback address, and not the node's own; None: the members are not known yet."""
         self._warned: set[str] = set()
+
+    def load_token(self, path: str = "") -> None:
+        """Read the token, unless the client has a certificate or a token already. Raises CredentialsError.
+
+        `path` replaces the token's file in the directory.
+        """
+        if self.credentials.is_anonymous and not self.token:
+            self.token = read_token(self.credentials.directory, path)
 
     def refresh(self) -> None:
         """Load the files again if they were replaced, because a client may outlive its first certificate.

@@ -140,6 +140,37 @@ def test_a_token_is_sent_to_an_accepted_node_only(tmp_path: Path, alice: Path) -
         assert node.hellos == []
 
 
+@pytest.fixture
+def ci(tmp_path: Path) -> Path:
+    """A token's directory, as `raftctl tls token` writes it."""
+    trust(tmp_path / "ci", [authority()])
+    (tmp_path / "ci" / "token").write_text("secret\n")
+    (tmp_path / "ci" / "token").chmod(0o600)
+    return tmp_path / "ci"
+
+
+@pytest.mark.parametrize(("given", "sent"), [("", "secret"), ("own", "own")])
+def test_both_clients_send_the_token_of_a_directory_unless_one_is_given(tmp_path: Path, ci: Path, given, sent) -> None:
+    async def ask() -> None:
+        async with AsyncClient(node.address, credentials=ci, token=given) as client:
+            await client.status()
+
+    with node_at(node_credentials(tmp_path, "n1")) as node:
+        with Client(node.address, credentials=ci, token=given) as client:
+            client.status()
+        asyncio.run(ask())
+        assert [hello.token for hello in node.hellos] == [sent, sent]
+
+
+def test_a_directory_without_a_certificate_needs_a_private_token(ci: Path) -> None:
+    (ci / "token").chmod(0o644)
+    with pytest.raises(CredentialsError, match="chmod 600"):
+        Client("127.0.0.1:1", credentials=ci)
+    (ci / "token").unlink()
+    with pytest.raises(CredentialsError, match=f"no token in {ci}/token"):
+        Client("127.0.0.1:1", credentials=ci)
+
+
 def test_an_answer_in_http_points_at_a_gateway_without_tls(alice: Path) -> None:
     protocol = ClientProtocol(ClusterGuard(trust=load_tls_config(alice)), "n1:2379")
     protocol.data_to_send()
