@@ -5,10 +5,11 @@ from typing import Final
 
 from raftctl.local.contexts import contexts_for, current_context
 from raftctl.local.target import Flags, Target
-from raftnode.cli_common.advice import advise
+from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import CommandError
 from raftnode.cli_common.text import quote
 from raftnode.client.errors import NoNodeAnswers, WrongCluster
+from raftnode.client.variables import CREDENTIALS, PINNED
 
 _OTHER_TLS: Final = ("E_TLS_CA", "E_TLS_NAME", "E_TLS_PLAIN", "E_TLS_REQUIRED")
 """The codes of the errors that the nodes of another cluster can cause before they show its id."""
@@ -41,6 +42,9 @@ def _id_advice(cause: WrongCluster, target: Target, deployment: str) -> str:
     if (name := target.origin.context) and cause.is_mixed and not target.cluster_id:
         (_, most), _ = max(cause.found.items(), key=lambda found: len(found[1]))
         return advise(f"if context {name} means cluster {most}, save that", "context set", name, "--cluster-id", most)
+    if target.id_origin.variable == PINNED:
+        reason = f"{PINNED} has that id; check any tunnel; only if its cluster was recreated on purpose"
+        return advise_shell(reason, f"unset {PINNED}")
     owner = target.id_origin.context
     if not owner:
         return ""
@@ -60,7 +64,7 @@ def _recreated_advice(name: str, new_id: str) -> str:
 
 def _credentials_advice(flags: Flags, target: Target, *, is_plain: bool) -> str:
     given = flags.credentials
-    from_environment = not given and os.environ.get("RAFTCTL_CREDENTIALS")
+    from_environment = not given and os.environ.get(CREDENTIALS)
     fitting = contexts_for(target.endpoints, target.credentials, with_credentials=not is_plain)
     if fitting and not (is_plain and from_environment):
         has = "does without" if is_plain else "has"

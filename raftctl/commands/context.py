@@ -1,6 +1,7 @@
 """raftctl context and config: saved clusters, and the endpoints, credentials and settings that are in use."""
 
 import os
+import shlex
 from operator import itemgetter
 from typing import Annotated, Any, Final
 
@@ -25,6 +26,7 @@ from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.text import printable
+from raftnode.client.variables import variables_for
 
 NAME: Final = Arg("CONTEXT", "The context's name.")
 DRY_RUN: Final = Opt("--dry-run", "Show whether anything would change, and save nothing.")
@@ -175,11 +177,18 @@ def delete(
 def show(
     ctx: CommandContext,
     name: Annotated[str | None, Arg("CONTEXT", "The context.", default_text="the current one")] = None,
+    *,
+    export: Annotated[bool, Opt("--export", "Print a shell command that sets the context's variables.")] = False,
 ) -> None:
     """Show a context's endpoints and credentials.
 
+    `eval "$(raftctl context show prod --export)"` sets the context's variables, and clears those of another cluster.
+    Use it for a program that calls `Client.from_environment()`, which reads no contexts.
+
     Example: raftctl context show prod
     """
+    if export and ctx.common.get("output"):
+        raise UsageError("--export cannot be combined with --output", "it prints a shell command", "leave out --output")
     ctx.warn_of_contexts()
     path = config_path()
     contexts = load_contexts(path)
@@ -187,6 +196,11 @@ def show(
     if not chosen:
         raise NotFound("no context is selected", f"{path} names none", advise("choose one", "context use NAME"))
     saved = find_context(contexts, chosen, path)
+    if export:
+        # Unlike our quote(), shlex writes only what every POSIX shell reads.
+        assignments = [f"{variable}={shlex.quote(value)}" for variable, value in variables_for(saved).items()]
+        ctx.output.emit_text(f"export {' '.join(assignments)}")
+        return
     if chosen == contexts.current:
         _warn_if_overridden(ctx, contexts)
     ctx.output.emit(

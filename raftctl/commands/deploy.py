@@ -30,6 +30,7 @@ from raftnode.cli_common.advice import advise, join
 from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError, UsageError
 from raftnode.cli_common.interrupts import Interrupted, tell_if_interrupted
 from raftnode.cli_common.text import printable
+from raftnode.client.variables import TOKEN_FILE
 
 TASKS: Final = ("remove", "restore", "recover", "upgrade", "restart", "gateway")
 EXCLUSIONS: Final = {
@@ -86,7 +87,7 @@ def deploy(
     """
     _check_options(ctx)
     # The cluster and the credentials come from the directory alone.
-    os.environ.pop("RAFTCTL_TOKEN_FILE", None)
+    os.environ.pop(TOKEN_FILE, None)
     machines = Machines(user or "", ctx.timeout, is_fixed=ctx.has_timeout)
     if list_backups:
         retrieval.list_backups(ctx, Path(file), machines)

@@ -16,6 +16,7 @@ from raftnode.cli_common.errors import CommandError, ConditionFalse, UsageError
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
+from raftnode.client.variables import CREDENTIALS, read_path
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
@@ -71,7 +72,7 @@ def chosen_credentials(file: ClusterFile) -> str:
 
     RAFTCTL_CREDENTIALS comes before the credentials beside the file, which may be from another authority.
     """
-    given = os.environ.get("RAFTCTL_CREDENTIALS")
+    given = os.environ.get(CREDENTIALS)
     return expand_home(given) if given and tls_data_dirs(file) else local_credentials(file)
 
 
@@ -244,7 +245,7 @@ def caller_here(file: ClusterFile, path: Path) -> Caller:
     Unusable credentials of the user only cause a warning, because the nodes may not need them.
     """
     caller = caller_for(file, path)
-    given = expand_home(os.environ.get("RAFTCTL_CREDENTIALS", ""))
+    given = read_path(CREDENTIALS)
     for directory in filter(None, (given, local_credentials(file))):
         try:
             caller.trusts.append(load_credentials(directory))

@@ -14,15 +14,16 @@ else `~/.config/raftctl/config.toml`:
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest, quote
+from raftnode.client.variables import CONFIG, CONFIG_NAME, CONTEXT
+from raftnode.client.variables import EndpointSource as EndpointSource
+from raftnode.client.variables import config_path as config_path
 from raftnode.wire.address import correct_address, parse_address, parse_member_address, same_address, split_endpoints
 from raftnode.wire.files import QUOTATION_MARKS, decode_text, expand_home, load_toml, read_limited
-
-_CONFIG: Final = ("raftctl", "config.toml")
 
 _TEXTS: Final = ("cluster_id", "credentials", "token_file")
 """The optional keys of a context."""
@@ -31,17 +32,6 @@ _KEYS: Final = ("endpoints", *_TEXTS)
 
 _SAVE_WAIT_S: Final = 1.0
 """How long a command waits for others before it saves a cluster id. It may hold a lock that needs renewals."""
-
-
-class EndpointSource(NamedTuple):
-    """The endpoints and credentials from one place, such as a context."""
-
-    endpoints: tuple[str, ...]
-    cluster_id: str = ""
-    """The id of the endpoints' cluster; "": the first node that answers decides."""
-    credentials: str = ""
-    """The directory of the TLS credentials; "" for none."""
-    token_file: str = ""
 
 
 _NO_CONTEXT: Final = ("", EndpointSource(()))
@@ -99,23 +89,12 @@ def parse_endpoints(texts: Sequence[str]) -> tuple[str, ...]:
     return found
 
 
-def config_path(environment: Mapping[str, str] | None = None) -> str:
-    """Return where the contexts file is, whether or not it exists. A relative XDG_CONFIG_HOME is ignored."""
-    env = os.environ if environment is None else environment
-    if env.get("RAFTCTL_CONFIG"):
-        return expand_home(env["RAFTCTL_CONFIG"])
-    base = env.get("XDG_CONFIG_HOME", "")
-    if not os.path.isabs(base):
-        base = os.path.join(env.get("HOME") or os.path.expanduser("~"), ".config")
-    return os.path.join(base, *_CONFIG)
-
-
 def _ignored_config() -> str:
     """Return the contexts file that is ignored because XDG_CONFIG_HOME is relative; "" if there is none."""
     base = os.environ.get("XDG_CONFIG_HOME", "")
-    if not base or os.path.isabs(base) or os.environ.get("RAFTCTL_CONFIG"):
+    if not base or os.path.isabs(base) or os.environ.get(CONFIG):
         return ""
-    path = os.path.abspath(os.path.join(base, *_CONFIG))
+    path = os.path.abspath(os.path.join(base, *CONFIG_NAME))
     return path if os.path.exists(path) else ""
 
 
@@ -136,7 +115,7 @@ def contexts_flaws() -> list[str]:
 def missing_config() -> str:
     """Return the contexts file that RAFTCTL_CONFIG names if it does not exist; else ""."""
     path = config_path()
-    return path if os.environ.get("RAFTCTL_CONFIG") and not os.path.exists(path) else ""
+    return path if os.environ.get(CONFIG) and not os.path.exists(path) else ""
 
 
 def load_contexts(path: str) -> Contexts:
@@ -312,7 +291,7 @@ def _contexts_with(endpoints: Sequence[str]) -> tuple[str, dict[str, EndpointSou
     except CommandError:
         return "", {}
     found = {name: saved for name, saved in contexts.saved.items() if share_address(saved.endpoints, endpoints)}
-    return os.environ.get("RAFTCTL_CONTEXT") or contexts.current, found
+    return os.environ.get(CONTEXT) or contexts.current, found
 
 
 def share_address(some: Sequence[str], others: Sequence[str]) -> bool:

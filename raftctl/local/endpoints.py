@@ -7,16 +7,17 @@ from typing import NamedTuple
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path, load_contexts, share_address
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.text import quote
+from raftnode.client.variables import CREDENTIALS, ENDPOINTS
 from raftnode.wire.address import split_endpoints
 
 
 def export_line(addresses: Sequence[str], credentials: str) -> str:
     """Return the shell command that makes later commands talk to these nodes."""
-    used = f" RAFTCTL_CREDENTIALS={quote(os.path.abspath(credentials))}" if credentials else ""
-    if not credentials and os.environ.get("RAFTCTL_CREDENTIALS"):
+    used = f" {CREDENTIALS}={quote(os.path.abspath(credentials))}" if credentials else ""
+    if not credentials and os.environ.get(CREDENTIALS):
         # These credentials are for another cluster, because these nodes do not use TLS.
-        used = " RAFTCTL_CREDENTIALS="
-    return f"export RAFTCTL_ENDPOINTS={quote(','.join(addresses))}{used}"
+        used = f" {CREDENTIALS}="
+    return f"export {ENDPOINTS}={quote(','.join(addresses))}{used}"
 
 
 class Endpoints(NamedTuple):
@@ -73,7 +74,7 @@ class Endpoints(NamedTuple):
                 reason = f"context {name} has no cluster id, and was not changed; if it means this cluster, update it"
                 lines.append(advise(reason, "context set", name, *update))
         # The variable beats a context.
-        exported = split_endpoints([os.environ.get("RAFTCTL_ENDPOINTS", "")])
+        exported = split_endpoints([os.environ.get(ENDPOINTS, "")])
         if not any(map(self._is_own, contexts.values())) or self._has(exported):
             lines.append(export_line(self.members, credentials))
         return lines

@@ -4,10 +4,11 @@ import os
 from typing import Final
 
 from raftctl.local.contexts import Contexts, EndpointSource, is_same_cluster, share_address
-from raftctl.local.target import Origin, pinned_id, variable_origins
+from raftctl.local.target import Origin, variable_origins
 from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.cli_common.text import printable, quote
+from raftnode.client.variables import CREDENTIALS, TOKEN_FILE, pinned_id
 from raftnode.wire.files import expand_home
 
 _OF_PROGRAMS: Final = ("RAFT_LOCK_KEY", "RAFT_REVISION")
@@ -54,7 +55,7 @@ def _overriding(name: str, contexts: Contexts) -> list[str]:
 def _overriding_paths(context: EndpointSource, *, is_elsewhere: bool) -> list[str]:
     """Return the variables that replace the context's credentials or token, or that are in use for another cluster."""
     found = []
-    for variable, saved in ("RAFTCTL_CREDENTIALS", context.credentials), ("RAFTCTL_TOKEN_FILE", context.token_file):
+    for variable, saved in (CREDENTIALS, context.credentials), (TOKEN_FILE, context.token_file):
         given = os.environ.get(variable, "")
         overrides = _real_path(given) != _real_path(saved) if saved else is_elsewhere
         if given and overrides:
@@ -88,7 +89,7 @@ def _is_program() -> bool:
 
 def _use_option(name: str, context: EndpointSource) -> str:
     advice = f"give each command --context {quote(name)}"
-    if os.environ.get("RAFTCTL_CREDENTIALS") and not context.credentials:
+    if os.environ.get(CREDENTIALS) and not context.credentials:
         return f"{advice}, and an empty RAFTCTL_CREDENTIALS"
     return advice
 

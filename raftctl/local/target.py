@@ -2,6 +2,7 @@
 
 `find_target()` implements CHOOSING A CLUSTER in raftctl(1). An origin, such as a flag or a context, supplies any of
 these values. Each value has its own order of origins, and the first origin that has the value counts.
+`raftnode.client.environment` follows the same order for the variables alone.
 """
 
 import os
@@ -21,17 +22,19 @@ from raftctl.local.contexts import (
 )
 from raftctl.local.node import local_data_dir
 from raftnode.cli_common.errors import CommandError, UsageError
-from raftnode.wire.address import split_endpoints
+from raftnode.client.variables import (
+    CONTEXT,
+    CREDENTIALS,
+    ENDPOINTS,
+    MEMBERS,
+    PINNED,
+    TOKEN_FILE,
+    pinned_id,
+    read_cluster,
+)
 from raftnode.wire.files import expand_home
 
 DEFAULT_ENDPOINT: Final = "127.0.0.1:7001"
-
-PINNED: Final = "RAFTCTL_PINNED"
-"""A command passes its cluster id to its program in this variable, as "ID ENDPOINTS". Other endpoints ignore it."""
-
-MEMBERS: Final = "RAFTCTL_MEMBERS"
-"""A command names new members to its program in this variable, as "ID ENDPOINTS". They only extend an origin of the
-same cluster, so they never beat the program's choice."""
 
 
 class Flags(NamedTuple):
@@ -70,7 +73,7 @@ class Origin(NamedTuple):
     file: str = ""
     """The path of the cluster file; "" for other places."""
     variable: str = ""
-    """The variable that has the endpoints or the context's name; "" for other places."""
+    """The variable that has the endpoints, the context's name or the id; "" for other places."""
     is_list: bool = False
     """Whether the user listed the endpoints, in --endpoint or RAFTCTL_ENDPOINTS."""
 
@@ -103,22 +106,22 @@ def find_target(flags: Flags, file: NamedFile | None = None) -> Target:
     ranked = (
         _given("flag --credentials", credentials=flags.credentials or ""),
         named,
-        _given("environment RAFTCTL_CREDENTIALS", credentials=os.environ.get("RAFTCTL_CREDENTIALS", "")),
-        _given("environment RAFTCTL_TOKEN_FILE", token_file=os.environ.get("RAFTCTL_TOKEN_FILE", "")),
+        _given(f"environment {CREDENTIALS}", credentials=os.environ.get(CREDENTIALS, "")),
+        _given(f"environment {TOKEN_FILE}", token_file=os.environ.get(TOKEN_FILE, "")),
         origin,
         fallback,
     )
     credentials, credentials_origin = _first("credentials", ranked)
     token_file, token_origin = _first("token_file", ranked)
 
-    pinned = _given(f"environment {PINNED}", cluster_id=pinned_id(endpoints))
+    pinned = _given(f"environment {PINNED}", cluster_id=pinned_id(endpoints))._replace(variable=PINNED)
     with_id = [_given("flag --cluster-id", cluster_id=flags.cluster_id or ""), named, origin, pinned]
     if fallback in (credentials_origin, token_origin):
         # The user has not chosen these credentials, so only their own cluster may get them.
         with_id.append(fallback)
     cluster_id, id_origin = _first("cluster_id", with_id)
 
-    members = _inherited(MEMBERS)
+    members = read_cluster(MEMBERS)
     if not origin.is_list and is_same_cluster(EndpointSource(endpoints, cluster_id), members):
         endpoints = tuple(dict.fromkeys((*endpoints, *members.endpoints)))
     credentials, token_file = expand_home(credentials), expand_home(token_file)
@@ -156,15 +159,15 @@ def endpoint_origins(flags: Flags, file: NamedFile | None = None) -> Iterator[Or
 
 def variable_origins() -> Iterator[Origin]:
     """Yield the origins of endpoints that the environment has, in order of precedence."""
-    if listed := os.environ.get("RAFTCTL_ENDPOINTS"):
+    if listed := os.environ.get(ENDPOINTS):
         yield Origin(
-            "environment RAFTCTL_ENDPOINTS",
+            f"environment {ENDPOINTS}",
             lambda: EndpointSource(parse_endpoints([listed])),
-            variable="RAFTCTL_ENDPOINTS",
+            variable=ENDPOINTS,
             is_list=True,
         )
-    if name := os.environ.get("RAFTCTL_CONTEXT"):
-        yield _context(f"environment RAFTCTL_CONTEXT {name}", name)._replace(variable="RAFTCTL_CONTEXT")
+    if name := os.environ.get(CONTEXT):
+        yield _context(f"environment {CONTEXT} {name}", name)._replace(variable=CONTEXT)
 
 
 def _credentials_fallback(flags: Flags, origin: Origin) -> Origin:
@@ -181,17 +184,6 @@ def _credentials_fallback(flags: Flags, origin: Origin) -> Origin:
             # The file names the cluster, so a broken local node must not stop the command.
             return ABSENT
     return ABSENT
-
-
-def pinned_id(endpoints: Sequence[str]) -> str:
-    """Return the cluster id that a program has inherited for these endpoints, or ""."""
-    pinned = _inherited(PINNED)
-    return pinned.cluster_id if pinned.endpoints == tuple(endpoints) else ""
-
-
-def _inherited(variable: str) -> EndpointSource:
-    cluster_id, _, listed = os.environ.get(variable, "").rpartition(" ")
-    return EndpointSource(split_endpoints([listed]), cluster_id)
 
 
 def _first(field: str, origins: Sequence[Origin]) -> tuple[str, Origin]:

@@ -5,7 +5,6 @@ from collections.abc import Sequence
 from typing import Final, TypeVar
 
 from raftctl.cli.context import CommandContext
-from raftctl.local.target import MEMBERS, PINNED
 from raftctl.locks.advice import about_key, holder_text, read_holders
 from raftctl.output.text import escape_key
 from raftctl.store.requests import read, write
@@ -13,6 +12,19 @@ from raftctl.store.values import current_text, get_command
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConflictError, UsageError
 from raftnode.client.locks.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
+from raftnode.client.variables import (
+    CONFIG,
+    CONTEXT,
+    CREDENTIALS,
+    ENDPOINTS,
+    MEMBERS,
+    PINNED,
+    RESOLVED,
+    TOKEN_FILE,
+    absolute_path,
+    format_cluster,
+    format_resolved,
+)
 from raftnode.wire import kv
 
 KEY: Final = "RAFT_LOCK_KEY"
@@ -22,7 +34,7 @@ R = TypeVar("R")
 
 
 def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, str]:
-    """Return the environment for the holder of a lock. In it, raftctl talks to the cluster that has the lock."""
+    """Return the environment for the holder of a lock. In it, raftctl and the client reach the lock's cluster."""
     found = {**os.environ, KEY: os.fsdecode(key), TOKEN: str(token)}
     with open("/proc/self/environ", "rb") as file:
         given = dict(os.fsdecode(entry).partition("=")[::2] for entry in file.read().split(b"\0"))
@@ -31,39 +43,44 @@ def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, st
     if "LC_CTYPE" in given:
         found["LC_CTYPE"] = given["LC_CTYPE"]
     if ctx.flags.endpoint:
-        found["RAFTCTL_ENDPOINTS"] = ",".join(ctx.target.endpoints)
+        found[ENDPOINTS] = ",".join(ctx.target.endpoints)
     elif ctx.flags.context:
-        found.pop("RAFTCTL_ENDPOINTS", None)
-        found["RAFTCTL_CONTEXT"] = ctx.flags.context
+        found.pop(ENDPOINTS, None)
+        found[CONTEXT] = ctx.flags.context
     elif current := ctx.target.origin.context:
         # Somebody may run `context use` while the program runs.
-        found["RAFTCTL_CONTEXT"] = current
-    if ctx.flags.endpoint or ctx.flags.context or ctx.flags.credentials:
-        found |= _credential_variables(ctx)
+        found[CONTEXT] = current
+    found |= _path_variables(ctx)
     return found | _id_variable(ctx, ctx.target.origin.read().endpoints) | member_variables(ctx)
 
 
 def member_variables(ctx: CommandContext) -> dict[str, str]:
-    """Return the variables that name new members to a program, because all of this command's endpoints may be gone."""
-    endpoints = ctx.current_endpoints
-    if set(endpoints) <= set(ctx.target.endpoints):
-        return {}
-    if ctx.target.origin.is_list:
-        return {"RAFTCTL_ENDPOINTS": ",".join(endpoints), **_id_variable(ctx, endpoints)}
+    """Return the variables that change with the members, because all of this command's endpoints may be gone."""
+    target, endpoints = ctx.target, tuple(ctx.current_endpoints)
+    has_new = not set(endpoints) <= set(target.endpoints)
+    if target.origin.is_list:
+        return {ENDPOINTS: ",".join(endpoints), **_id_variable(ctx, endpoints)} if has_new else {}
     # RAFTCTL_ENDPOINTS would beat a context that the program chooses.
-    return {MEMBERS: f"{ctx.cluster_id} {','.join(endpoints)}"}
+    known = endpoints if has_new else target.endpoints
+    source = target.origin.read()._replace(endpoints=known, cluster_id=target.cluster_id)
+    found = {RESOLVED: format_resolved(target.origin.context, source)}
+    if has_new:
+        found[MEMBERS] = format_cluster(ctx.cluster_id, endpoints)
+    return found
 
 
 def _id_variable(ctx: CommandContext, endpoints: Sequence[str]) -> dict[str, str]:
     """Return the variable that keeps a program with its cluster, even if a tunnel later leads to another."""
     cluster_id = ctx.target.cluster_id
-    return {PINNED: f"{cluster_id} {','.join(endpoints)}"} if cluster_id else {}
+    return {PINNED: format_cluster(cluster_id, endpoints)} if cluster_id else {}
 
 
-def _credential_variables(ctx: CommandContext) -> dict[str, str]:
-    paths = {"RAFTCTL_CREDENTIALS": ctx.target.credentials, "RAFTCTL_TOKEN_FILE": ctx.target.token_file}
-    # The program may change its directory.
-    return {name: os.path.abspath(path) for name, path in paths.items() if path}
+def _path_variables(ctx: CommandContext) -> dict[str, str]:
+    """Return the paths in options and variables as absolute paths, because the program may change its directory."""
+    paths = {name: os.environ.get(name, "") for name in (CONFIG, CREDENTIALS, TOKEN_FILE)}
+    if ctx.flags.endpoint or ctx.flags.context or ctx.flags.credentials:
+        paths |= {CREDENTIALS: ctx.target.credentials, TOKEN_FILE: ctx.target.token_file}
+    return {name: absolute_path(path) for name, path in paths.items() if path}
 
 
 def outer_lock() -> tuple[bytes, int] | None:

@@ -1,6 +1,5 @@
 """The running nodes of a cluster file on this machine, as `cluster add` and `cluster remove` ask them."""
 
-import os
 from dataclasses import replace
 from typing import Self
 
@@ -19,9 +18,9 @@ from raftnode.cli_common.errors import CommandError, NoLeaderError, NotFound, Un
 from raftnode.client.dispatch.dispatcher import EXPLAIN_S
 from raftnode.client.dispatch.leader_search import settled_leader
 from raftnode.client.errors import WrongCluster
+from raftnode.client.variables import TOKEN_FILE, read_path
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.storage.data_dir import IF_REPLACED, MOUNT
-from raftnode.wire.files import expand_home
 
 
 class LocalCluster:
@@ -40,7 +39,7 @@ class LocalCluster:
         endpoints = tuple(dict.fromkeys(map(listening_address, self.nodes)))
         staying = replace(self.file, nodes=tuple(node for node in self.nodes if node.name != leaving))
         directory = credentials or chosen_credentials(staying) or chosen_credentials(self.file)
-        token_file = expand_home(os.environ.get("RAFTCTL_TOKEN_FILE", ""))
+        token_file = read_path(TOKEN_FILE)
         ctx.use_target(Target(endpoints, cluster_id=self.id, credentials=directory, token_file=token_file))
         self.cluster = ctx.cluster()
         self.restart_timeout()

@@ -12,6 +12,7 @@ from raftctl.recovery.dated_id import LONG, dated_id
 from raftctl.recovery.survivors import DAMAGED, Survivor, voters_of
 from raftnode.cli_common.errors import CommandError
 from raftnode.cli_common.text import quote, quote_path
+from raftnode.client.variables import CREDENTIALS
 from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.cluster_file import ClusterNode, render
@@ -92,7 +93,7 @@ def _may_exist(path: Path) -> bool:
 def _find_authority(survivors: Sequence[Survivor]) -> str:
     """Return the authority's directory: beside the cluster file, or beside the credentials in use; else PKI."""
     beside = [parent / "pki" for s in survivors for parent in list(Path(os.path.abspath(s.data_dir)).parents)[:2]]
-    used = [os.environ.get("RAFTCTL_CREDENTIALS", "")]
+    used = [os.environ.get(CREDENTIALS, "")]
     # A broken contexts file must not prevent the other commands.
     with suppress(CommandError):
         saved = load_contexts(config_path()).saved.values()

@@ -14,6 +14,7 @@ from raftctl.pki.rules import CLIENT_DAYS
 from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import CommandError, RefusedError
 from raftnode.cli_common.text import quote_path
+from raftnode.client.variables import CREDENTIALS, read_path
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.wire.counted import counted
@@ -32,7 +33,7 @@ def check_certificate(file: ClusterFile, node: ClusterNode, data_dir: str, revoc
     That is the first one of its name in the data directory, in RAFTCTL_CREDENTIALS, or in the CA's directory.
     """
     issued = Path(pki_beside(str(file.path)), node.name)
-    given = expand_home(os.environ.get("RAFTCTL_CREDENTIALS", ""))
+    given = read_path(CREDENTIALS)
     for directory in (tls_dir_of(data_dir), *([Path(given)] if given else []), issued):
         if not (serial := _serial_in(directory, node)):
             continue

@@ -17,6 +17,7 @@
 A call goes down this list, and so do the imports. Begin with client.py.
 
     client.py       Client; async_client.py has AsyncClient
+    environment.py  finds the arguments of from_environment()
     operations.py   put, get and the other operations that both share
     locks/          locks, leases and ephemeral keys
     watches/        watches and mirrors
@@ -29,6 +30,7 @@ The layers share these modules:
 
     errors.py       what can go wrong, grouped by what the caller can do next
     arguments.py    checks the callers' arguments
+    variables.py    the names and formats of raftctl's variables
     deadline.py     time limits
     backoff.py      the pace of retries, also in a long outage
     sync.py         a semaphore and single flight, for threads and for asyncio

@@ -6,12 +6,14 @@ import os
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
+from typing import Self
 
 from raftnode.client.arguments import Duration, Text, check_text, parse_endpoints
 from raftnode.client.connections.guard import ClusterGuard, load_client_credentials
 from raftnode.client.deadline import TIMEOUT_S
 from raftnode.client.dispatch.async_network import AsyncioNetwork
 from raftnode.client.dispatch.lanes import LoopEvent
+from raftnode.client.environment import read_arguments
 from raftnode.client.errors import ClientClosed, LeaseLost, LockLost
 from raftnode.client.keys.reading import SILENCE_S
 from raftnode.client.locks.async_locks import AsyncKept, AsyncLease, AsyncLock
@@ -54,6 +56,27 @@ class AsyncClient(Operations):
         super().__init__(Store(addresses, self._network, timeout))
         self._watches = WatchFactory(self._store, LoopEvent)
         self._again = partial(AsyncClient, credentials=credentials, token=token, timeout=timeout, program=program)
+
+    @classmethod
+    def from_environment(
+        cls,
+        *,
+        cluster_id: str | None = None,
+        credentials: str | os.PathLike[str] | None = None,
+        token: str = "",
+        timeout: Duration = TIMEOUT_S,
+        program: str | None = None,
+    ) -> Self:
+        """Return a client of the cluster that raftctl's variables name, like `Client.from_environment()`."""
+        found = read_arguments(cluster_id, credentials, token)
+        return cls(
+            found.endpoints,
+            cluster_id=found.cluster_id,
+            credentials=found.credentials,
+            token=found.token,
+            timeout=timeout,
+            program=program,
+        )
 
     def __reduce__(self) -> tuple[Callable[[], AsyncClient], tuple[()]]:
         """Pickle the client's arguments, so that another process makes a client with its own connections."""

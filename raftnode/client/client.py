@@ -12,12 +12,13 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TypeVar
+from typing import Self, TypeVar
 
 from raftnode.client.arguments import Duration, Reading, Text, check_text, parse_endpoints
 from raftnode.client.connections.guard import ClusterGuard, load_client_credentials
 from raftnode.client.deadline import TIMEOUT_S
 from raftnode.client.dispatch.blocking import BlockingNetwork, ThreadEvent, run
+from raftnode.client.environment import read_arguments
 from raftnode.client.errors import LeaseLost, LockLost
 from raftnode.client.keys.history import History
 from raftnode.client.keys.reading import SILENCE_S
@@ -48,6 +49,8 @@ class Client:
     belong to several clusters, a majority of one cluster's voters must answer. An operation times out after `timeout`
     seconds. Within that time, it finds and follows the leader. A write is applied once, even if it is sent several
     times.
+
+    The constructor reads no environment variable: see `from_environment()`.
 
     A client stays with its first cluster. If another cluster takes over the endpoints, as after a restore, its calls
     fail: create a new client.
@@ -90,6 +93,35 @@ class Client:
         self._watches = WatchFactory(self._store, ThreadEvent)
         self._again = partial(Client, credentials=credentials, token=token, timeout=timeout, program=program)
         self._operations = Operations(self._store)
+
+    @classmethod
+    def from_environment(
+        cls,
+        *,
+        cluster_id: str | None = None,
+        credentials: str | os.PathLike[str] | None = None,
+        token: str = "",
+        timeout: Duration = TIMEOUT_S,
+        program: str | None = None,
+    ) -> Self:
+        """Return a client of the cluster that raftctl's variables name.
+
+        It reads RAFTCTL_ENDPOINTS, RAFTCTL_CREDENTIALS, RAFTCTL_TOKEN_FILE and the cluster id, as raftctl does. In a
+        program that `raftctl lock`, `elect` or `kv watch` runs, it finds that command's cluster. The arguments are
+        those of the constructor, and beat the variables.
+
+        It reads no contexts, and has no default address. Raises ValueError if the variables name no endpoints, and
+        CredentialsError.
+        """
+        found = read_arguments(cluster_id, credentials, token)
+        return cls(
+            found.endpoints,
+            cluster_id=found.cluster_id,
+            credentials=found.credentials,
+            token=found.token,
+            timeout=timeout,
+            program=program,
+        )
 
     def __reduce__(self) -> tuple[Callable[[], Client], tuple[()]]:
         """Pickle the client's arguments, so that another process makes a client with its own connections."""

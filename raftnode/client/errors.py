@@ -26,6 +26,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, Self, TypeVar
 
+from raftnode.client.variables import CREDENTIALS
 from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, MemberStatus, NodeStatus
 from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, REJECT_TLS_REQUIRED, Waiting
 from raftnode.wire.kv import KeyValue
@@ -347,9 +348,10 @@ class ClientClosed(ClientError):
 
 
 _ADVICE: Final = {
-    REJECT_TLS_REQUIRED: 'name the directory that has them: Client(..., credentials="DIR")',
-    REJECT_TLS_PLAIN: "leave out credentials=, or enable TLS on the nodes",
-    REJECT_TLS_CA: "use credentials= from this cluster's CA",
+    REJECT_TLS_REQUIRED: 'name the directory that has them: Client(..., credentials="DIR"), '
+    f"or {CREDENTIALS} for from_environment()",
+    REJECT_TLS_PLAIN: f"leave out credentials= (and {CREDENTIALS} for from_environment()), or enable TLS on the nodes",
+    REJECT_TLS_CA: f"use credentials= from this cluster's CA, or such a {CREDENTIALS} for from_environment()",
 }
 
 

@@ -40,7 +40,7 @@ CALLS = {
     "watch": lambda c: c.watch(after=0),
 }
 """The first word of each name is the method."""
-ASK_NO_NODE = {"close", "counters"}
+ASK_NO_NODE = {"from_environment", "close", "counters"}
 
 
 class Caller:

@@ -211,7 +211,8 @@ def test_an_error_over_tls_advises_what_a_program_can_do() -> None:
     assert isinstance(error, NotTrusted)
     assert str(error) == (
         "n1:7001: this node speaks TLS only: connect with credentials of its cluster; "
-        'name the directory that has them: Client(..., credentials="DIR")'
+        'name the directory that has them: Client(..., credentials="DIR"), '
+        "or RAFTCTL_CREDENTIALS for from_environment()"
     )
 
 

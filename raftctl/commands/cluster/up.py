@@ -63,6 +63,7 @@ from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.cli_common.text import name_list, quote
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline
+from raftnode.client.variables import TOKEN_FILE, read_path
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
@@ -72,7 +73,6 @@ from raftnode.provisioning.ownership import denials_explained
 from raftnode.provisioning.peer_records import is_without_data
 from raftnode.storage.data_dir import IF_REPLACED, MOUNT
 from raftnode.wire.address import same_address
-from raftnode.wire.files import expand_home
 
 
 @command("cluster up", runs_nodes=True, timed=True, timeout=30.0)
@@ -436,7 +436,7 @@ def _offer_other_credentials(error: NotAllowedError, file: ClusterFile, used: st
 def _load_trust(credentials: str, *, needed: bool) -> TlsConfig | None:
     """Load the credentials. If they are unusable and not `needed`, return None."""
     try:
-        return load_credentials(credentials, expand_home(os.environ.get("RAFTCTL_TOKEN_FILE", "")))
+        return load_credentials(credentials, read_path(TOKEN_FILE))
     except CommandError:
         if needed:
             raise
