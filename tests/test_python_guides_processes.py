@@ -138,7 +138,7 @@ def test_a_second_copy_of_the_service_takes_over(tmp_path: Path, endpoint: str) 
 def test_the_tests_of_the_service_pass(tmp_path: Path) -> None:
     """They start their own nodes, so they need no endpoints."""
     write_programs("how-to/python-client.md", tmp_path, ENDPOINTS, "")
-    assert "2 passed" in run_python(tmp_path, "-m", "pytest", "-q", "test_invoices.py")
+    assert "3 passed" in run_python(tmp_path, "-m", "pytest", "-q", "test_invoices.py")
 
 
 def test_the_embedded_programs_print_what_they_say(embedded: Path) -> None:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any, Final, Self
 
 from raftnode.client import Client
+from raftnode.client.variables import EndpointSource, variables_for
 from raftnode.testing.nodes import READY_SECONDS, NodeProcesses, reserved_ports, start_module
 
 SETTINGS: Final = {"raft": {"election_timeout_min": "500ms", "election_timeout_max": "1s"}}
@@ -94,8 +95,17 @@ class RaftCluster:
 
     @property
     def endpoints_string(self) -> str:
-        """The nodes' addresses as "host:port,...", for an environment variable or an option of the service."""
+        """The nodes' addresses as "host:port,...", for an option of the service."""
         return ",".join(self.endpoints)
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """This process's environment with the cluster's variables, for the `env=` of a subprocess.
+
+        In it, `Client.from_environment()` and raftctl reach this cluster. The variables of your own cluster, such as
+        RAFTCTL_CREDENTIALS, are empty.
+        """
+        return os.environ | variables_for(EndpointSource(tuple(self.endpoints), self._nodes.cluster_id))
 
     def client(self, *, timeout: float = READY_SECONDS, **options: Any) -> Client:
         """Return a new client of the cluster, which is closed after the test. It takes the options of `Client`.

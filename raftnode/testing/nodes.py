@@ -123,6 +123,7 @@ class NodeProcesses:
         self.cluster_file = path / "cluster.toml"
         self.cluster_file.write_text(tomli_w.dumps({"cluster": {"name": cluster_name}, "node": nodes}))
         file = ClusterFile.load(self.cluster_file)
+        self.cluster_id = file.id
         for number, name in enumerate(self.names):
             # The function behind `raftnode format`: a process for each node would take long.
             format_node(file, name, None)

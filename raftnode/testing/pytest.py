@@ -1,7 +1,7 @@
 """A pytest plugin with real nodes for the tests of a service that uses `raftnode.client`.
 
 `raft_client` is a `Client` of a new cluster of one node, with an empty store. `raft_cluster` is a `RaftCluster` with a
-leader.
+leader. Give a subprocess `env=raft_cluster.environment`, so that its `Client.from_environment()` reaches that cluster.
 
 Each test gets new nodes, also with pytest-xdist. They listen on loopback, at ports that the system chooses. Their logs
 stay in pytest's temporary directory. For a fixture of your own with another scope, use `running_cluster()` of

@@ -70,6 +70,24 @@ PROJECT = """
         assert run != 1, "fails in the middle"
 """
 
+SUBPROCESS = """
+    import os
+    import subprocess
+    import sys
+
+    SERVICE = "from raftnode.client import Client; Client.from_environment(timeout=30).incr('calls')"
+
+
+    def test_subprocesses_reach_the_cluster(raft_cluster) -> None:
+        subprocess.run([sys.executable, "-c", SERVICE], env=raft_cluster.environment, check=True)
+        increment = [sys.executable, "-m", "raftctl", "kv", "incr", "calls", "--timeout", "30s"]
+        subprocess.run(increment, env=os.environ | raft_cluster.environment, check=True)
+        assert raft_cluster.client().incr("calls") == 3
+        cluster_id = raft_cluster.client().status()[0].cluster_id
+        assert raft_cluster.environment["RAFTCTL_PINNED"].startswith(cluster_id)
+        assert (raft_cluster.environment["OTHER"], os.environ["RAFTCTL_CONTEXT"]) == ("kept", "prod")
+"""
+
 HANGING = """
     import time
     from pathlib import Path
@@ -133,6 +151,17 @@ def test_a_project_runs_with_and_without_xdist(project: pytest.Pytester, options
     result.assert_outcomes(passed=4, failed=1)
     result.stdout.fnmatch_lines(["*AssertionError: fails in the middle"])
     wait_ended(project)
+
+
+def test_a_subprocess_gets_the_variables_of_the_cluster_and_not_the_developers(
+    project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    own = {"ENDPOINTS": "127.0.0.1:1", "CONTEXT": "prod", "CREDENTIALS": "missing", "TOKEN_FILE": "missing"}
+    for name, value in own.items():
+        monkeypatch.setenv(f"RAFTCTL_{name}", value)
+    monkeypatch.setenv("OTHER", "kept")
+    project.makepyfile(textwrap.dedent(SUBPROCESS))
+    project.runpytest_subprocess().assert_outcomes(passed=1)
 
 
 def test_the_documented_example_runs_as_written(project: pytest.Pytester) -> None:
