@@ -1,10 +1,13 @@
-"""Use a cluster from a program: python examples/client.py HOST:PORT,..."""
+"""Use a cluster from a program: RAFTCTL_ENDPOINTS=HOST:PORT,... python examples/client.py"""
 
 import sys
 
 from raftnode.client import Client, OutcomeUnknown
 
-with Client(sys.argv[1]) as client:
+if sys.argv[1:]:
+    sys.exit(__doc__)
+
+with Client.from_environment() as client:
     client.put("greeting", "hello")
     item = client.get("greeting")
     print(item.value if item else "nothing")

@@ -1,28 +1,21 @@
 """examples/services: each program keeps the promises of its docstring while the leader is killed with kill -9."""
 
 import contextlib
-import http.client
 import json
 import os
 import re
 import runpy
 import signal
-import subprocess
-import sys
 from collections import Counter
-from collections.abc import Callable, Iterator
-from functools import cached_property
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Self
 
 import pytest
 
 from raftnode.client import Client
-from raftnode.client.deadline import Deadline
-from tests.support.paths import ROOT
+from raftnode.client.variables import EndpointSource, variables_for
 from tests.support.processes import READY_SECONDS, ProcessCluster, running_cluster
-
-SERVICES = ROOT / "examples" / "services"
+from tests.support.services import SERVICES, Program, Service, wait_until
 
 QUICK: dict[str, dict[str, object]] = {
     "raft": {"election_timeout_min": "300ms", "election_timeout_max": "600ms", "heartbeat_interval": "50ms"}
@@ -45,41 +38,19 @@ def killed(cluster: ProcessCluster, *names: str) -> Iterator[None]:
         cluster.start(*names)
 
 
-class Program:
-    """An example that runs as a process of its own. What it prints is in `log`."""
-
-    def __init__(self, cluster: ProcessCluster, name: str, *command: str) -> None:
-        self.log = cluster.path / f"{name}.log"
-        with self.log.open("wb") as log:
-            self.process = subprocess.Popen(
-                [sys.executable, *command],
-                cwd=SERVICES,
-                env=os.environ | {"RAFTCTL_ENDPOINTS": ",".join(cluster.endpoints)},
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-            )
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.process.kill()
-        self.process.wait()
-
-    def text(self) -> str:
-        """Return all that it has printed."""
-        return self.log.read_text()
+def place(cluster: ProcessCluster, name: str) -> tuple[Path, dict[str, str]]:
+    """Return the log and the variables of a program."""
+    return cluster.path / f"{name}.log", variables_for(EndpointSource(tuple(cluster.endpoints)))
 
 
 def worker(cluster: ProcessCluster, name: str) -> Program:
     """Start a worker of jobs.py."""
-    return Program(cluster, name, "jobs.py", "work", name)
+    return Program(*place(cluster, name), "jobs.py", "work", name)
 
 
 def run_jobs(cluster: ProcessCluster, *arguments: str) -> None:
     """Run a command of jobs.py to its end."""
-    with Program(cluster, arguments[0], "jobs.py", *arguments) as program:
+    with Program(*place(cluster, arguments[0]), "jobs.py", *arguments) as program:
         assert program.process.wait(READY_SECONDS) == 0, program.text()
 
 
@@ -88,47 +59,9 @@ def owners(client: Client) -> list[str | None]:
     return [json.loads(job.value)[0] for job in client.list("jobs/")]
 
 
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    """Return as soon as the condition holds."""
-    deadline = Deadline(READY_SECONDS)
-    while not condition():
-        assert deadline.pause(), f"waited {READY_SECONDS:.0f} s in vain: {what}"
-
-
-class Service(Program):
-    """flags.py under uvicorn, on a port that the system chooses."""
-
-    def __init__(self, cluster: ProcessCluster, name: str) -> None:
-        super().__init__(cluster, name, "-m", "uvicorn", "flags:app", "--port", "0")
-
-    @cached_property
-    def port(self) -> int:
-        """The port, once uvicorn listens."""
-        wait_until("uvicorn listens", lambda: "Uvicorn running on" in self.text())
-        return int(re.findall(r"running on http://127\.0\.0\.1:(\d+) ", self.text())[0])
-
-    def ask(self, method: str, path: str, body: str | None = None) -> tuple[int, str]:
-        """Return the status and the text of an answer."""
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=READY_SECONDS)
-        with contextlib.closing(connection):
-            connection.request(method, path, body)
-            response = connection.getresponse()
-            return response.status, response.read().decode()
-
-    def change(self, flag: str, value: str) -> None:
-        """Change a flag, as often as it takes. The service must have the new value at once."""
-        wait_until("the flag changes", lambda: self.ask("PUT", f"/flags/{flag}", value) == (200, value))
-        assert self.ask("GET", f"/flags/{flag}") == (200, value)
-
-    def follows(self) -> bool:
-        status, text = self.ask("GET", "/health")
-        assert status == 200
-        return bool(json.loads(text)["follows"])
-
-
 def test_flags_are_served_whatever_happens_to_the_nodes(cluster: ProcessCluster) -> None:
     """Two services follow each other's changes. In an outage they keep their flags, and say so."""
-    with Service(cluster, "flags-a") as a, Service(cluster, "flags-b") as b:
+    with Service(*place(cluster, "flags-a")) as a, Service(*place(cluster, "flags-b")) as b:
         assert a.ask("PUT", "/flags/new", "yes") == (400, "a flag is on or off")
         a.change("new", "on")
         wait_until("the other service follows", lambda: b.ask("GET", "/flags/new") == (200, "on"))
@@ -194,8 +127,8 @@ def test_the_job_of_a_dead_worker_is_done_again(cluster: ProcessCluster, tmp_pat
 def test_processes_share_a_rate_limit(cluster: ProcessCluster) -> None:
     """Requests are only allowed beyond it while the cluster has no leader; old counters disappear."""
     with (
-        Program(cluster, "limit-a", "rate_limit.py") as a,
-        Program(cluster, "limit-b", "rate_limit.py") as b,
+        Program(*place(cluster, "limit-a"), "rate_limit.py") as a,
+        Program(*place(cluster, "limit-b"), "rate_limit.py") as b,
         Client(cluster.endpoints, timeout=READY_SECONDS) as client,
     ):
         wait_until("both are refused requests", lambda: " refused\n" in a.text() and " refused\n" in b.text())
@@ -217,7 +150,7 @@ def test_one_scheduler_works_at_a_time(cluster: ProcessCluster) -> None:
     """No interval gets two jobs: after a change of the leader, a lost lock, and Ctrl-C."""
     with (
         Client(cluster.endpoints, timeout=READY_SECONDS) as client,
-        Program(cluster, "scheduler-a", "scheduler.py", "0.25", "true") as a,
+        Program(*place(cluster, "scheduler-a"), "scheduler.py", "0.25", "true") as a,
     ):
 
         def wait_for_a_job(what: str) -> None:
@@ -230,7 +163,7 @@ def test_one_scheduler_works_at_a_time(cluster: ProcessCluster) -> None:
         client.delete("scheduler/lock")
         wait_until("it notices the loss", lambda: "standing by" in a.text())
         wait_for_a_job("it gets the lock again")
-        with Program(cluster, "scheduler-b", "scheduler.py", "0.25", "true") as b:
+        with Program(*place(cluster, "scheduler-b"), "scheduler.py", "0.25", "true") as b:
             a.process.send_signal(signal.SIGINT)
             a.process.wait(READY_SECONDS)
             wait_until("the second process takes over", lambda: "scheduling" in b.text())

@@ -1,6 +1,7 @@
 """Feature flags in a Starlette service, which answers from a local copy of the cluster's keys.
 
     export RAFTCTL_ENDPOINTS=10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
+    export RAFTCTL_CREDENTIALS=pki/flags   # with TLS
     pip install starlette uvicorn
     uvicorn flags:app
     curl -X PUT -d on localhost:8000/flags/new-checkout
@@ -10,7 +11,6 @@ service continues with the flags that it has, and /health says so. /health still
 with old flags is better than none: alert on "follows", but keep the service in the load balancer.
 """
 
-import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import TypedDict
@@ -32,7 +32,7 @@ class State(TypedDict):
 
 @asynccontextmanager
 async def lifespan(_: Starlette) -> AsyncIterator[State]:
-    async with AsyncClient(os.environ["RAFTCTL_ENDPOINTS"]) as client, client.mirror("flags/") as flags:
+    async with AsyncClient.from_environment() as client, client.mirror("flags/") as flags:
         yield {"client": client, "flags": flags}
 
 

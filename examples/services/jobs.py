@@ -1,6 +1,7 @@
 """A job queue with any number of workers. A job is a shell command.
 
     export RAFTCTL_ENDPOINTS=10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
+    export RAFTCTL_CREDENTIALS=pki/jobs   # with TLS
     python jobs.py add "convert cat.png cat.jpg"
     python jobs.py work w1         each worker needs its own name, and a supervisor that restarts it
     python jobs.py release w1      if w1 died and will not be restarted
@@ -12,7 +13,6 @@ killed worker may still be running then. A job that fails is not lost either: `r
 """
 
 import json
-import os
 import subprocess
 import sys
 from uuid import uuid4
@@ -62,7 +62,7 @@ def release(client: Client, worker: str) -> None:
 if __name__ == "__main__":
     # Until its timeout, the client looks for a new leader, and it applies each write once. After that, NotDone or
     # OutcomeUnknown ends the process. When a worker starts again, it releases the job that it had, if any.
-    with Client(os.environ["RAFTCTL_ENDPOINTS"], timeout=600) as client:
+    with Client.from_environment(timeout=600) as client:
         match sys.argv[1:]:
             case ["add", command]:
                 add(client, command)

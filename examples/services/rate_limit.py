@@ -1,6 +1,7 @@
 """A rate limit that all processes of a service share.
 
     export RAFTCTL_ENDPOINTS=10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
+    export RAFTCTL_CREDENTIALS=pki/rate_limit   # with TLS
     python rate_limit.py           run it in two terminals: together they are allowed 5 requests per second
 
 A middleware answers 429 if `await limiter.allow(address)` is false.
@@ -12,7 +13,6 @@ window, a caller can therefore make up to twice the limit in a short time. The p
 
 import asyncio
 import logging
-import os
 import random
 import time
 from typing import Self
@@ -66,7 +66,7 @@ class RateLimiter:
 
 async def main() -> None:
     async with (
-        AsyncClient(os.environ["RAFTCTL_ENDPOINTS"]) as client,
+        AsyncClient.from_environment() as client,
         RateLimiter(client, "demo", limit=5, seconds=1) as limiter,
     ):
         while True:

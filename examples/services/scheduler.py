@@ -1,6 +1,7 @@
 """One scheduler among several processes. At each interval it adds a job to the queue of jobs.py.
 
     export RAFTCTL_ENDPOINTS=10.0.0.1:7001,10.0.0.2:7001,10.0.0.3:7001
+    export RAFTCTL_CREDENTIALS=pki/scheduler   # with TLS
     python scheduler.py 60 "./report.sh"      on any number of hosts: every 60 seconds
 
 One process holds a lock and schedules; the others wait. Another one takes over at once after Ctrl-C, and about 10
@@ -9,7 +10,6 @@ seconds after a crash. No interval gets two jobs. An interval gets no job if no 
 
 import asyncio
 import json
-import os
 import sys
 import time
 
@@ -30,7 +30,7 @@ async def schedule(client: AsyncClient, lock: AsyncLock, seconds: float, command
 
 
 async def main(seconds: float, command: str) -> None:
-    async with AsyncClient(os.environ["RAFTCTL_ENDPOINTS"]) as client:
+    async with AsyncClient.from_environment() as client:
         while True:
             try:
                 # If the lock is lost, the block is cancelled before another process can get the lock.

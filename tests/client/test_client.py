@@ -17,6 +17,7 @@ import raftnode.client
 from raftnode.client import Change, Client, ClientError, Conflict, Gap, NotDone, OutcomeUnknown, Refused
 from raftnode.client.dispatch import discovery as known
 from raftnode.client.errors import NoLeader, NoNodeAnswers, WrongCluster
+from raftnode.client.variables import EndpointSource, variables_for
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.support.fake_node import HANG_UP, SILENCE, FakeCluster, FakeNode, Reply, make_status
@@ -425,9 +426,9 @@ def test_endpoints_must_be_given_and_be_addresses(endpoints: Any) -> None:
 def test_the_example_runs(nodes: FakeCluster) -> None:
     root = Path(raftnode.client.__file__).parents[2]
     done = subprocess.run(
-        [sys.executable, "examples/client.py", nodes.endpoints],
+        [sys.executable, "examples/client.py"],
         cwd=root,
-        env={**os.environ, "PYTHONPATH": str(root)},
+        env={**os.environ, **variables_for(EndpointSource((nodes.endpoints,))), "PYTHONPATH": str(root)},
         capture_output=True,
         text=True,
     )

@@ -1,0 +1,84 @@
+"""Runs the programs of examples/services."""
+
+import contextlib
+import http.client
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Callable, Mapping
+from functools import cached_property
+from pathlib import Path
+from typing import Self
+
+from raftnode.client.deadline import Deadline
+from tests.support.paths import ROOT
+from tests.support.processes import READY_SECONDS
+
+SERVICES = ROOT / "examples" / "services"
+
+
+class Program:
+    """An example that runs as a process of its own. What it prints is in `log`."""
+
+    def __init__(self, log: Path, variables: Mapping[str, str], *command: str) -> None:
+        self.log = log
+        with self.log.open("wb") as output:
+            self.process = subprocess.Popen(
+                [sys.executable, *command],
+                cwd=SERVICES,
+                env=os.environ | variables,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+            )
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def text(self) -> str:
+        """Return all that it has printed."""
+        return self.log.read_text()
+
+
+def wait_until(what: str, condition: Callable[[], object]) -> None:
+    """Return as soon as the condition holds."""
+    deadline = Deadline(READY_SECONDS)
+    while not condition():
+        assert deadline.pause(), f"waited {READY_SECONDS:.0f} s in vain: {what}"
+
+
+class Service(Program):
+    """flags.py under uvicorn, on a port that the system chooses."""
+
+    def __init__(self, log: Path, variables: Mapping[str, str]) -> None:
+        super().__init__(log, variables, "-m", "uvicorn", "flags:app", "--port", "0")
+
+    @cached_property
+    def port(self) -> int:
+        """The port, once uvicorn listens."""
+        wait_until("uvicorn listens", lambda: "Uvicorn running on" in self.text())
+        return int(re.findall(r"running on http://127\.0\.0\.1:(\d+) ", self.text())[0])
+
+    def ask(self, method: str, path: str, body: str | None = None) -> tuple[int, str]:
+        """Return the status and the text of an answer."""
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=READY_SECONDS)
+        with contextlib.closing(connection):
+            connection.request(method, path, body)
+            response = connection.getresponse()
+            return response.status, response.read().decode()
+
+    def change(self, flag: str, value: str) -> None:
+        """Change a flag, as often as it takes. The service must have the new value at once."""
+        wait_until("the flag changes", lambda: self.ask("PUT", f"/flags/{flag}", value) == (200, value))
+        assert self.ask("GET", f"/flags/{flag}") == (200, value)
+
+    def follows(self) -> bool:
+        status, text = self.ask("GET", "/health")
+        assert status == 200
+        return bool(json.loads(text)["follows"])
