@@ -66,10 +66,9 @@ def tls_site(path: Path) -> Iterator[Site]:
 
         raftctl("cluster", "init", "demo", "--tls", "--nodes", "1", "--base-port", str(port))
         for name, rights in RIGHTS.items():
-            assert {right for right, _ in rights} == {"write"}
-            options = ["--role", "writer", *(f"--prefix={prefix}" for _, prefix in rights)]
+            options = [f"--{right}={prefix}" for right, prefix in rights]
             raftctl("tls", "token" if name == "jobs" else "client", name, "-f", "demo/cluster.toml", *options)
-        raftctl("tls", "client", "flags-reader", "-f", "demo/cluster.toml", "--role", "reader", "--prefix", "flags/")
+        raftctl("tls", "client", "flags-reader", "-f", "demo/cluster.toml", "--read", "flags/")
         data = path / "demo" / "data" / "n1"
         shutil.copy(pki / "access.toml", data / "tls")
         with start_module("raftnode", "run", "--data-dir", str(data), log=path / "n1.log") as node:

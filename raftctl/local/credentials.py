@@ -5,7 +5,6 @@ import os
 from raftnode.cli_common.denials import unusable_credentials
 from raftnode.cli_common.text import nearest
 from raftnode.client.connections.tls import TlsConfig
-from raftnode.client.connections.token_file import TOKEN_FILE as TOKEN_FILE
 from raftnode.config.paths import is_directory
 from raftnode.wire.tls import CredentialsError
 

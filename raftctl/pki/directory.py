@@ -23,11 +23,11 @@ from pathlib import Path
 from typing import Final
 
 from raftctl.local.atomic_write import Write, locked, whole_directory, whole_file
-from raftctl.local.credentials import TOKEN_FILE
 from raftctl.pki import certificates
 from raftctl.pki.certificates import Signer
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, ConditionFalse, RefusedError, UsageError, permission_denied
+from raftnode.client.connections.token_file import TOKEN_FILE
 from raftnode.config import paths
 from raftnode.config.access_file import ACCESS_FILE, AccessList, render_revocations
 from raftnode.storage.directory import pass_to_owner

@@ -19,6 +19,7 @@ from raftctl.recovery.rescue import HOST
 from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.cli_common.text import quote
+from raftnode.client.variables import CREDENTIALS
 from raftnode.config.values import rfc3339
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import CLIENT, NODE, Identity
@@ -183,7 +184,7 @@ def _say_what_to_copy(ctx: CommandContext, pki: "Pki", names: Sequence[str], clu
 
 def say_whose(ctx: CommandContext, name: str, directory: Path) -> None:
     """Say how a client uses its directory of credentials."""
-    export = f"export RAFTCTL_CREDENTIALS={quote(os.path.abspath(directory))}"
+    export = f"export {CREDENTIALS}={quote(os.path.abspath(directory))}"
     ctx.note(advise_shell(f"give that directory only to {name}", export))
 
 
