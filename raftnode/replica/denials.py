@@ -40,7 +40,7 @@ _MEANINGS: Final = {
 }
 """What the recommended roles allow."""
 
-_PLACEHOLDER: Final = (b"PREFIX",)
+_PLACEHOLDER: Final = b"PREFIX"
 _NOBODY: Final = Identity("", CLIENT, "")
 
 
@@ -75,11 +75,6 @@ def missing_right(caller: Caller, request: AnyRequest, used: Scope) -> Denial:
         f"{identity} may not {_ACTIONS[next(iter(needed))]}: that needs the right {right_words(needed)}, which the "
         f"roles {' and '.join(roles)} have, and {identity} has {' and '.join(identity.roles) or 'no role'}"
     )
-    # A session, a lease or a malformed request has no key.
-    if needed is Right.WRITE:
-        used = Scope(used.reads, used.writes or _PLACEHOLDER)
-    elif needed is Right.READ:
-        used = Scope(used.reads or _PLACEHOLDER)
     return with_advice(reason, caller, request, used)
 
 
@@ -104,12 +99,10 @@ def with_advice(reason: str, caller: Caller, request: AnyRequest, used: Scope) -
         if (ROLES[role] | identity.rights) & _OVER_CLUSTER:
             return _use_other_client(reason, caller, replace(_NOBODY, roles=(role,)))
         return _widen(reason, caller, replace(identity, roles=(*identity.roles, role)))
-    read = _prefixes_for(key for key in used.reads if not identity.may_use(key, writes=False))
-    write = _prefixes_for(key for key in used.writes if not identity.may_use(key, writes=True))
+    read, write = _missing_prefixes(identity, request, used)
     is_for_cluster = Right.DUMP in identity.rights or (Right.OPERATE in identity.rights and not identity.readable)
     if is_for_cluster or (identity.prefixes and b"" in (*read, *write)):
-        other = with_keys(_NOBODY, _prefixes_for(used.reads), _prefixes_for(used.writes))
-        return _use_other_client(reason, caller, other)
+        return _use_other_client(reason, caller, with_keys(_NOBODY, *_missing_prefixes(_NOBODY, request, used)))
     return _widen(reason, caller, with_keys(identity, read, write))
 
 
@@ -139,6 +132,18 @@ def _role_for(request: AnyRequest) -> str:
     if Right.DUMP in needed:
         return "backup"
     return min((role for role in ROLES if ROLES[role] & needed), key=lambda role: len(ROLES[role]))
+
+
+def _missing_prefixes(identity: Identity, request: AnyRequest, used: Scope) -> tuple[list[bytes], list[bytes]]:
+    """Return which further prefixes a client must read and write for a request."""
+    read = _prefixes_for(key for key in used.reads if not identity.may_use(key, writes=False))
+    write = _prefixes_for(key for key in used.writes if not identity.may_use(key, writes=True))
+    if request.right not in identity.rights:
+        # A session, a lease or a malformed request has no key, but the right comes only with a prefix.
+        needed = write if request.right is Right.WRITE else read
+        if not needed:
+            needed.append(_PLACEHOLDER)
+    return read, write
 
 
 def _prefixes_for(keys: Iterable[bytes]) -> list[bytes]:

@@ -5,6 +5,7 @@ The other tests of this folder compare with what was recorded of it. These run i
 
 import itertools
 import json
+import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -13,7 +14,7 @@ import pytest
 
 from raftnode.testing.cluster import running_node
 from tests.compatibility.fields import fields
-from tests.compatibility.gateway import call, contents, running_gateway
+from tests.compatibility.gateway import call, contents, running_gateway, tls_of
 from tests.compatibility.installed import MixedCluster, environment, program
 from tests.compatibility.releases import BREAKS, HERE
 from tests.support.load import load
@@ -239,6 +240,45 @@ def test_scripts_get_what_they_got(release: Path, cluster: MixedCluster) -> None
         else:
             found += [f"{line} printed {field}" for field in printed(old) - printed(new)]
     assert sorted(found) == sorted(BREAKS["commands"])
+
+
+def test_the_release_grants_less_to_a_client_that_reads_more_than_it_writes(release: Path, tmp_path: Path) -> None:
+    """Each version's raftctl asks each version's node and gateway, with a certificate and with a token."""
+    node, gateway = (f"127.0.0.1:{port}" for port in free_ports(2))
+    pki, data = tmp_path / "c" / "pki", tmp_path / "c" / "data" / "n1"
+
+    def raftctl(version: Path | None, line: str) -> subprocess.CompletedProcess[str]:
+        variables = environment(version) | {"RAFTCTL_CONFIG": str(tmp_path / "contexts.toml")}
+        command = [*program(version, "raftctl"), *line.split()]
+        return subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True)
+
+    def is_allowed(path: str, key: bytes) -> bool:
+        try:
+            call(gateway, path, tls_of(str(pki / "app")), key=key)
+        except ConnectionError as error:
+            assert "permission denied" in str(error)  # noqa: PT017
+            return False
+        return True
+
+    assert raftctl(release, f"cluster init c --tls --nodes 1 --base-port {node.partition(':')[2]}").returncode == 0
+    for kind in ("client app --read config/ --write svc/", "token ci --read config/ --write svc/", "gateway n1"):
+        assert raftctl(None, f"tls {kind} -f c").returncode == 0
+    shutil.copy(pki / "access.toml", data / "tls")
+    for version in (release, None):
+        try:
+            started = raftctl(version, "cluster up c")
+            assert started.returncode == 0, started.stderr
+            for client, name in itertools.product((release, None), ("app", "ci")):
+                lines = ("put svc/a 1", "list config/", "put config/a 1", "list other/")
+                done = [raftctl(client, f"kv {line} --credentials {pki / name}") for line in lines]
+                assert [each.returncode for each in done] == [0, 9 if version else 0, 9, 9]
+                assert client or "--prefix" not in done[1].stderr, "that advice would grant writing"
+            own = str(pki / "n1-gateway")
+            with running_gateway(node, gateway, program(version, "raftnode"), own, env=environment(version)):
+                asked = (("kv/put", b"svc/a"), ("kv/range", b"config/a"), ("kv/put", b"config/a"), ("kv/range", b"x"))
+                assert [is_allowed(*each) for each in asked] == [True, version is None, False, False]
+        finally:
+            assert raftctl(version, "cluster down c").returncode == 0
 
 
 def printed(done: subprocess.CompletedProcess[str]) -> set[str]:

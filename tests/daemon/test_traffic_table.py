@@ -171,3 +171,23 @@ def test_a_node_lists_only_admitted_clients_under_their_proven_names(run, files)
                 await each.close()
 
     run(main())
+
+
+def test_a_name_has_a_row_for_each_set_of_rights(table):
+    """After a widening, the table shows who still uses the older certificate."""
+    older = replace(BILLING, read_prefixes=())
+    for identity in (BILLING, older, replace(BILLING)):
+        table.join(identity, b"worker.py", b"", "10.0.0.1")
+    assert [(row.client, row.identity, row.connections) for row in page(table).rows] == [
+        ("billing", BILLING, 2),
+        ("billing", older, 1),
+    ]
+
+
+@pytest.mark.parametrize("field", ["prefixes", "read_prefixes"])
+def test_long_prefixes_shorten_a_page(table, field):
+    identity = replace(BILLING, **{field: (b"x" * 1000,) * 99})
+    rows = [table.join(identity, b"%d" % number, b"", "10.0.0.1") for number in range(5)]
+    first = page(table)
+    second = page(table, first.following)
+    assert (first.rows, second.rows, second.following) == (rows[:3], rows[3:], 0)

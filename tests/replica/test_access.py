@@ -13,7 +13,7 @@ from raftnode.replica.access import has_right
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.client import NOT_DONE, AnyRequest, ErrorCode, EventRecord, Failed
-from raftnode.wire.identity import NODE, ROLES
+from raftnode.wire.identity import NODE, ROLES, Caller
 from raftnode.wire.leases import ListAttached
 from raftnode.wire.rights import includes
 from raftnode.wire.usage import MeasureKeys
@@ -457,3 +457,30 @@ def test_the_events_of_a_change_name_who_proved_to_have_asked_for_it() -> None:
     for kind in ("member.removed", "transfer.begun"):
         (record,) = events(cluster, kind, leader)
         assert record.data["caller"] == "root"
+
+
+def advice_for(identity_options: str, request: AnyRequest) -> str:
+    cluster = Cluster(1)
+    cluster.leader()
+    client = cluster.client("app")
+    client.caller = Caller(advised_identity(f"app {identity_options}"))
+    return denied(client.ask(1, request)).rpartition("; ")[2]
+
+
+@pytest.mark.parametrize(("options", "request_", "advice"), [
+    ("--read a/", wire.OpenSession(1), "app --replace --read a/ --write PREFIX"),
+    ("--role monitor", wire.Read(1, b"garbage"), "app --replace --role monitor --read PREFIX"),
+    ("--role monitor", wire.Read(1, kv.encode(kv.List(b""))), "app --replace --role monitor --role reader"),
+    ("--read a/ --write b/", wire.GetEvents(1), "app --replace --role monitor --read a/ --write b/"),
+    ("--write a/", wire.AwaitLock(1, b"job", 2, 6000), "app --replace --write a/ --write job/1 --write job/2"),
+    ("--write a/", wire.AwaitLock(1, b"job", 21, 6000), "app --replace --write a/ --write job/"),
+    ("--write a/", wire.GetTtl(1, b"b/\0x"), "app --replace --read b/ --write a/"),
+    ("--write a/", wire.GetTtl(1, b"b" * 2000), f"app --replace --read {'b' * 1024} --write a/"),
+    ("--role operator --read a/", wire.GetTtl(1, b"b"), "app --replace --role operator --read a/ --read b"),
+    ("--role operator", wire.GetTtl(1, b"b"), "for that: raftctl tls client app-reader --read b"),
+    ("--role backup --role reader", wire.EvaluateWrite(1, PUT), "for that: raftctl tls client app-writer --write k"),
+    (" ".join(f"--read {n}/" for n in range(99)), wire.GetTtl(1, b"b"), "--read 98/ --read b"),
+    (" ".join(f"--read {n}/" for n in range(100)), wire.GetTtl(1, b"b"), "so give it shorter ones"),
+], ids=lambda value: str(value)[:30])  # fmt: skip
+def test_the_advice_in_corner_cases(options: str, request_: AnyRequest, advice: str) -> None:
+    assert advice_for(options, request_).endswith(advice)

@@ -140,7 +140,7 @@ def client(
     pki: Annotated[str | None, DIRECTORY] = None,
     dry_run: Annotated[bool, DRY_RUN] = False,
 ) -> None:
-    """Issue a certificate for a client, in a subdirectory of the CA's directory that is named after the client.
+    """Issue a certificate for a client, in the subdirectory NAME of --pki.
 
     Nothing has to be copied to the nodes. --read and --write grant some keys, and need no role. The roles are:
 
@@ -177,9 +177,7 @@ def token(
     write: Annotated[tuple[str, ...], WRITE] = (),
     prefix: Annotated[tuple[str, ...], PREFIX] = (),
     days: Annotated[int, Opt("--days", "How long the token is valid.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
-    file: Annotated[
-        str | None, Opt("--file", "Write the token to a new file, or - for standard output.", "FILE")
-    ] = None,
+    file: Annotated[str | None, Opt("--file", "The token's new file, or - for standard output.", "FILE")] = None,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
     install_: Annotated[bool, INSTALL] = False,

@@ -154,8 +154,10 @@ def test_the_table_has_the_clients_of_all_nodes_and_gateways(staged, cli):
     assert {hello.program for node in staged.cluster.nodes.values() for hello in node.hellos} == {b"raftctl clients"}
     assert "User-Agent: raftctl clients/" in staged.heads[1][0]
     header, first, *_ = cli("clients -o wide").out.splitlines()
-    assert header.split()[-5:] == ["VERSION", "OPENED", "REQUESTS", "IN", "OUT"]
-    assert first.split()[-7:] == ["1.0", "1", "20521", "5.1", "MiB", "480", "KiB"]
+    assert header.split()[-6:] == ["VERSION", "OPENED", "REQUESTS", "IN", "OUT", "MAY"]
+    totals, _, may = first.rpartition("  ")
+    assert may == "writer within svc/; reader within config/"
+    assert totals.split()[-7:] == ["1.0", "1", "20521", "5.1", "MiB", "480", "KiB"]
     assert cli("clients -o name").out.split() == ["billing", "10.0.0.31", "nightly"]
     assert len(cli("clients -o jsonl").lines) == 4
 
@@ -169,6 +171,8 @@ def test_json_has_the_rates_the_totals_and_each_server(staged, cli):
         | {"connections": 1, "requests_per_second": 5, "bytes_in_per_second": 6, "bytes_out_per_second": 7}
         | {"seen_ms": 0, "opened": 1, "requests": 21, "bytes_in": 24, "bytes_out": 28}
         | {"watches": 3, "work_ms_per_second": 250}
+        | {"roles": ["writer"], "prefixes": ["svc/"], "read_prefixes": ["config/"]}
+        | {"may": "writer within svc/; reader within config/"}
     ]
     (server,) = got["servers"]
     assert server.pop("started_at")[:18] <= server.pop("complete_since") < got["ts"]
@@ -309,7 +313,7 @@ def test_a_node_that_restarts_between_two_pages_is_missing(staged, cli):
 def test_chosen_text_is_escaped(staged, cli):
     staged.nodes[1].add("\x1b[2J\n[bold]\u202e").version = "\r\x9b"
     got = cli("clients -o wide")
-    assert got.out.splitlines()[1].split()[1::10] == [r"\x1b[2J\n[bold]\u202e", "ago"]
+    assert got.out.splitlines()[1].split()[1:12:10] == [r"\x1b[2J\n[bold]\u202e", "ago"]
     assert r"\r\u009b" in got.out
 
 
