@@ -22,8 +22,7 @@ from raftnode.wire.identity import Caller, Identity, parse_identity
 from raftnode.wire.rights import includes, options_for
 from raftnode.wire.txn import Assign, Compare, DeleteRange, Relation, Target, Txn
 from raftnode.wire.usage import MeasureKeys
-from tests.gateway.services import Gateways, caller_with, grant, txn, with_gateways
-from tests.gateway.test_rights import is_allowed
+from tests.gateway.services import Gateways, caller_with, grant, is_allowed, txn, with_gateways
 from tests.replica.access import advised_identity
 from tests.support.replicas import Cluster
 from tests.support.scale import DEEP
@@ -140,7 +139,7 @@ def native_request(uses: Uses) -> wire.AnyRequest:
     )
     return uses.one(
         *[lambda: wire.Write(0, 0, 1, 0, kv.encode(uses.one(*commands)))] * 4,
-        lambda: wire.EvaluateWrite(0, kv.encode(uses.one(*commands))),
+        *[lambda: wire.EvaluateWrite(0, kv.encode(uses.one(*commands)))] * 3,
         *[lambda: wire.Read(0, kv.encode(uses.one(*queries)))] * 2,
         lambda: wire.Watch(0, kv.encode(kv.Changes(uses.prefix(), 0)), 0),
         lambda: wire.GetTtl(0, uses.key()),
@@ -164,7 +163,7 @@ def test_a_node_decides_as_the_model_and_advises_the_least_right(seed: int) -> N
         rights, identity = draw_rights(dice)
         uses = Uses(dice, rights)
         request = native_request(uses)
-        # A transaction is a write at a node, even if it changes nothing.
+        # A log entry needs a writer, even if it changes nothing.
         is_write = request.right is wire.Right.WRITE
         denied = denial(identity, request)
         assert (denied is None) == (rights.allow(uses) and bool(rights.write or not is_write)), (rights, request)

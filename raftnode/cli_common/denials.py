@@ -116,7 +116,10 @@ def _denied_advice(cause: str, owner: str) -> str:
     """Return the advice for REJECT_DENIED. `owner` is empty for a token, and `cause` if the node sends none."""
     client, token = raftctl("tls client NAME --role ROLE"), raftctl("tls token NAME --role ROLE --file FILE")
     name = owner or "NAME"
-    ask = f"somebody revoked it on purpose: ask why; if {quote(name)} should still have access, get a new certificate"
+    ask = (
+        "somebody revoked it on purpose: ask why, and for its replacement, which may have fewer rights; "
+        f"only if {quote(name)} should have the same rights again, get a new certificate"
+    )
     renew, copy = advise(ask, "tls renew", name), "copy the CA's access.toml to that node"
     other = "a certificate for another name: " + client if owner else "a token for another name: " + token
     by_cause = {

@@ -100,6 +100,8 @@ class Operations:
         return only_result(done, expected)
 
     async def _transact(self, command: kv.Transact, deadline: Deadline, leases: Attachments | None) -> Transacted:
+        if command.only_reads:
+            return await self._store.evaluate(command, Transacted, deadline.seconds)
         if leases is None:
             return await self._store.write(command, Transacted, deadline.seconds)
         return await write_attached(self._store, command, leases, deadline)

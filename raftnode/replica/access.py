@@ -15,7 +15,7 @@ from raftnode.core.types import EntryKind, NodeRole
 from raftnode.machine.protocol import CommandRefused, KeyedMachine, Scope
 from raftnode.machine.sessions.machine import NO_SESSION, SessionMachine
 from raftnode.replica.component import Component, ReplicaContext
-from raftnode.replica.denials import Denial, missing_right, outside_prefixes, right_words, with_advice
+from raftnode.replica.denials import Denial, missing_right, outside_prefixes, right_words
 from raftnode.replica.reporting.audit import ADMIN_REQUESTS, Audit
 from raftnode.replica.requests.queued import QueuedRequests
 from raftnode.replica.requests.replies import Replies, refusal
@@ -75,18 +75,27 @@ class Access(Component):
         is_unusual = self._spreading.waits_until or self._address_book.shut_out or identity.kind == NODE
         if is_unusual and not self._allows_now(client, request, identity):
             return False
-        if not identity.prefixes:
+        # The right to read is enough to evaluate only some commands.
+        if not identity.prefixes and type(request) is not wire.EvaluateWrite:
             return True
+        return self._allows_keys(client, request, caller)
+
+    def _allows_keys(self, client: Hashable, request: AnyRequest, caller: Caller) -> bool:
+        identity = caller.identity
         try:
             used = self._keys_of(request, identity)
         except CommandRefused as error:
             self._replies.answer(client, refusal(request.id, error))
             return False
+        if used.writes and not identity.writable:
+            self._deny(client, request, missing_right(caller, request, used))
+            return False
         for keys, writes in ((used.writes, True), (used.reads, False)):
             for key in keys:
                 if not identity.may_use(key, writes=writes):
-                    reason = outside_prefixes(identity, None if self._keyed is None else key, writes=writes)
-                    self._deny(client, request, with_advice(reason, caller, request, used), key=printable(key))
+                    named = None if self._keyed is None else key
+                    denial = outside_prefixes(caller, request, used, named, writes=writes)
+                    self._deny(client, request, denial, key=printable(key))
                     return False
         return True
 
@@ -190,7 +199,7 @@ class Access(Component):
         return stamp_of(entry.data).by if entry.kind is EntryKind.COMMAND else ""
 
     def _deny(self, client: Hashable, request: AnyRequest, denial: Denial, **data: str | int) -> None:
-        right = right_words(request.right)
+        right = right_words(denial.right or request.right)
         by, answer = self.name_of(client), denial.answer(request.id)
         self._audit.denied(client, by, request, right, **data)
         if type(request) in ADMIN_REQUESTS:

@@ -49,6 +49,8 @@ class Denial(NamedTuple):
 
     reason: str
     command: tuple[str, ...] = ()
+    right: Right | None = None
+    """The right that is missing, if it is not the request's own."""
 
     def answer(self, request_id: int) -> Failed:
         """Return the answer. Its message ends with the command, and its `advice` has both as data."""
@@ -67,7 +69,7 @@ def right_words(right: Right) -> str:
 
 def missing_right(caller: Caller, request: AnyRequest, used: Scope) -> Denial:
     """Return the denial for a caller whose roles do not allow a request, which uses these keys."""
-    identity, needed = caller.identity, request.right
+    identity, needed = caller.identity, Right.WRITE if used.writes else request.right
     roles = [role for role, rights in ROLES.items() if rights & needed]
     if not roles:
         return Denial(f"{identity} may not do this: no role allows a {type(request).__name__}")
@@ -75,21 +77,23 @@ def missing_right(caller: Caller, request: AnyRequest, used: Scope) -> Denial:
         f"{identity} may not {_ACTIONS[next(iter(needed))]}: that needs the right {right_words(needed)}, which the "
         f"roles {' and '.join(roles)} have, and {identity} has {' and '.join(identity.roles) or 'no role'}"
     )
-    return with_advice(reason, caller, request, used)
+    return _with_advice(reason, caller, request, used)._replace(right=needed)
 
 
-def outside_prefixes(identity: Identity, key: bytes | None, *, writes: bool) -> str:
-    """Return why a client may not use the keys that begin with `key`. None: the request's keys are unknown."""
+def outside_prefixes(caller: Caller, request: AnyRequest, used: Scope, key: bytes | None, *, writes: bool) -> Denial:
+    """Return the denial for a caller that may not use the prefix `key`. None: the request's keys are unknown."""
+    identity = caller.identity
     verb, prefixes = ("write", identity.writable) if writes else ("read", identity.readable or identity.prefixes)
     allowed = ", ".join(map(printable, prefixes[:SHOWN_MAX])) + (", ..." if len(prefixes) > SHOWN_MAX else "")
     if key is None:
         asked = "the state machine cannot tell which keys this request uses"
     else:
         asked = f"this request {verb}s {printable(key) if key else 'all keys'}"
-    return f"{identity} may {verb} only keys that begin with {allowed}, and {asked}"
+    reason = f"{identity} may {verb} only keys that begin with {allowed}, and {asked}"
+    return _with_advice(reason, caller, request, used)._replace(right=Right.WRITE if writes else None)
 
 
-def with_advice(reason: str, caller: Caller, request: AnyRequest, used: Scope) -> Denial:
+def _with_advice(reason: str, caller: Caller, request: AnyRequest, used: Scope) -> Denial:
     """Recommend more rights for the caller, or another client if the caller should not get them.
 
     A client for some keys should not get rights over the cluster or over all keys, and the reverse.
@@ -109,8 +113,12 @@ def with_advice(reason: str, caller: Caller, request: AnyRequest, used: Scope) -
 def _widen(reason: str, caller: Caller, wider: Identity) -> Denial:
     if len(wider.prefixes + wider.read_prefixes) > PREFIXES_MAX:
         return Denial(f"{reason}; a client has at most {PREFIXES_MAX} prefixes, so give it shorter ones")
-    # A new certificate replaces the present one, but a new token does not replace a token.
-    holder = ("token", f"{wider.name}-more") if caller.by == "token" else ("client", wider.name, "--replace")
+    if caller.by == "token":
+        # A new token replaces no other.
+        holder = ["token", f"{wider.name}-more"]
+    else:
+        # The caller's certificate may be older than the CA's newest, whose rights must stay.
+        holder = ["client", wider.name, "--replace", "--keep-rights"]
     return Denial(f"{reason}; to allow it", ("tls", *holder, *options_for(wider)))
 
 
@@ -140,9 +148,10 @@ def _missing_prefixes(identity: Identity, request: AnyRequest, used: Scope) -> t
     write = _prefixes_for(key for key in used.writes if not identity.may_use(key, writes=True))
     if request.right not in identity.rights:
         # A session, a lease or a malformed request has no key, but the right comes only with a prefix.
-        needed = write if request.right is Right.WRITE else read
-        if not needed:
-            needed.append(_PLACEHOLDER)
+        if request.right is Right.WRITE and not write:
+            write.append(_PLACEHOLDER)
+        elif not (read or write):
+            read.append(_PLACEHOLDER)
     return read, write
 
 

@@ -225,6 +225,11 @@ class Transact(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=8):
     then: list[Operation]
     otherwise: list[Operation] = []
 
+    @property
+    def only_reads(self) -> bool:
+        """Whether neither branch can change a key. It then needs no log entry, and no right to write."""
+        return all(type(operation) is GetKey for operation in (*self.then, *self.otherwise))
+
 
 @final
 class Renew(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=9):

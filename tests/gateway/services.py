@@ -16,7 +16,7 @@ from raftnode.gateway import messages as etcd
 from raftnode.gateway import service as service_module
 from raftnode.gateway.caller import ANONYMOUS, Caller
 from raftnode.gateway.calls import CALLS, Calls
-from raftnode.gateway.errors import EtcdError
+from raftnode.gateway.errors import Code, EtcdError
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from raftnode.wire.identity import CLIENT, Identity
@@ -161,6 +161,24 @@ async def until(condition: Callable[[], object]) -> None:
     async with asyncio.timeout(WAIT_S):
         while not condition():
             await asyncio.sleep(0.005)
+
+
+async def is_allowed(gateways: Gateways, service: Service, caller: Caller, name: str, request: Any) -> bool:
+    if name == "watch":
+        return "permission denied" not in (await gateways.watch(service, caller, **request)).created.cancel_reason
+    try:
+        if CALLS_BY_METHOD[name].is_stream:
+            async with aclosing(getattr(service, name)(caller, only(request))) as responses:
+                await anext(responses)
+        else:
+            await getattr(service, name)(caller, request)
+    except EtcdError as error:
+        if error.text == "election: not leader":
+            return True
+        if error.code is not Code.PERMISSION_DENIED:
+            raise
+        return False
+    return True
 
 
 async def error_of(call: Any) -> str:

@@ -1,13 +1,9 @@
 """Each request against each role, and against prefixes."""
 
-from contextlib import aclosing
-from typing import Any
-
 import pytest
 
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.caller import Caller
-from raftnode.gateway.errors import Code, EtcdError
 from raftnode.wire.client import Write
 from raftnode.wire.gateway import OWN, member_key
 from raftnode.wire.identity import ROLES
@@ -15,11 +11,10 @@ from tests.gateway.services import (
     CALLS_BY_METHOD,
     EVERYTHING,
     Gateways,
-    Service,
     grant,
+    is_allowed,
     keys,
     limited_to,
-    only,
     put,
     txn,
     under,
@@ -56,24 +51,6 @@ CALLS = [
     ("alarm", etcd.AlarmRequest(), set(ROLES)),
     ("defragment", etcd.DefragmentRequest(), OPERATORS),
 ]
-
-
-async def is_allowed(gateways: Gateways, service: Service, caller: Caller, name: str, request: Any) -> bool:
-    if name == "watch":
-        return "permission denied" not in (await gateways.watch(service, caller, **request)).created.cancel_reason
-    try:
-        if CALLS_BY_METHOD[name].is_stream:
-            async with aclosing(getattr(service, name)(caller, only(request))) as responses:
-                await anext(responses)
-        else:
-            await getattr(service, name)(caller, request)
-    except EtcdError as error:
-        if error.text == "election: not leader":
-            return True
-        if error.code is not Code.PERMISSION_DENIED:
-            raise
-        return False
-    return True
 
 
 def test_the_table_has_every_call() -> None:

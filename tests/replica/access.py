@@ -23,7 +23,7 @@ ALLOWED: dict[type[AnyRequest], set[str]] = {
     wire.OpenSession: KEYS,
     wire.Write: KEYS,
     wire.Acknowledge: KEYS,
-    wire.EvaluateWrite: KEYS,
+    wire.EvaluateWrite: KEYS | {"reader"},
     wire.KeepAlive: KEYS,
     wire.AwaitLock: KEYS,
     wire.Read: KEYS | {"reader"},
@@ -56,7 +56,7 @@ GET, PUT = kv.encode(kv.Get(b"k")), kv.encode(kv.Put(b"k", b"v"))
 SAMPLES: dict[type[AnyRequest], Callable[[int], AnyRequest]] = {
     wire.Write: lambda at: wire.Write(at, 0, 1, 0, PUT),
     wire.Acknowledge: lambda at: wire.Acknowledge(at, 0, 1),
-    wire.EvaluateWrite: lambda at: wire.EvaluateWrite(at, PUT),
+    wire.EvaluateWrite: lambda at: wire.EvaluateWrite(at, kv.encode(kv.Transact([], [kv.GetKey(b"k")]))),
     wire.KeepAlive: lambda at: wire.KeepAlive(at, [(b"k", 1)]),
     wire.AwaitLock: lambda at: wire.AwaitLock(at, b"k", 1, 6000),
     wire.Read: lambda at: wire.Read(at, GET),
@@ -86,7 +86,7 @@ def join(cluster: Cluster, name: str, *roles: str, prefixes: tuple[bytes, ...] =
 
 def advised_identity(arguments: str) -> Identity:
     """Return the client that `raftctl tls client` makes of these arguments."""
-    name, *words = (word for word in shlex.split(arguments) if word != "--replace")
+    name, *words = (word for word in shlex.split(arguments) if word not in ("--replace", "--keep-rights"))
     pairs = list(zip(words[::2], words[1::2], strict=True))
     options = (tuple(value for option, value in pairs if option == f"--{field}") for field in RightOptions._fields)
     return client_identity(None, "demo", name, RightOptions(*options))

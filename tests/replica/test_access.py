@@ -420,7 +420,7 @@ def test_a_refusal_names_the_command_that_grants_what_is_missing() -> None:
     app = join(cluster, "app", "reader", prefixes=(b"app/", b"it's", b"\xff", b"more"))
     assert denied(app.ask(1, put(app, b"app/1"))) == (
         "app may not write keys: that needs the right write, which the roles writer and admin have, and app has "
-        "reader; to allow it: raftctl tls client app --replace "
+        "reader; to allow it: raftctl tls client app --replace --keep-rights "
         "--read app/ --read 'it'\"'\"'s' --read more --read $'\\377' --write app/1"
     )
     assert denied(app.ask(1, get(app, b"b"))).count("--read app/ --read b --read ") == 1
@@ -468,15 +468,15 @@ def advice_for(identity_options: str, request: AnyRequest) -> str:
 
 
 @pytest.mark.parametrize(("options", "request_", "advice"), [
-    ("--read a/", wire.OpenSession(1), "app --replace --read a/ --write PREFIX"),
-    ("--role monitor", wire.Read(1, b"garbage"), "app --replace --role monitor --read PREFIX"),
-    ("--role monitor", wire.Read(1, kv.encode(kv.List(b""))), "app --replace --role monitor --role reader"),
-    ("--read a/ --write b/", wire.GetEvents(1), "app --replace --role monitor --read a/ --write b/"),
-    ("--write a/", wire.AwaitLock(1, b"job", 2, 6000), "app --replace --write a/ --write job/1 --write job/2"),
-    ("--write a/", wire.AwaitLock(1, b"job", 21, 6000), "app --replace --write a/ --write job/"),
-    ("--write a/", wire.GetTtl(1, b"b/\0x"), "app --replace --read b/ --write a/"),
-    ("--write a/", wire.GetTtl(1, b"b" * 2000), f"app --replace --read {'b' * 1024} --write a/"),
-    ("--role operator --read a/", wire.GetTtl(1, b"b"), "app --replace --role operator --read a/ --read b"),
+    ("--read a/", wire.OpenSession(1), "--keep-rights --read a/ --write PREFIX"),
+    ("--role monitor", wire.Read(1, b"garbage"), "--keep-rights --role monitor --read PREFIX"),
+    ("--role monitor", wire.Read(1, kv.encode(kv.List(b""))), "--keep-rights --role monitor --role reader"),
+    ("--read a/ --write b/", wire.GetEvents(1), "--keep-rights --role monitor --read a/ --write b/"),
+    ("--write a/", wire.AwaitLock(1, b"job", 2, 6000), "--keep-rights --write a/ --write job/1 --write job/2"),
+    ("--write a/", wire.AwaitLock(1, b"job", 21, 6000), "--keep-rights --write a/ --write job/"),
+    ("--write a/", wire.GetTtl(1, b"b/\0x"), "--keep-rights --read b/ --write a/"),
+    ("--write a/", wire.GetTtl(1, b"b" * 2000), f"--keep-rights --read {'b' * 1024} --write a/"),
+    ("--role operator --read a/", wire.GetTtl(1, b"b"), "--keep-rights --role operator --read a/ --read b"),
     ("--role operator", wire.GetTtl(1, b"b"), "for that: raftctl tls client app-reader --read b"),
     ("--role backup --role reader", wire.EvaluateWrite(1, PUT), "for that: raftctl tls client app-writer --write k"),
     (" ".join(f"--read {n}/" for n in range(99)), wire.GetTtl(1, b"b"), "--read 98/ --read b"),
@@ -484,3 +484,14 @@ def advice_for(identity_options: str, request: AnyRequest) -> str:
 ], ids=lambda value: str(value)[:30])  # fmt: skip
 def test_the_advice_in_corner_cases(options: str, request_: AnyRequest, advice: str) -> None:
     assert advice_for(options, request_).endswith(advice)
+
+
+@pytest.mark.parametrize("prefixes", [(), (b"k",)])
+def test_a_reader_may_not_evaluate_a_change(prefixes: tuple[bytes, ...]) -> None:
+    cluster = Cluster(1)
+    cluster.leader()
+    reader = join(cluster, "app", "reader", prefixes=prefixes)
+    assert denied(reader.ask(1, wire.EvaluateWrite(1, PUT))).startswith("app may not write keys: ")
+    writer = join(cluster, "other", "writer", prefixes=(b"x",))
+    denied(writer.ask(1, wire.EvaluateWrite(1, PUT)))
+    assert [record.data["right"] for record in events(cluster, "access.denied")] == ["write", "write"]

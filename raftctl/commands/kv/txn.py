@@ -61,7 +61,7 @@ def txn(
     """
     change = transaction(words_of(standard_input()) if words == ("-",) else map(Word, words), hex_=hex_)
     first = (*change.when, *change.then)[0].key
-    done = write(ctx, first, change, kv.Transacted, dry_run=dry_run)
+    done = write(ctx, first, change, kv.Transacted, dry_run=dry_run or change.only_reads)
     ctx.output.emit(_report(ctx, change, done, hex_=hex_, dry_run=dry_run))
     if not done.held:
         effect = f"the operations after else {'would be' if dry_run else 'were'} done"

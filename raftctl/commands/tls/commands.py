@@ -21,7 +21,7 @@ from raftctl.commands.tls.issued import (
     say_whose,
 )
 from raftctl.commands.tls.narrowing import narrow, say_what_still_works, wider_certificates
-from raftctl.commands.tls.rights import PREFIX, READ, ROLE, WRITE, RightOptions, client_identity
+from raftctl.commands.tls.rights import PREFIX, READ, ROLE, WRITE, RightOptions, client_identity, with_present_rights
 from raftctl.deploy.tls_install import INSTALL, USER, install, installing
 from raftctl.deploy.tls_places import find_places, learn_revocations, own_cluster_file
 from raftctl.local.atomic_write import destination, is_standard_output
@@ -127,7 +127,7 @@ def _parse_host(text: str) -> str:
 @command("tls client", connects=True)
 def client(
     ctx: CommandContext,
-    name: Annotated[str, Arg("NAME", "The name of the person or program, as the nodes' events show it.")],
+    name: Annotated[str, Arg("NAME", "The person or program, as the nodes' events name it.")],
     *,
     role: Annotated[tuple[str, ...], ROLE] = (),
     read: Annotated[tuple[str, ...], READ] = (),
@@ -135,6 +135,7 @@ def client(
     prefix: Annotated[tuple[str, ...], PREFIX] = (),
     days: Annotated[int, Opt("--days", "How long the certificate is valid.", "N", bounds=(1, 3650))] = CLIENT_DAYS,
     replace: Annotated[bool, Opt("--replace", "Change its rights, and revoke certificates with more.")] = False,
+    keep_rights: Annotated[bool, Opt("--keep-rights", "With --replace, only add rights, and revoke nothing.")] = False,
     offline: Annotated[bool, Opt("--offline", "Only write the CA's directory, and ask no node.")] = False,
     cluster_file: Annotated[str, CLUSTER_FILE] = "cluster.toml",
     pki: Annotated[str | None, DIRECTORY] = None,
@@ -158,7 +159,9 @@ def client(
     """
     authority = find_pki(cluster_file, pki)
     identity = client_identity(ctx, authority.cluster, name, RightOptions(role, prefix, read, write))
-    if replace and (wider := wider_certificates(authority, identity)):
+    if keep_rights:
+        identity = with_present_rights(authority, identity)
+    if replace and not keep_rights and (wider := wider_certificates(authority, identity)):
         narrow(ctx, authority, identity, days, wider)
     else:
         issue(ctx, authority, [(identity, days)], cluster_file)

@@ -124,7 +124,8 @@ def write_certificates(
         if (old := former[name]) is not None and pki.is_revoked(old):
             ctx.note(
                 f"warning: somebody revoked the certificate of {name} on purpose, and a new one undoes that; before "
-                f"you copy it, find out why, and check that {name} should have access and its machine can be trusted"
+                f"you copy it, find out why, and check that {name} should have these rights, and that its machine can "
+                "be trusted"
             )
     return Issued(former, current, names)
 

@@ -11,19 +11,12 @@ from raftctl.cluster.revocations import ASK_S
 from raftctl.cluster.traffic import read_gateways, read_nodes
 from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN
 from raftctl.commands.tls.revoke_subject import Evidence, Subject
-from raftctl.commands.tls.revoke_target import (
-    Link,
-    choose_target,
-    find_home,
-)
+from raftctl.commands.tls.revoke_target import Link, choose_target, find_home
 from raftctl.commands.tls.revoking import revoke_everywhere, revoke_offline
 from raftctl.deploy.tls_install import USER, installing
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import Advice, advise
-from raftnode.cli_common.errors import (
-    NotFound,
-    UsageError,
-)
+from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.cli_common.text import name_list
 from raftnode.wire.revocations import by_name, subject_of
 

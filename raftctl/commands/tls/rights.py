@@ -1,7 +1,9 @@
 """The options of `tls client` and `tls token` that give a client its rights."""
 
 import os
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from msgspec.structs import replace
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
@@ -10,7 +12,10 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import quote
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.identity import CLIENT, ROLES, Identity, Right, check_prefixes
-from raftnode.wire.rights import KEY_ROLES, with_keys
+from raftnode.wire.rights import KEY_ROLES, other_roles, with_keys
+
+if TYPE_CHECKING:
+    from raftctl.pki.directory import Pki
 
 ROLE: Final = Opt("--role", "The role to grant; may be repeated.", "ROLE", choices=tuple(ROLES))
 READ: Final = Opt("--read", "Allow reading the keys that begin with PREFIX. May be repeated.", "PREFIX")
@@ -26,6 +31,12 @@ class RightOptions(NamedTuple):
     read: tuple[str, ...]
     write: tuple[str, ...]
 
+    @property
+    def prefixes(self) -> list[tuple[str, str]]:
+        """Each prefix, after its option."""
+        given = {"--prefix": self.prefix, "--read": self.read, "--write": self.write}
+        return [(option, value) for option, values in given.items() for value in values]
+
 
 def client_identity(ctx: CommandContext, cluster: str, name: str, options: RightOptions) -> Identity:
     """Return a client's identity. Raises UsageError if it is invalid, or has more rights than the options suggest."""
@@ -35,6 +46,10 @@ def client_identity(ctx: CommandContext, cluster: str, name: str, options: Right
             "a client without them has no permissions",
             f"give --read PREFIX, --write PREFIX, or --role with one of {', '.join(ROLES)}",
         )
+    for option, value in options.prefixes:
+        if not value:
+            advice = "give a prefix; for all keys, give only --role reader or --role writer"
+            raise UsageError(f"{option} is empty", "a shell variable may be unset", advice)
     prefixes, read, write = (tuple(map(os.fsencode, each)) for each in (options.prefix, options.read, options.write))
     try:
         parse_node_name(name)
@@ -47,16 +62,34 @@ def client_identity(ctx: CommandContext, cluster: str, name: str, options: Right
     _check_limits(by_roles, options)
     if prefixes and set(KEY_ROLES) <= set(options.role):
         raise _both_roles(ctx, name, options)
-    for option, values in (("--prefix", options.prefix), ("--read", options.read), ("--write", options.write)):
-        for value in values:
-            _say_if_literal(ctx, option, value)
+    for option, value in options.prefixes:
+        _say_if_literal(ctx, option, value)
     return with_keys(by_roles, read, write) if read or write else by_roles
+
+
+def with_present_rights(pki: "Pki", identity: Identity) -> Identity:
+    """Return a client that also has the rights of its present certificate. Raises UsageError if they do not combine."""
+    found = pki.current.get(identity.name)
+    if found is None or found.identity.kind != CLIENT or pki.is_revoked(found):
+        return identity
+    present = found.identity
+    roles = tuple(dict.fromkeys((*other_roles(present), *other_roles(identity))))
+    read, write = present.readable + identity.readable, present.writable + identity.writable
+    both = with_keys(Identity(identity.cluster, CLIENT, identity.name), read, write)
+    both = replace(both, roles=(*roles, *both.roles))
+    if both.prefixes and Right.DUMP in both.rights:
+        raise UsageError(
+            f"{identity.name} cannot have both the role backup and prefixes",
+            "with that role it may read the log, which has every key",
+            "give the new rights to a client with another name",
+        )
+    return both
 
 
 def _check_limits(by_roles: Identity, options: RightOptions) -> None:
     """Raise UsageError for an option that seems to limit a client, but does not."""
     name, roles = by_roles.name, by_roles.roles
-    given = "--prefix" if options.prefix else "--read" if options.read else "--write" if options.write else ""
+    given = options.prefixes[0][0] if options.prefixes else ""
     if given and Right.DUMP in by_roles.rights:
         role = "admin" if "admin" in roles else "backup"
         raise UsageError(

@@ -4,7 +4,6 @@ import shlex
 import shutil
 import signal
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -17,23 +16,9 @@ from raftnode.wire.revocations import REVOCATIONS_MAX, by_serial
 from raftnode.wire.tls import Credentials
 from tests.gateway.processes import wait_until
 from tests.raftctl.conftest import Cli, Outcome
+from tests.raftctl.pki.clusters import admits, follow, running
 from tests.support.printed_commands import commands_in
 from tests.support.processes import neighboring_ports
-
-
-@contextmanager
-def running(cli: Cli, directory: str, nodes: int, *, gateways: bool = False) -> Iterator[str]:
-    """Run a cluster named demo, whose context is current. Yield its endpoints."""
-    base = neighboring_ports(2 * nodes)
-    Path("contexts.toml").unlink(missing_ok=True)
-    assert cli(f"cluster init --tls --name demo --nodes {nodes} --base-port {base}", directory).code == 0
-    try:
-        done = cli(f"cluster up {directory}" + f" --gateway --gateway-port {base + nodes}" * gateways)
-        assert done.code == 0, done.err
-        assert cli(f"tls client billing --role reader -f {directory}").code == 0
-        yield ",".join(f"127.0.0.1:{base + n}" for n in range(nodes))
-    finally:
-        assert cli(f"cluster down {directory} --kill").code == 0
 
 
 @pytest.fixture(autouse=True)
@@ -61,20 +46,8 @@ def in_file(directory: str = "c") -> frozenset[str]:
     return Pki(f"{directory}/pki").access.revocations
 
 
-def admits(cli: Cli, credentials: str, endpoints: str = "") -> bool:
-    done = cli(f"whoami --credentials {credentials}" + f" -e {endpoints}" * bool(endpoints))
-    assert done.error in ("", "E_DENIED"), done.err
-    return done.code == 0
-
-
 def advised(done: Outcome) -> list[str]:
     return [shlex.join(shown.words) for shown in commands_in(done.err)]
-
-
-def follow(cli: Cli, *lines: str) -> None:
-    for line in lines:
-        done = cli(line)
-        assert done.code == 0, (line, done.err)
 
 
 def test_credentials_are_enough_for_a_recent_client_and_the_serial_of_whoami(cli: Cli, three: str) -> None:

@@ -72,9 +72,9 @@ def test_the_options_add_up(cli: Cli, pki: Pki, kind: str, options: str, may: st
     ("options", "said"),
     [
         ("", "needs a role or a prefix"),
-        ("--read ''", "is not 1 to 1024 bytes long"),
-        ("--write a --read ''", "is not 1 to 1024 bytes long"),
-        ("--write ''", "is not 1 to 1024 bytes long"),
+        ("--read ''", "--read is empty"),
+        ("--write a --read " + "x" * 1025, "is not 1 to 1024 bytes long"),
+        ("--read a --write ''", "--write is empty"),
         (" ".join(f"--read r{n}/ --write w{n}/" for n in range(51)), "at most 100"),
         ("--role admin --read a", "--read does not limit app"),
         ("--role backup --write a", "--write does not limit app"),
@@ -321,3 +321,28 @@ def test_a_damaged_record_is_reported_because_it_may_hide_a_wider_certificate(cl
     Path(f"demo/pki/issued/{first}.crt").write_text("damaged")
     done = cli(NARROW)
     assert (done.error, first in done.err, demo.nodes.shared) == ("E_DAMAGED", True, {by_serial(second)})
+
+
+@pytest.mark.parametrize(
+    ("present", "added", "may"),
+    [
+        ("--write web/ --read config/", "--read flags/x --write web/", "writer within web/; reader within config/, fl"),
+        ("--role monitor --write a", "--role reader", "monitor, writer within a; reader of all keys"),
+        ("--role operator", "--read a", "operator, reader within a"),
+        ("--read a", "--role monitor", "monitor, reader within a"),
+        ("--role admin", "--read a", "admin  "),
+    ],
+)
+def test_keep_rights_only_adds(cli: Cli, pki: Pki, present: str, added: str, may: str) -> None:
+    pki.issue(Identity("demo", CLIENT, "bob", ("admin",)), 90, pki.signer)
+    shutil.rmtree("pki/bob")
+    issue(cli, present, "pki")
+    done = cli(f"tls client bob {added} --replace --keep-rights")
+    assert (done.code, f"  {may}" in done.out, Pki("pki").access.revocations) == (0, True, set()), done
+
+
+def test_keep_rights_keeps_no_revoked_rights_and_cannot_limit_a_backup(cli: Cli, pki: Pki) -> None:
+    older = issue(cli, "--role backup --keep-rights", "pki")
+    assert "cannot have both" in cli("tls client bob --read a --replace --keep-rights").err
+    assert cli(f"tls revoke {older} --offline").code == 0
+    assert "  reader within a  " in cli("tls client bob --read a --replace --keep-rights").out

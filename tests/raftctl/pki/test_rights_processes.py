@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from raftnode.client import Client, Get, Value
 from tests.compatibility.gateway import call, tls_of
 from tests.raftctl.conftest import Cli
-from tests.raftctl.pki.test_revoke_processes import admits, follow, running
+from tests.raftctl.pki.clusters import admits, follow, running
 
 APP = "--credentials c/pki/app"
 
@@ -50,6 +51,33 @@ def test_an_import_into_a_prefix_that_is_only_readable_writes_nothing(cli: Cli, 
     follow(cli, "kv delete app/a", "tls client app --role reader --write app/ -f c")
     assert cli(f"kv import all.jsonl {APP}").error == "E_DENIED"
     assert cli("kv get app/a").error == "E_NOT_FOUND"
+
+
+@pytest.mark.parametrize(("rights", "count"), [("--write svc/", 2), ("--read imp/", 300)])
+def test_one_advice_is_enough_for_an_import(cli: Cli, gateway: str, rights: str, count: int) -> None:
+    Path("keys.jsonl").write_text("".join(json.dumps({"key": f"imp/{n}", "value": ""}) + "\n" for n in range(count)))
+    follow(cli, f"tls client app {rights} -f c")
+    line = f"kv import keys.jsonl --format jsonl {APP}"
+    follow(cli, cli(line).advice[0], line)
+    assert cli(f"kv put other 2 {APP}").error == "E_DENIED"
+
+
+@pytest.mark.parametrize("rights", ["--read config/", "--role reader"])
+def test_a_transaction_that_only_reads_needs_no_right_to_write(cli: Cli, gateway: str, rights: str) -> None:
+    follow(cli, f"tls client app {rights} -f c", f"kv txn {APP} if config/a = 1 then get config/a")
+    assert cli(f"kv txn {APP} if config/a = 1 then get config/a else delete config/a").error == "E_DENIED"
+    with Client(cli("context show -o json").json["endpoints"], credentials="c/pki/app") as client:
+        done = client.txn(when=[Value("config/a", "2")], otherwise=[Get("config/a")])
+    assert (done.held, done.results[0].item.value) == (False, b"1")
+
+
+def test_the_advice_for_an_older_certificate_keeps_the_rights_of_the_newer_one(cli: Cli, gateway: str) -> None:
+    follow(cli, "tls client app --write svc/ -f c")
+    shutil.copytree("c/pki/app", "first")
+    follow(cli, "tls client app --write svc/ --read config/ --replace -f c")
+    shutil.copytree("c/pki/app", "second")
+    follow(cli, cli("kv get other --credentials first").advice[0] + " -f c")
+    follow(cli, f"kv get other {APP}", f"kv get config/a {APP}", "kv get config/a --credentials second")
 
 
 @pytest.mark.parametrize("rights", ["--read config/", "--role reader", "--role monitor --read config/ --write svc/"])

@@ -127,7 +127,7 @@ def test_nothing_is_written_over(cli: Cli, pki: Path) -> None:
         ("client anna", "needs a role"),
         ("client anna --role king", "is not one of the choices"),
         ("client a/b --role reader", "is not a valid client"),
-        ("client anna --role reader --prefix ''", "1 to 1024 bytes"),
+        ("client anna --role reader --prefix ''", "--prefix is empty"),
         ("client anna --role admin --prefix a", "does not limit"),
         ("client anna --role operator --prefix a", "it may read and write no keys"),
         ("client anna --role reader --days 0", "--days"),

@@ -51,7 +51,14 @@ def test_only_a_lock_names_its_holder(cluster, cli: Cli):
 
 @pytest.mark.parametrize(
     ("line", "count"),
-    [("kv cas pw --absent x", 1), ("kv txn get pw", 1), ("kv cas other a b", 0), ("kv put pw x", 0), ("kv get pw", 0)],
+    [
+        ("kv cas pw --absent x", 1),
+        ("kv txn get pw put other x", 1),
+        ("kv txn get pw", 0),
+        ("kv cas other a b", 0),
+        ("kv put pw x", 0),
+        ("kv get pw", 0),
+    ],
 )
 def test_a_result_with_a_value_is_acknowledged(cluster, cli: Cli, line, count):
     cli(f"kv put pw {SECRET}")
