@@ -41,6 +41,8 @@ _MEANINGS: Final = {
 """What the recommended roles allow."""
 
 _PLACEHOLDER: Final = b"PREFIX"
+_ADDING: Final = ("--replace", "--keep-rights")
+"""The CA may have a newer certificate than the caller's, whose rights must stay."""
 _NOBODY: Final = Identity("", CLIENT, "")
 
 
@@ -113,18 +115,17 @@ def _with_advice(reason: str, caller: Caller, request: AnyRequest, used: Scope) 
 def _widen(reason: str, caller: Caller, wider: Identity) -> Denial:
     if len(wider.prefixes + wider.read_prefixes) > PREFIXES_MAX:
         return Denial(f"{reason}; a client has at most {PREFIXES_MAX} prefixes, so give it shorter ones")
-    if caller.by == "token":
-        # A new token replaces no other.
-        holder = ["token", f"{wider.name}-more"]
-    else:
-        # The caller's certificate may be older than the CA's newest, whose rights must stay.
-        holder = ["client", wider.name, "--replace", "--keep-rights"]
+    # A new token replaces no other.
+    holder = ("token", f"{wider.name}-more") if caller.by == "token" else ("client", wider.name, *_ADDING)
     return Denial(f"{reason}; to allow it", ("tls", *holder, *options_for(wider)))
 
 
 def _use_other_client(reason: str, caller: Caller, other: Identity) -> Denial:
     (role,) = other.roles
-    command = ("tls", "token" if caller.by == "token" else "client", f"{caller.identity.name}-{role}")
+    command = ["tls", "token" if caller.by == "token" else "client", f"{caller.identity.name}-{role}"]
+    if role in KEY_ROLES and caller.by != "token":
+        # An earlier denial may have advised this client for other keys.
+        command += _ADDING
     meaning = "" if other.prefixes else f", with the role {role}, which may {_MEANINGS[role]}"
     return Denial(f"{reason}; use another client for that{meaning}", (*command, *options_for(other)))
 

@@ -15,7 +15,11 @@ from tests.support.forwarded import POLICIES, ForwardedCluster, forwarded_cluste
 from tests.support.processes import READY_SECONDS
 
 KINDS = [Client, AsyncClient]
-EXCUSED = {"close": "it only closes connections", "counters": "the client counts them itself"}
+EXCUSED = {
+    "close": "it only closes connections",
+    "counters": "the client counts them itself",
+    "from_environment": "it only makes a client",
+}
 
 
 @pytest.fixture(scope="module", params=[False, True], ids=["plain", "tls"])

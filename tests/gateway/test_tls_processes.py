@@ -66,7 +66,7 @@ def test_a_certificate_gives_its_role_and_prefixes(gateway: Gateway, tmp_path: P
     reader = _tls(gateway, authority().issue(tmp_path / "r", "raft://test/client/r?role=reader"))
     assert gateway.post("/v3/kv/put", PUT, writer)[0] == gateway.post("/v3/kv/range", PUT, reader)[0] == 200
     assert gateway.post("/v3/kv/put", OUTSIDE, writer)[0] == gateway.post("/v3/kv/put", PUT, reader)[0] == 403
-    for reason in ('outside its prefixes a/" caller=w', 'lack the right write" caller=r'):
+    for reason in ('outside the prefixes that it may write: a/" caller=w', 'lack the right write" caller=r'):
         wait_until(lambda reason=reason: reason in gateway.log.read_text())
 
 

@@ -425,8 +425,8 @@ def test_a_refusal_names_the_command_that_grants_what_is_missing() -> None:
     )
     assert denied(app.ask(1, get(app, b"b"))).count("--read app/ --read b --read ") == 1
     everything = app.ask(1, wire.Read(app.next_id(), kv.encode(kv.List(b""))))
-    assert denied(everything).endswith("raftctl tls client app-reader --role reader")
-    assert everything.advice[1:] == ("tls", "client", "app-reader", "--role", "reader")
+    assert denied(everything).endswith("raftctl tls client app-reader --replace --keep-rights --role reader")
+    assert everything.advice[1:] == ("tls", "client", "app-reader", "--replace", "--keep-rights", "--role", "reader")
     for request in (wire.GetLog(app.next_id(), 1, 1), wire.TriggerSnapshot(app.next_id())):
         # A snapshot is taken to be copied, which an operator may not do.
         assert denied(app.ask(1, request)).endswith(
@@ -477,8 +477,8 @@ def advice_for(identity_options: str, request: AnyRequest) -> str:
     ("--write a/", wire.GetTtl(1, b"b/\0x"), "--keep-rights --read b/ --write a/"),
     ("--write a/", wire.GetTtl(1, b"b" * 2000), f"--keep-rights --read {'b' * 1024} --write a/"),
     ("--role operator --read a/", wire.GetTtl(1, b"b"), "--keep-rights --role operator --read a/ --read b"),
-    ("--role operator", wire.GetTtl(1, b"b"), "for that: raftctl tls client app-reader --read b"),
-    ("--role backup --role reader", wire.EvaluateWrite(1, PUT), "for that: raftctl tls client app-writer --write k"),
+    ("--role operator", wire.GetTtl(1, b"b"), "app-reader --replace --keep-rights --read b"),
+    ("--role backup --role reader", wire.EvaluateWrite(1, PUT), "app-writer --replace --keep-rights --write k"),
     (" ".join(f"--read {n}/" for n in range(99)), wire.GetTtl(1, b"b"), "--read 98/ --read b"),
     (" ".join(f"--read {n}/" for n in range(100)), wire.GetTtl(1, b"b"), "so give it shorter ones"),
 ], ids=lambda value: str(value)[:30])  # fmt: skip
