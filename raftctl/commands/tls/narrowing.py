@@ -45,7 +45,7 @@ def _certificates_of(pki: "Pki", name: str) -> list[Certificate]:
 def narrow(ctx: CommandContext, pki: "Pki", identity: Identity, days: int, wider: Sequence[Certificate]) -> None:
     """Give a client a certificate with these rights, and revoke the `wider` ones. Raises CommandError."""
     order = _Narrowing(ctx, pki, identity, days, wider)
-    order.check()
+    check_holder(ctx, pki, identity, pki.current.get(identity.name))
     if ctx.option("offline"):
         revoke_offline(ctx, Home(pki, None), order)
     else:
@@ -68,13 +68,8 @@ class _Narrowing:
         self.revocations = frozenset(by_serial(found.serial) for found in wider)
         self._issued: Issued | None = None
 
-    def check(self) -> None:
-        """Raise CommandError if the client cannot get its certificate."""
-        check_holder(self._ctx, self._pki, self._identity, self._pki.current.get(self._identity.name))
-
     def subject(self, pki: "Pki | None", evidence: Evidence, link: Link | None) -> Subject:
         self._pki.learn(evidence.shared)
-        self.check()
         return Subject(self.revocations)
 
     def begin(self) -> None:

@@ -70,7 +70,7 @@ def client_identity(ctx: CommandContext, cluster: str, name: str, options: Right
 def with_present_rights(pki: "Pki", identity: Identity) -> Identity:
     """Return a client that also has the rights of its present certificate. Raises UsageError if they do not combine."""
     found = pki.current.get(identity.name)
-    if found is None or found.identity.kind != CLIENT or pki.is_revoked(found):
+    if found is None or pki.is_revoked(found):
         return identity
     present = found.identity
     roles = tuple(dict.fromkeys((*other_roles(present), *other_roles(identity))))

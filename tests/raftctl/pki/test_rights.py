@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from raftctl.commands.tls.status import issued_report
 from raftctl.pki.directory import Pki
 from raftnode.wire import client as wire
 from raftnode.wire.identity import CLIENT, Identity
@@ -346,3 +347,23 @@ def test_keep_rights_keeps_no_revoked_rights_and_cannot_limit_a_backup(cli: Cli,
     assert "cannot have both" in cli("tls client bob --read a --replace --keep-rights").err
     assert cli(f"tls revoke {older} --offline").code == 0
     assert "  reader within a  " in cli("tls client bob --read a --replace --keep-rights").out
+
+
+def test_the_list_says_that_revoked_and_expired_certificates_do_not_work(cli: Cli, pki: Pki) -> None:
+    revoked = issue(cli, "--role admin", "pki")
+    expired = issue(cli, "--role reader --days 1 --replace --offline", "pki")
+    report = issued_report(Pki("pki"), time.time() + 2 * 86400)
+    items = {each["serial"]: each for each in report.data["certificates"]}
+    for serial, state in ((revoked, "revoked"), (expired, "expired")):
+        assert (items[serial]["state"], items[serial]["works"]) == (state, False)
+        assert [items[serial]["until"][:10], state, serial] in [row[2:] for row in report.rows]
+
+
+def test_a_dry_run_that_reaches_no_node_advises_the_offline_one(cli: Cli, demo: ScriptedDemo) -> None:
+    older = issue(cli, "--role admin")
+    demo.nodes.interfere = lambda *_: HANG_UP
+    before = tree(Path("demo/pki"))
+    done = cli(f"{NARROW} --dry-run --timeout 500ms")
+    offline = cli(done.advice[-1])
+    assert (done.code, offline.code, offline.err) == (4, 0, "")
+    assert (older in offline.out, tree(Path("demo/pki"))) == (True, before)

@@ -29,7 +29,13 @@ def test_one_certificate_reads_one_prefix_and_writes_another(cli: Cli, gateway: 
     follow(cli, "tls client app --read config/ --write svc/ -f c")
     reads = ("get config/a", "list config/", "history config/a", "export config/")
     follow(cli, *(f"kv {line} {APP}" for line in (*reads, "put svc/a 1")))
-    for line in ("put config/a 2", "delete config/a", "incr config/a", "get other"):
+    for line in (
+        "put config/a 2",
+        "delete config/a",
+        "incr config/a",
+        "get other",
+        "delete --prefix config/ --dry-run",
+    ):
         assert cli(f"kv {line} {APP}").error == "E_DENIED", line
 
     tls = tls_of("c/pki/app")
