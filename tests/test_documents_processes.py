@@ -135,9 +135,10 @@ def test_a_terminal_shows_the_transcripts_of_tokens_certificates_and_authors(tmp
         "raftctl kv put billing/plan monthly && raftctl kv put billing/plan yearly --credentials pki/billing &&"
         " raftctl kv delete billing/plan\n"
     )
+    ((list_certificates, listed),) = steps_of(section_of(OPERATIONS["tls"], "List the certificates and tokens"))
     shown = [
         *steps_of(section_of(OPERATIONS["tls"], "Issue a token")),
-        *steps_of(section_of(OPERATIONS["tls"], "List the certificates and tokens")),
+        (f"COLUMNS=80 {list_certificates}", listed),
         *steps_of(section_of(keys, "See who changed a key")),
     ]
     steps = [

@@ -75,7 +75,7 @@ def test_a_clone_names_the_clients_that_it_cannot_renew(team: Team) -> None:
     team.hand_over_keys("prod", "clone")
     rotate(team, "clone", ROTATION[:2])
     run = team.tls("clone", "renew --all --install")
-    assert [name for name in CLIENTS if f"tls client {name} --role=writer" in run.output] == ["billing", "search"]
+    assert [name for name in CLIENTS if f"tls client {name} --role writer" in run.output] == ["billing", "search"]
     assert team.tls("clone", "init --rotate forget --install").code == 6
 
 

@@ -160,6 +160,7 @@ READERS = {
 }
 
 NO_READERS = {
+    "raftnode.wire.rights:_as_argument": "turns any bytes into text, and cannot fail",
     "raftnode.machine.kv.ttl_table:unpack_time": "reads a record that this process has packed",
     "raftctl.store.bench_load:run_load": "reads what its own processes have measured",
     "raftctl.store.revisions:in_the_log": "makes text of a key, whatever bytes it has",

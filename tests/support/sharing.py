@@ -19,6 +19,7 @@ import signal
 import sys
 import threading
 import time
+import zlib
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field
@@ -89,7 +90,8 @@ class Worker:
     def __init__(self, job: "Job", name: str, writes: int) -> None:
         self.notes = Notes(name)
         self._prefix, self._writes, self._give_up = job.prefix, writes, job.give_up
-        self._rng = random.Random(f"{job.seed} {name}")
+        # A text as the seed would import a module. A child that is forked during that import waits for it forever.
+        self._rng = random.Random(zlib.crc32(f"{job.seed} {name}".encode()))
         self._number = 0
 
     def calls(self) -> Iterator[Call]:
