@@ -69,14 +69,7 @@ class AsyncClient(Operations):
     ) -> Self:
         """Return a client of the cluster that raftctl's variables name, like `Client.from_environment()`."""
         found = read_arguments(cluster_id, credentials, token)
-        return cls(
-            found.endpoints,
-            cluster_id=found.cluster_id,
-            credentials=found.credentials,
-            token=found.token,
-            timeout=timeout,
-            program=program,
-        )
+        return cls(**found._asdict(), timeout=timeout, program=program)
 
     def __reduce__(self) -> tuple[Callable[[], AsyncClient], tuple[()]]:
         """Pickle the client's arguments, so that another process makes a client with its own connections."""

@@ -114,14 +114,7 @@ class Client:
         CredentialsError.
         """
         found = read_arguments(cluster_id, credentials, token)
-        return cls(
-            found.endpoints,
-            cluster_id=found.cluster_id,
-            credentials=found.credentials,
-            token=found.token,
-            timeout=timeout,
-            program=program,
-        )
+        return cls(**found._asdict(), timeout=timeout, program=program)
 
     def __reduce__(self) -> tuple[Callable[[], Client], tuple[()]]:
         """Pickle the client's arguments, so that another process makes a client with its own connections."""

@@ -20,6 +20,7 @@ from raftnode.client.backoff import Backoff
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientError, Conflict, LockLost, NoNodeAnswers, NotDone, OutcomeUnknown, Refused
 from raftnode.client.keys.history import History, read_history
+from raftnode.client.keys.reading import expect
 from raftnode.client.keys.transactions import Attachments, Condition, Operation, transaction
 from raftnode.client.locks.attaching import write_attached
 from raftnode.client.locks.fencing import KeyWrite, as_transaction, conflict_reason, fenced, only_result
@@ -27,7 +28,7 @@ from raftnode.client.locks.granting import HeldLease
 from raftnode.client.locks.lock import HeldLock
 from raftnode.client.store import Store
 from raftnode.wire import kv
-from raftnode.wire.client import ErrorCode, GetTtl, MemberStatus, NodeStatus, Request
+from raftnode.wire.client import ErrorCode, EvaluateWrite, GetTtl, MemberStatus, NodeStatus, Request
 from raftnode.wire.kv import KeyValue, PutResult, Transacted
 
 # Named here, because a method is called `list`.
@@ -101,7 +102,8 @@ class Operations:
 
     async def _transact(self, command: kv.Transact, deadline: Deadline, leases: Attachments | None) -> Transacted:
         if command.only_reads:
-            return await self._store.evaluate(command, Transacted, deadline.seconds)
+            answer = await self._store.call(EvaluateWrite(0, kv.encode(command)), deadline.seconds)
+            return expect(answer.result, Transacted)
         if leases is None:
             return await self._store.write(command, Transacted, deadline.seconds)
         return await write_attached(self._store, command, leases, deadline)

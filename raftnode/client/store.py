@@ -16,7 +16,7 @@ from raftnode.client.keys.paging import Paginator
 from raftnode.client.keys.reading import expect
 from raftnode.client.stats import LOGGER, log_warning
 from raftnode.wire import kv
-from raftnode.wire.client import Consistency, EvaluateWrite, GetCaller, Read, Request
+from raftnode.wire.client import Consistency, GetCaller, Read, Request
 from raftnode.wire.identity import parse_identity
 
 T = TypeVar("T")
@@ -53,13 +53,6 @@ class Store:
             send = partial(self.dispatcher.write, data, deadline, client)
             written = await with_permit(self.dispatcher, send, deadline)
             return expect(written.result, expected)
-
-    async def evaluate(self, command: kv.KvCommand, expected: type[R], timeout: Duration | None) -> R:
-        """Return the result that a command would have now, as a linearizable read."""
-        request, deadline = EvaluateWrite(0, kv.encode(command)), self.deadline(timeout)
-        with self.stats:
-            answer = await with_permit(self.dispatcher, partial(self.dispatcher.call, request, deadline), deadline)
-            return expect(answer.result, expected)
 
     async def read(
         self,

@@ -75,8 +75,8 @@ class Access(Component):
         is_unusual = self._spreading.waits_until or self._address_book.shut_out or identity.kind == NODE
         if is_unusual and not self._allows_now(client, request, identity):
             return False
-        # The right to read is enough to evaluate only some commands.
-        if not identity.prefixes and type(request) is not wire.EvaluateWrite:
+        # A reader may evaluate a command only if it changes no key.
+        if not identity.prefixes and (type(request) is not wire.EvaluateWrite or identity.writable):
             return True
         return self._allows_keys(client, request, caller)
 

@@ -59,7 +59,7 @@ def options_for(identity: Identity) -> list[str]:
 
 
 def _widest(prefixes: Iterable[bytes]) -> tuple[bytes, ...]:
-    """Return the prefixes in order, without those that another one includes."""
+    """Sort the prefixes, and drop each prefix that begins with a shorter one."""
     widest: list[bytes] = []
     for prefix in sorted(prefixes):
         if not widest or not prefix.startswith(widest[-1]):

@@ -20,7 +20,7 @@ SERVICES = ROOT / "examples" / "services"
 
 
 class Program:
-    """An example that runs as a process of its own. What it prints is in `log`."""
+    """An example that runs in a separate process. Its output goes to `log`."""
 
     def __init__(self, log: Path, variables: Mapping[str, str], *command: str) -> None:
         self.log = log

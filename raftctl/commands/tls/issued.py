@@ -78,7 +78,7 @@ def issue(
     issued = write_certificates(ctx, pki, wanted, hosts, renews=renews)
     if silence and (kept := [name for name in issued.former if name not in issued.new]):
         ctx.note(f"only {pki.access_file} was checked for a revocation of {', '.join(kept)}: {silence}")
-    ctx.output.emit(issued_report(ctx, pki, issued, changes=bool(issued.new)))
+    ctx.output.emit(holders_report(ctx, pki, issued, changes=bool(issued.new)))
     if dry_run:
         return
     # A new node gets its first certificate when its machine is set up.
@@ -239,7 +239,7 @@ def certificate_record(certificate: Certificate) -> dict[str, object]:
 COLUMNS: Final = (*map(Column, ("NAME", "MAY", "UNTIL", "NEW", "DIRECTORY")), Column("SERIAL", wide=True))
 
 
-def issued_report(
+def holders_report(
     ctx: CommandContext, pki: "Pki", issued: Issued, *, changes: bool, also: str = "", **fields: Any
 ) -> Report:
     """Return the report of the holders' certificates. `also` and `fields` describe the command's other changes."""

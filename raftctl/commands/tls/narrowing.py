@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from raftctl.cli.context import CommandContext
-from raftctl.commands.tls.issued import Issued, check_holder, issued_report, say_whose, write_certificates
+from raftctl.commands.tls.issued import Issued, check_holder, holders_report, say_whose, write_certificates
 from raftctl.commands.tls.revoke_subject import Evidence, Subject
 from raftctl.commands.tls.revoke_target import Home, Link, choose_target, find_home, prefer_admin
 from raftctl.commands.tls.revoking import revoke_everywhere, revoke_offline
@@ -83,7 +83,7 @@ class _Narrowing:
             older = f"the older certificate {found.serial} ({grants(found.identity)})"
             lines.append(f"{older} {state}" if state else f"would revoke {older}")
         changes = changes or bool(issued.new)
-        ctx.output.emit(issued_report(ctx, self._pki, issued, changes=changes, also="\n".join(lines), **fields))
+        ctx.output.emit(holders_report(ctx, self._pki, issued, changes=changes, also="\n".join(lines), **fields))
         if state:
             say_whose(ctx, name, self._pki.directory / name)
 

@@ -3,8 +3,6 @@
 import os
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from msgspec.structs import replace
-
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.output.text import escape_key
@@ -75,8 +73,7 @@ def with_present_rights(pki: "Pki", identity: Identity) -> Identity:
     present = found.identity
     roles = tuple(dict.fromkeys((*other_roles(present), *other_roles(identity))))
     read, write = present.readable + identity.readable, present.writable + identity.writable
-    both = with_keys(Identity(identity.cluster, CLIENT, identity.name), read, write)
-    both = replace(both, roles=(*roles, *both.roles))
+    both = with_keys(Identity(identity.cluster, CLIENT, identity.name, roles), read, write)
     if both.prefixes and Right.DUMP in both.rights:
         raise UsageError(
             f"{identity.name} cannot have both the role backup and prefixes",

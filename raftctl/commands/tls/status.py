@@ -172,7 +172,7 @@ def _row(node: Mapping[str, Any]) -> Sequence[str | None]:
 
 
 def issued_report(pki: "Pki", now: float) -> Report:
-    """Return an authority's own certificates, and then what it has issued, by name."""
+    """Return the list of the CAs, followed by the certificates and tokens, sorted by name."""
     access = pki.access
     current = {found.serial for found in pki.current.values()}
     listed = []

@@ -12,16 +12,14 @@ from unittest.mock import patch
 
 import pytest
 
-from raftctl.cli import registry
-from raftctl.cli.context import CommandContext
 from raftctl.local.contexts import EndpointSource
 from raftctl.local.credentials import load_credentials
 from raftctl.local.target import DEFAULT_ENDPOINT, Flags, Origin, find_target
-from raftctl.locks.environment import environment_for
 from raftnode.cli_common.errors import UsageError
 from raftnode.client import AsyncClient, Client, CredentialsError
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.variables import CONFIG, CONTEXT, CREDENTIALS, ENDPOINTS, PINNED, RESOLVED, TOKEN_FILE
+from tests.raftctl.cli.inheritance import run_program
 from tests.raftctl.conftest import Cli
 from tests.support.certificates import authority, trust
 from tests.support.fake_node import FakeCluster
@@ -77,16 +75,6 @@ def agreed(**options) -> Choice:
         client = kind.from_environment(**options)
         assert of_client(client) == of_client(pickle.loads(pickle.dumps(client))) == choice
     return choice
-
-
-def run_program(*added: str, **options: object) -> None:
-    """Take the environment of a program under a lock, whose cluster has gained these members."""
-    lock = registry.load("lock")
-    ctx = CommandContext(lock, lock.bind({"key": "k", **options}))
-    with patch.object(CommandContext, "current_endpoints", (*ctx.target.endpoints, *added)):
-        environment = environment_for(ctx, b"k", 1)
-    os.environ.clear()
-    os.environ.update(environment)
 
 
 def run_in_shell(command: str) -> None:

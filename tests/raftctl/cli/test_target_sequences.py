@@ -14,6 +14,7 @@ from raftctl.cluster.fetch import fetch_view
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.local.target import DEFAULT_ENDPOINT, Flags, find_target
 from raftctl.locks.environment import environment_for
+from tests.raftctl.cli.inheritance import run_program
 from tests.raftctl.conftest import Cli, Outcome
 from tests.support.fake_node import CLUSTER_ID, FakeCluster
 
@@ -47,16 +48,6 @@ def contexts(cli: Cli, clean_environment: None) -> Iterator[None]:
         assert cli(f"context set {name} -e {address} --cluster-id {name} --credentials /{name}").code == 0
     with patch.dict(os.environ):
         yield
-
-
-def run_program(*added: str, **options: object) -> None:
-    """Take the environment of a program under a lock, whose cluster has gained these members."""
-    lock = registry.load("lock")
-    ctx = CommandContext(lock, lock.bind({"key": "k", **options}))
-    with patch.object(CommandContext, "current_endpoints", (*ctx.target.endpoints, *added)):
-        environment = environment_for(ctx, b"k", 1)
-    os.environ.clear()
-    os.environ.update(environment)
 
 
 @pytest.fixture(params=[(), (NEW,)], ids=["same members", "new member"])
