@@ -8,7 +8,8 @@ Begin with machine.py and node.py, which programs use. blocking.py has the node 
     direct calls    direct_calls.py keeps them from changing one node's state
     exact values    values.py encodes them; equality.py compares them; corrections.py restores what msgpack loses
     types           kinds.py lists the allowed ones; scanning.py checks a value's types; structure.py finds its children
-    snapshots       snapshot.py and fields.py; defaults.py copies defaults; undeclared.py guards other attributes
+    snapshots       snapshot.py and fields.py; defaults.py copies defaults
+    other data      undeclared.py guards it; contents.py looks into any object; callbacks.py finds callbacks
     problems        errors.py has the errors, and notices.py the warnings
     upgrades        version.py and declarations.py describe a class; transition.py makes calls during an upgrade
 """

@@ -14,11 +14,12 @@ from typing import Any, Final
 
 import msgspec
 
+from raftnode.embedded.contents import set_attribute, stored_attributes
 from raftnode.embedded.corrections import Correction
 from raftnode.embedded.equality import aliases, differences, is_equal
 from raftnode.embedded.notices import BELOW_LEVEL, Losses, warn
 from raftnode.embedded.structure import Path, changed, children, encode, place_of
-from raftnode.embedded.undeclared import find_dropped, set_attribute, stored_attributes
+from raftnode.embedded.undeclared import find_dropped
 from raftnode.embedded.values import UNFIT, Codec, Inexact, Packed, Use, refuse_dropped
 from raftnode.wire.calls import EXACT_LEVEL
 

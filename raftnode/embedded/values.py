@@ -10,6 +10,7 @@ from typing import Any, Final, get_origin
 import msgspec
 from msgspec import inspect as kinds
 
+from raftnode.embedded.contents import RESOURCES, reachable, stored_attributes
 from raftnode.embedded.corrections import Correction, corrected, correction_of, zone_of
 from raftnode.embedded.equality import Difference, differences, is_equal
 from raftnode.embedded.kinds import (
@@ -37,7 +38,7 @@ from raftnode.embedded.structure import (
     ordered,
     place_of,
 )
-from raftnode.embedded.undeclared import RESOURCES, find_dropped, reachable, stored_attributes
+from raftnode.embedded.undeclared import find_dropped
 
 PATH_SHOWN_MAX: Final = 20
 
