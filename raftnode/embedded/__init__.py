@@ -8,8 +8,9 @@ Begin with machine.py and node.py, which programs use. blocking.py has the node 
     direct calls    direct_calls.py keeps them from changing one node's state
     exact values    values.py encodes them; equality.py compares them; corrections.py restores what msgpack loses
     types           kinds.py lists the allowed ones; scanning.py checks a value's types; structure.py finds its children
-    snapshots       snapshot.py and fields.py; defaults.py copies defaults
-    other data      undeclared.py guards it; contents.py looks into any object; callbacks.py finds callbacks
+    snapshots       snapshot.py and fields.py; snapshot_check.py refuses a change; defaults.py copies defaults
+    other data      undeclared.py and outside.py guard it; contents.py looks into any object
+    callbacks       callbacks.py tells them from data; reach.py tells a listener from a stored callback
     problems        errors.py has the errors, and notices.py the warnings
     upgrades        version.py and declarations.py describe a class; transition.py makes calls during an upgrade
 """

@@ -32,6 +32,17 @@ _CALLBACK_DEPTH_MAX: Final = 20
 _OWN_METHODS_DEPTH: Final = 2
 """How many collections deep an attribute is searched for methods of its owner."""
 
+IsListener = Callable[[object], bool]
+"""Returns whether a callback is the program's, so that loading need not restore it."""
+
+
+def any_callback(callback: object) -> bool:
+    return True
+
+
+def no_callback(callback: object) -> bool:
+    return False
+
 
 def own_methods(value: Any, owner: object, depth: int = 0) -> list[str]:
     """Return the methods of `owner` and of its fields that a value holds. They are data, such as a next step."""
@@ -45,22 +56,23 @@ def own_methods(value: Any, owner: object, depth: int = 0) -> list[str]:
     return [method.__name__] if any(method.__self__ is part for part in parts if part is not None) else []
 
 
-def is_registered_callback(one: Any, other: Any) -> bool:
-    """Return whether `one` is only callbacks, in a place that loading leaves empty or gives a default callback."""
+def is_registered_callback(one: Any, other: Any, is_listener: IsListener) -> bool:
+    """Return whether `one` is only listeners, in a place that loading leaves empty or gives a default callback."""
     if other is None or other is ABSENT:
-        return bool(_count_callbacks(one))
+        return bool(count_callbacks(one, is_listener))
     if not (callable(one) and callable(other)) or _origin(one) == _origin(other):
         return False
-    return bool(_count_callbacks(one) and _count_callbacks(other))
+    return bool(count_callbacks(one, is_listener) and count_callbacks(other, any_callback))
 
 
-def without_callbacks(one: Any, other: Any) -> Any:
-    """Return the items of `one` without the callbacks that `other` lacks."""
+def without_callbacks(one: Any, other: Any, is_listener: IsListener) -> Any:
+    """Return the items of `one` without the listeners that `other` lacks."""
+    count = partial(count_callbacks, is_listener=is_listener)
     if isinstance(one, MAPPINGS):
-        return {key: item for key, item in one.items() if key in other or not _count_callbacks({key: item})}
+        return {key: item for key, item in one.items() if key in other or not count({key: item})}
     # A callback that loading creates too may hold data, so it is compared.
     defaults = {_origin(each) for each in other if callable(each)}
-    members = [each for each in one if not _count_callbacks(each) or _origin(each) in defaults]
+    members = [each for each in one if not count(each) or _origin(each) in defaults]
     return set(members) if isinstance(one, SETS) else members
 
 
@@ -71,28 +83,33 @@ def _origin(callback: Any) -> tuple[type, str | None]:
     return type(target), getattr(function, "__qualname__", None)
 
 
-def _count_callbacks(value: Any, depth: int = 0) -> int | None:
-    """Return the number of callbacks in a value, so 0 for an empty collection; None: it has data."""
+def count_callbacks(value: Any, is_listener: IsListener, depth: int = 0) -> int | None:
+    """Return the number of listeners in a value, so 0 for an empty collection, or None if it has anything else."""
     if depth > _CALLBACK_DEPTH_MAX:
         return None
-    count = partial(_count_callbacks, depth=depth + 1)
-    if isinstance(value, FunctionType | MethodType | partial):
-        return 1
-    if isinstance(value, weakref.ref):
-        # The program owns a listener, but a record or a collection may be a part of the state.
-        target = value()
-        return None if isinstance(target, COLLECTIONS) or fields_of(type(target)) is not None else 1
+    count = partial(count_callbacks, is_listener=is_listener, depth=depth + 1)
     if isinstance(value, WEAK_COLLECTIONS):
         return count(content_of(value))
     if isinstance(value, COLLECTIONS):
         return None if stored_attributes(value) else _count_in_items(value, count)
+    return 1 if _is_callback(value, depth) and is_listener(value) else None
+
+
+def _is_callback(value: Any, depth: int) -> bool:
+    if isinstance(value, FunctionType | MethodType | partial):
+        return True
+    if isinstance(value, weakref.ref):
+        # The program owns a listener, but a record or a collection may be a part of the state.
+        target = value()
+        return not isinstance(target, COLLECTIONS) and fields_of(type(target)) is None
     if not callable(value) or isinstance(value, type):
-        return None
+        return False
     # A callable object with data cannot be told from other data.
     for name, item in stored_attributes(value).items():
-        if not (name.startswith("__") or item is None or isinstance(item, RESOURCES)) and count(item) is None:
-            return None
-    return 1
+        may_be_data = not (name.startswith("__") or item is None or isinstance(item, RESOURCES))
+        if may_be_data and count_callbacks(item, any_callback, depth + 1) is None:
+            return False
+    return True
 
 
 def _count_in_items(collection: Any, count: Callable[[Any], int | None]) -> int | None:

@@ -6,11 +6,14 @@ import logging
 import pickle
 import re
 import socket
+import struct
 import threading
 import weakref
 from collections import Counter, deque
-from collections.abc import Iterator
+from collections.abc import Iterator, MappingView
 from concurrent.futures import Executor
+from contextvars import ContextVar
+from itertools import count, repeat
 from types import (
     CellType,
     FunctionType,
@@ -47,6 +50,14 @@ _PYDANTIC_MARKER: Final = "__pydantic_initialised__"
 """pydantic 1 sets it in the `__init__()` of a dataclass, which loading does not call."""
 
 
+class Attributes(dict[str, Any]):
+    """The attributes of an object, as a part of its content."""
+
+
+class Hidden(list[Any]):
+    """The content of an object that shows at most its size, such as a generator."""
+
+
 @per_class
 def saved_fields(cls: type) -> frozenset[str]:
     """Return the fields that msgspec writes. It skips the private fields of attrs."""
@@ -81,16 +92,21 @@ def content_of(value: Any) -> object:
             return value.is_set()
     if type(value).__module__ == "itertools":
         # Pickling these is deprecated. count() and repeat() show their position.
-        return repr(value).partition(" at 0x")[0]
+        return repr(value).partition(" at 0x")[0] if isinstance(value, count | repeat) else Hidden()
     try:
         reduced = value.__reduce_ex__(4)
     except (TypeError, RuntimeError, pickle.PicklingError):
-        return [getattr(value, name)() for name in ("digest", "qsize") if hasattr(type(value), name)]
+        if hasattr(type(value), "digest"):
+            return value.digest()
+        if hasattr(type(value), "qsize"):
+            return Hidden([value.qsize()]) if value.qsize() else []
+        return () if isinstance(value, MappingView | struct.Struct | ContextVar) else Hidden()
     if isinstance(reduced, str):
         return reduced
     arguments, state, items, pairs = [*reduced, None, None, None][1:5]
     if state is None or isinstance(state, dict):
-        state = {name: each for name, each in (state or {}).items() if name not in layout_of(type(value))[1]}
+        ignored = layout_of(type(value))[1]
+        state = Attributes({name: each for name, each in (state or {}).items() if name not in ignored})
     return arguments, state, list(items or ()), list(pairs or ())
 
 

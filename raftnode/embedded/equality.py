@@ -92,14 +92,18 @@ def is_equal(one: Any, other: Any, *, any_sequence: bool = False) -> bool:
 
 
 def aliases(
-    root: Any, steps: Collection[Step] | None = None, keep_alive: Callable[[], None] = lambda: None
+    root: Any,
+    steps: Collection[Step] | None = None,
+    keep_alive: Callable[[], None] = lambda: None,
+    places: dict[int, Path] | None = None,
 ) -> dict[Path, Path]:
     """Return each place whose mutable object is also at an earlier place, with that place.
 
     With `steps`, it looks only into these children of `root`. It calls `keep_alive` every few milliseconds.
+    It fills `places` with the first place of each mutable object, by its id.
     """
     found: dict[Path, Path] = {}
-    seen: dict[int, Path] = {}
+    seen = {} if places is None else places
 
     def visit(path: Path, value: object, inside: bool = True) -> None:
         if is_mutable(value) and (first := seen.setdefault(id(value), path)) is not path:

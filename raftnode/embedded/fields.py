@@ -18,15 +18,14 @@ from raftnode.embedded.contents import set_attribute, stored_attributes
 from raftnode.embedded.corrections import Correction
 from raftnode.embedded.equality import aliases, differences, is_equal
 from raftnode.embedded.notices import BELOW_LEVEL, Losses, warn
+from raftnode.embedded.snapshot_check import SnapshotCheck, WouldChange
 from raftnode.embedded.structure import Path, changed, children, encode, place_of
-from raftnode.embedded.undeclared import find_dropped
 from raftnode.embedded.values import UNFIT, Codec, Inexact, Packed, Use, refuse_dropped
 from raftnode.wire.calls import EXACT_LEVEL
 
 ITEMS_AT_ONCE: Final = 1024
 
 _SHARED: Final = "an object in two places"
-_MAY_DIVERGE: Final = "nodes diverge if a command depends on the difference, so correct the annotation or the value"
 
 
 class Piece(msgspec.Struct, frozen=True, array_like=True):
@@ -51,16 +50,20 @@ def codecs_of(cls: type[msgspec.Struct]) -> dict[str, Codec]:
 
 
 def dump_fields(
-    machine: msgspec.Struct, level: int, losses: Losses | None = None, keep_alive: Callable[[], None] = lambda: None
+    machine: msgspec.Struct,
+    level: int,
+    check: SnapshotCheck | None = None,
+    keep_alive: Callable[[], None] = lambda: None,
 ) -> Iterator[bytes]:
     """Give the fields as they are at this call, whatever changes later. Raises ValueError, now or later.
 
-    It refuses to drop data, and notes in `losses` what else the pieces lack, such as a type. Without `losses`, it
-    refuses that too from EXACT_LEVEL on. Below that level, it then gives and refuses just what version 0.2.0 does.
+    From EXACT_LEVEL on, `check` decides which differences the pieces may have. Without it, they may have none. Below
+    that level, it refuses only to drop data. Without `check`, it then gives and refuses just what version 0.2.0 does.
     Until it returns, it calls `keep_alive` every few milliseconds.
     """
     is_exact, codecs = level >= EXACT_LEVEL, codecs_of(type(machine))
-    pack = partial(_pack_exact if is_exact else _pack_inexact, losses)
+    losses = None if check is None else check.losses
+    pack = partial(_pack_exact, check) if is_exact else partial(_pack_inexact, losses)
     parts: list[Iterable[bytes]] = []
     for name, codec in codecs.items():
         value = getattr(machine, name)
@@ -71,12 +74,15 @@ def dump_fields(
                 parts.append([piece])
                 keep_alive()
     if is_exact or (losses is not None and losses.is_new(_SHARED)):
-        shared = aliases(machine, [name for name, codec in codecs.items() if not codec.is_flat], keep_alive)
+        places: dict[int, Path] = {}
+        shared = aliases(machine, [name for name, codec in codecs.items() if not codec.is_flat], keep_alive, places)
+        if check is not None:
+            check.compare_aliases(places)
         if shared and is_exact:
             parts.append([encode(("", False, shared))])
         elif shared and losses is not None:
-            places = (place_of(machine, path)[1:] for path in next(iter(shared.items())))
-            losses.note(_SHARED, f"{' and '.join(places)} are two objects after loading", BELOW_LEVEL)
+            names = (place_of(machine, path)[1:] for path in next(iter(shared.items())))
+            losses.note(_SHARED, f"{' and '.join(names)} are two objects after loading", BELOW_LEVEL)
     return chain.from_iterable(parts)
 
 
@@ -123,15 +129,13 @@ def _reloaded(codec: Codec, value: Any) -> Any:
     return value if any(each.is_unequal for each in others) else loaded
 
 
-def _pack_exact(losses: Losses | None, name: str, codec: Codec, value: object, start: int) -> Packed:
-    try:
+def _pack_exact(check: SnapshotCheck | None, name: str, codec: Codec, value: object, start: int) -> Packed:
+    if check is None:
         return codec.pack(value, Use.STATE, start)
+    try:
+        return codec.pack(value, Use.STATE, start, partial(check.compare, name))
     except Inexact as loss:
-        if losses is None:
-            raise
-        loaded, what = codec.unpack(*loss.nearest), f"the field {name}"
-        if losses.is_new(what):
-            losses.note(what, *(_lost_callback(value, loaded, start) or (str(loss), _MAY_DIVERGE)))
+        loaded = codec.unpack(*loss.nearest)
     # `cluster verify` compares these bytes with those of a node that has loaded them.
     try:
         return codec.pack(loaded, Use.STATE, start)
@@ -144,19 +148,10 @@ def _pack_inexact(losses: Losses | None, name: str, codec: Codec, value: object,
     if not is_equal(value, loaded) and (wrong := next((d for d in differences(value, loaded) if d.is_unequal), None)):
         raise ValueError(f"the value{wrong.text(value, start)} after loading")
     if losses is not None and not codec.is_plain(value):
-        refuse_dropped(value, loaded, Use.STATE, start)
+        refuse_dropped(value, loaded, start)
         if losses.is_new(what) and (loss := _first_loss(value, loaded, start)):
-            losses.note(what, *(_lost_callback(value, loaded, start) or (f"{loss} after loading", BELOW_LEVEL)))
+            losses.note(what, f"{loss} after loading", BELOW_LEVEL)
     return codec.encode(loaded), ()
-
-
-def _lost_callback(value: object, loaded: object, start: int) -> tuple[str, str] | None:
-    """Return the loss and the advice if `loaded` lacks a callback. The caller has checked that it lacks no data."""
-    dropped = next(find_dropped(value, loaded, start, strict=True), None)
-    if dropped is None:
-        return None
-    loss = f"the value{dropped.place} holds a callback, which a restart loses"
-    return loss, "no command may store a callback or depend on one"
 
 
 def _first_loss(value: object, loaded: object, start: int = 0) -> str:
@@ -172,6 +167,8 @@ def _dump(name: str, codec: Codec, value: Any, pack: Callable[[str, Codec, Any, 
         for number, batch in enumerate(_batches(codec, value)):
             data, corrections = pack(name, codec, batch, number * ITEMS_AT_ONCE)
             yield encode((name, number > 0, msgspec.Raw(data), *([corrections] if corrections else [])))
+    except WouldChange:
+        raise
     except UNFIT as error:
         raise ValueError(f"the field {name} does not fit its annotation: {error}") from error
 

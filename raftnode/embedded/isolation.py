@@ -7,7 +7,7 @@ from contextvars import Context, ContextVar
 from functools import cache
 from typing import Any, Final
 
-from raftnode.embedded.notices import Losses
+from raftnode.embedded.snapshot_check import SnapshotCheck
 from raftnode.wire.calls import EXACT_LEVEL
 
 DECIMAL_CONTEXT: Final = decimal.Context(
@@ -25,8 +25,8 @@ DECIMAL_CONTEXT: Final = decimal.Context(
 _level: Final = ContextVar("raftnode.embedded.level", default=0)
 """The feature level at which a node runs this code; 0: the program runs it."""
 
-LOSSES: Final[ContextVar[Losses | None]] = ContextVar("raftnode.embedded.losses")
-"""Where `Machine.dump()` notes what it cannot keep. It is None while an entry is applied, which must lose nothing."""
+CHECK: Final[ContextVar[SnapshotCheck | None]] = ContextVar("raftnode.embedded.check")
+"""What `Machine.dump()` compares its pieces with. It is None while an entry is applied, which must lose nothing."""
 
 OWNERS: Final["weakref.WeakValueDictionary[int, Any]"] = weakref.WeakValueDictionary()
 """The adapter of each machine, by the machine's id(). Two adapters would run each command twice on it."""
@@ -36,7 +36,7 @@ OWNERS: Final["weakref.WeakValueDictionary[int, Any]"] = weakref.WeakValueDictio
 def _template(level: int) -> Context:
     context = Context()
     context.run(_level.set, level)
-    context.run(LOSSES.set, None)
+    context.run(CHECK.set, None)
     return context
 
 

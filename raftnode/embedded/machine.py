@@ -13,9 +13,10 @@ import msgspec
 
 from raftnode.embedded.defaults import copy_defaults
 from raftnode.embedded.fields import dump_fields, load_field
-from raftnode.embedded.isolation import LOSSES, bypassed_owner, current_level
+from raftnode.embedded.isolation import CHECK, bypassed_owner, current_level
 from raftnode.embedded.notices import Losses
 from raftnode.embedded.signature import Signature, declared_parameters
+from raftnode.embedded.snapshot_check import SnapshotCheck
 from raftnode.embedded.undeclared import move_state
 
 Method = TypeVar("Method", bound=Callable[..., Any])
@@ -124,7 +125,7 @@ class Machine(msgspec.Struct):
         The pieces must depend only on the state. The program does other work between two pieces. Before a command
         runs, the node reads all remaining pieces into memory, unless `frozen_copy()` gave it a copy.
         """
-        return dump_fields(self, current_level(), LOSSES.get(Losses()))
+        return dump_fields(self, current_level(), CHECK.get(SnapshotCheck(Losses())))
 
     def load(self, piece: bytes) -> None:
         """Add a piece of `dump()` to the state. The node calls it on a new machine, for each piece in order."""

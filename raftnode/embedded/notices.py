@@ -1,6 +1,7 @@
 """The warnings about a machine, which go to the logger LOGGER."""
 
 import logging
+from collections.abc import Callable
 from typing import Final
 
 from raftnode.embedded.errors import LOGGER
@@ -16,7 +17,8 @@ def warn(text: str) -> None:
 class Losses:
     """Warns once for each field, argument or result that is not kept exactly."""
 
-    def __init__(self) -> None:
+    def __init__(self, report: Callable[[str], None] = warn) -> None:
+        self._report = report
         self._warned: set[str] = set()
 
     def is_new(self, what: str) -> bool:
@@ -31,4 +33,4 @@ class Losses:
         """Log what a value loses, unless that was done."""
         if self.is_new(what):
             self._warned.add(what)
-            warn(f"{what} is not kept exactly: {loss}; {advice}")
+            self._report(f"{what} is not kept exactly: {loss}; {advice}")

@@ -47,12 +47,22 @@ def returned(name: str, codec: Codec, value: object, level: int, losses: Losses)
     except UNFIT as error:
         result = _LOST + _unfit(name, error).encode(errors="replace")
         if isinstance(error, Inexact):
-            losses.note(f"the result of {name}", str(error))
             result = Converted(
                 raised(cause, "") if isinstance(cause := error.__cause__, NotImplementedError) else result
             )
-            result.answer = _of_packed(name, error.nearest)
+            result.answer = _answer(name, error, losses)
         return result
+
+
+def _answer(name: str, loss: Inexact, losses: Losses) -> bytes:
+    """Return what the caller gets for a value that is not kept exactly. It never raises, which would be recorded."""
+    try:
+        if loss.find_dropped():
+            raise loss
+    except Exception as error:
+        return _LOST + _unfit(name, error).encode(errors="replace")
+    losses.note(f"the result of {name}", str(loss))
+    return _of_packed(name, loss.nearest)
 
 
 def _of_packed(name: str, packed: Packed) -> bytes:

@@ -50,7 +50,7 @@ class Signature:
         self._named = [each.name for each in parameters if each.kind is each.KEYWORD_ONLY]
         self.run = partial(self._run_with_names, body) if self._named else body
         given = {each.name: each.default for each in parameters if each.default is not each.empty}
-        packed = {name: self._argument(name, value) for name, value in given.items()}
+        packed = {name: self._argument(name, value, is_default=True) for name, value in given.items()}
         defaults = {name: self.parameters[name].encode(value) for name, value in given.items()}
         self._zoned_defaults = {name: given[name] for name, (_, corrections) in packed.items() if corrections}
         """The defaults that a call passes itself, because their corrections depend on the feature level."""
@@ -154,13 +154,17 @@ class Signature:
         count = len(self.positional)
         return body(machine, *values[:count], **dict(zip(self._named, values[count:], strict=True)))
 
-    def _argument(self, name: str, value: object) -> Packed:
+    def _argument(self, name: str, value: object, *, is_default: bool = False) -> Packed:
         codec = self.parameters[name]
         try:
-            return codec.pack(value, Use.ARGUMENT)
-        except Inexact as loss:
-            self.losses.note(f"the argument {name} of {self._title}", str(loss))
-            return loss.nearest
+            try:
+                return codec.pack(value, Use.ARGUMENT)
+            except Inexact as loss:
+                # A default belongs to the class, which must still start on its data.
+                if not is_default and (dropped := loss.find_dropped()):
+                    raise ValueError(dropped) from None
+                self.losses.note(f"the argument {name} of {self._title}", str(loss))
+                return loss.nearest
         except (*UNFIT, RecursionError, ZoneMissing) as error:
             wanted = "Json" if is_json(codec.kind) else inspect.formatannotation(codec.annotation)
             raise TypeError(f"{self._title}: {name} must be {wanted}: {error}") from None

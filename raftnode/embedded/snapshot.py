@@ -1,7 +1,6 @@
 """Writes and reads a machine's part of a snapshot. Its format is in raftnode.wire.calls."""
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
-from functools import partial
 from itertools import chain
 from typing import Final
 
@@ -11,11 +10,13 @@ from msgspec.structs import replace
 from raftnode.core.errors import SerializationError
 from raftnode.embedded.errors import SnapshotTooNew, is_local
 from raftnode.embedded.fields import dump_fields
-from raftnode.embedded.isolation import LOSSES, isolated
+from raftnode.embedded.isolation import CHECK, isolated
 from raftnode.embedded.machine import Machine
 from raftnode.embedded.notices import Losses
-from raftnode.embedded.structure import encode
-from raftnode.embedded.undeclared import Dropped, filled_slots
+from raftnode.embedded.outside import OutsideData
+from raftnode.embedded.snapshot_check import SnapshotCheck, WouldChange
+from raftnode.embedded.structure import ABSENT, encode
+from raftnode.embedded.undeclared import Holder, slots_of
 from raftnode.embedded.version import Version
 from raftnode.machine.errors import MachineFailed, StateNotSaved
 from raftnode.machine.stream import CHUNK_BYTES
@@ -56,7 +57,7 @@ class Dump:
         level: int,
         losses: Losses,
         keep_alive: Callable[[], None],
-        local_slots: set[str],
+        outside: OutsideData,
     ) -> None:
         self._title = str(version.header)
         self._error: Exception | None = None
@@ -64,15 +65,16 @@ class Dump:
         self._run = run = isolated(level)
         self.reads_state = False
         try:
+            check = version.snapshot_check(losses, keep_alive)
+            run(outside.check, keep_alive)
             if version.has_own_dump:
-                run(LOSSES.set, losses)
+                run(CHECK.set, check)
                 copy = run(state.frozen_copy)
                 self.reads_state = copy is None
                 pieces = run((state if copy is None else copy).dump)
-            elif slots := run(partial(filled_slots, state, strict=False)).keys() - local_slots:
-                raise ValueError(str(Dropped(f".{min(slots)}", None)))
             else:
-                pieces = run(dump_fields, state, level, losses, keep_alive)
+                run(_check_slots, state, outside.slots, check)
+                pieces = run(dump_fields, state, level, check, keep_alive)
             self._pieces = chain([encode(version.declarations)] if level >= EXACT_LEVEL else [], pieces)
         except Exception as error:
             self._error = error
@@ -92,8 +94,18 @@ class Dump:
             return
         except Exception as error:
             self._error = error
-        reason = f"{type(self._error).__name__}: {self._error}"
+        reason = str(self._error)
+        if not isinstance(self._error, WouldChange):
+            reason = f"{type(self._error).__name__}: {reason}"
         raise StateNotSaved(self._title, reason) from self._error
+
+
+def _check_slots(state: Machine, local_slots: set[str], check: SnapshotCheck) -> None:
+    """Loading leaves the slots as a new machine has them."""
+    if slots := slots_of(state).keys() - local_slots:
+        new = type(state)()
+        for name in sorted(slots):
+            check.compare(name, getattr(state, name), getattr(new, name, ABSENT), 0, Holder(name, id(state), id(new)))
 
 
 def _as_bytes(piece: bytes) -> bytes:

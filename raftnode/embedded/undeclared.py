@@ -1,9 +1,10 @@
 """Guards the data that msgspec does not write, such as a list that `__post_init__()` creates and commands fill.
 
 `equality` finds every difference in supported types, and its verdicts are replicated, so they cannot change. This
-module asks only whether data is missing, and looks into objects of any class.
+module asks only whether data is missing, and looks into objects of any class. A migration's copy depends on that
+answer, so a stricter rule belongs into snapshot_check.py.
 
-Callbacks are not data, although loading does not restore them. An empty group, such as `{"mail": deque()}`, is data,
+Listeners are not data, although loading does not restore them. An empty group, such as `{"mail": deque()}`, is data,
 because an index cannot be told from data by its shape.
 """
 
@@ -11,7 +12,7 @@ import copy
 import enum
 import itertools
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime
 from decimal import Decimal
 from types import (
@@ -21,7 +22,14 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
-from raftnode.embedded.callbacks import is_registered_callback, own_methods, without_callbacks
+from raftnode.embedded.callbacks import (
+    IsListener,
+    any_callback,
+    is_registered_callback,
+    no_callback,
+    own_methods,
+    without_callbacks,
+)
 from raftnode.embedded.contents import (
     COLLECTIONS,
     LEAVES,
@@ -29,8 +37,8 @@ from raftnode.embedded.contents import (
     RESOURCES,
     SEQUENCES,
     SETS,
+    Attributes,
     content_of,
-    layout_of,
     reachable,
     saved_fields,
     set_attribute,
@@ -48,18 +56,26 @@ from raftnode.embedded.structure import (
 T = TypeVar("T")
 
 _ATTRIBUTE: Final = ".{}"
+_WITHOUT_ATTRIBUTES: Final = frozenset({list, tuple, dict, set, frozenset})
 
 _Child = tuple[str, object, Any, Any]
 """A format and its argument, which describe a step, and then the original and the loaded value behind that step."""
 
 
+class Holder(NamedTuple):
+    """The undeclared attribute that contains a value, with the ids of its owner and of the owner's loaded copy."""
+
+    name: str
+    owner: int
+    copy: int
+
+
 class Dropped(NamedTuple):
-    """A place, such as `["a"].payments`, that has other data after loading. `loaded` may be ABSENT."""
+    """A place, such as `["a"].payments`, that has other data after loading."""
 
     place: str
-    loaded: object
-    is_private: bool = False
-    """Whether an attribute on the way to the place begins with `_`."""
+    reason: str = ""
+    """The objection to a place that has the same data."""
 
     def __str__(self) -> str:
         return (
@@ -70,53 +86,69 @@ class Dropped(NamedTuple):
         )
 
 
-def find_dropped(value: object, loaded: object, first_index: int = 0, *, strict: bool = False) -> Iterator[Dropped]:
+def find_dropped(
+    value: object,
+    loaded: object,
+    first_index: int = 0,
+    *,
+    is_listener: IsListener = any_callback,
+    objection: Callable[[Any, Any, Holder | None], str] | None = None,
+    holder: Holder | None = None,
+) -> Iterator[Dropped]:
     """Give the places at which `loaded` lacks data of `value`. A list `value` begins at `first_index`.
 
-    If `strict`, callbacks count too.
+    `objection` gets each pair of values that have the same data, with their holder or None for a field. It may return a
+    reason to report their place too.
     """
     # Attributes may form cycles and long chains. `seen` keeps temporary objects alive, so that their ids stay unique.
     seen: dict[tuple[int, int], object] = {}
-    queue: deque[tuple[Any, Any, Any]] = deque([(None, value, loaded)])
+    queue: deque[tuple[Any, Any, Any, Holder | None]] = deque([(None, value, loaded, holder)])
     while queue:
-        trail, one, other = queue.popleft()
-        if (key := (id(one), id(other))) in seen:
+        trail, one, other, holder = queue.popleft()
+        if is_registered_callback(one, other, is_listener):
             continue
-        if not strict and is_registered_callback(one, other):
+        key = id(one), id(other)
+        inner = () if key in seen else _pair_children(one, other, 0 if trail else first_index, is_listener)
+        if inner is None:
+            yield Dropped(_place(trail))
             continue
-        if (inner := _pair_children(one, other, 0 if trail else first_index, strict)) is None:
-            yield _dropped(trail, other)
-            continue
+        if objection is not None and (reason := objection(one, other, holder)):
+            yield Dropped(_place(trail), reason)
         seen[key] = one, other
         for form, step, left, right in inner:
             if left is right or (type(left) is type(right) in (str, int) and left == right):
                 continue
             is_undeclared = form == _ATTRIBUTE and step not in saved_fields(type(one))
             if is_undeclared and own_methods(left, one) != own_methods(right, other):
-                yield _dropped((trail, form, step), right)
+                yield Dropped(_place((trail, form, step)))
+            elif is_undeclared:
+                queue.append(((trail, form, step), left, right, Holder(str(step), id(one), id(other))))
+            elif holder and type(one) is Attributes:
+                queue.append(((trail, form, step), left, right, holder._replace(name=str(step))))
             else:
-                queue.append(((trail, form, step), left, right))
+                queue.append(((trail, form, step), left, right, holder))
 
 
-def _dropped(trail: Any, loaded: object) -> Dropped:
-    text, is_private = "", False
+def _place(trail: Any) -> str:
+    text = ""
     while trail:
         trail, form, step = trail
         # The inside of a library's object means nothing to the user.
         text = form.format(step) + text if form else ""
-        is_private = is_private or (form == _ATTRIBUTE and step.startswith("_"))
-    return Dropped(text, loaded, is_private)
+    return text
 
 
-def _pair_children(one: Any, other: Any, first_index: int, strict: bool) -> Iterable[_Child] | None:
+def _pair_children(one: Any, other: Any, first_index: int, is_listener: IsListener) -> Iterable[_Child] | None:
     """Return the children of two values side by side; None: the values themselves have different data."""
     if isinstance(one, enum.Enum) or isinstance(other, enum.Enum):
         return () if one == other else None
     if fields_of(type(one)) is not None:
         return None if fields_of(type(other)) is None else _pair_attributes(one, other)
     if isinstance(one, COLLECTIONS):
-        items = _pair_items(one, other, first_index, strict)
-        return None if items is None else itertools.chain(items, _pair_attributes(one, other))
+        items = _pair_items(one, other, first_index, is_listener)
+        if items is None or type(one) is type(other) in _WITHOUT_ATTRIBUTES:
+            return items
+        return itertools.chain(items, _pair_attributes(one, other))
     if isinstance(one, LEAVES):
         if not (isinstance(other, LEAVES) and _is_equal_leaf(one, other)):
             return None
@@ -151,14 +183,14 @@ def _class_default(cls: type, name: str) -> object:
     return ABSENT if isinstance(default, MemberDescriptorType) else default
 
 
-def _pair_items(one: Any, other: Any, first_index: int, strict: bool) -> Iterable[_Child] | None:
+def _pair_items(one: Any, other: Any, first_index: int, is_listener: IsListener) -> Iterable[_Child] | None:
     if type(one) is type(other) and len(one) != len(other) and isinstance(one, defaultdict | Counter):
         one, other = without_defaults(one), without_defaults(other)
     family = SEQUENCES if isinstance(one, SEQUENCES) else MAPPINGS if isinstance(one, MAPPINGS) else SETS
     if not isinstance(other, family):
         return None
-    if len(one) > len(other) and not strict:
-        one = without_callbacks(one, other)
+    if len(one) > len(other):
+        one = without_callbacks(one, other, is_listener)
     if len(one) != len(other):
         return None
     if family is SEQUENCES:
@@ -191,24 +223,26 @@ def whole_copy(value: T) -> T:
             for name, item in stored_attributes(each).items():
                 found = getattr(copied, name, ABSENT)
                 if found is not copies.get(id(item), item) and (
-                    found is ABSENT or any(find_dropped(item, found, strict=True))
+                    found is ABSENT or any(find_dropped(item, found, is_listener=no_callback))
                 ):
                     set_attribute(copied, name, copy.deepcopy(item, copies))
     return result
 
 
-def filled_slots(machine: msgspec.Struct, *, strict: bool = True) -> dict[str, Any]:
-    """Return the slots of a machine's base classes in which a new machine has other data.
+def slots_of(machine: msgspec.Struct) -> dict[str, Any]:
+    """Return the slots of a machine's base classes that have a value."""
+    return {name: item for name, item in stored_attributes(machine).items() if name not in machine.__struct_fields__}
 
-    If `strict`, callbacks count too.
-    """
-    if layout_of(type(machine))[0] == machine.__struct_fields__:
+
+def filled_slots(machine: msgspec.Struct) -> dict[str, Any]:
+    """Return the slots in which a new machine has other data or callbacks."""
+    if not (slots := slots_of(machine)):
         return {}
-    new = stored_attributes(type(machine)())
+    new = slots_of(type(machine)())
     return {
         name: item
-        for name, item in stored_attributes(machine).items()
-        if name not in machine.__struct_fields__ and any(find_dropped(item, new.get(name, ABSENT), strict=strict))
+        for name, item in slots.items()
+        if any(find_dropped(item, new.get(name, ABSENT), is_listener=no_callback))
     }
 
 

@@ -1,9 +1,8 @@
 """Turns the values of a machine into bytes that give the same value on every node."""
 
 import enum
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from datetime import datetime, time
-from decimal import Decimal
 from functools import partial
 from typing import Any, Final, get_origin
 
@@ -28,7 +27,6 @@ from raftnode.embedded.kinds import (
 from raftnode.embedded.scanning import scanner_of
 from raftnode.embedded.structure import (
     ABSENT,
-    CONTAINERS,
     encode,
     extras,
     fields_of,
@@ -45,10 +43,11 @@ PATH_SHOWN_MAX: Final = 20
 UNFIT: Final = (msgspec.MsgspecError, TypeError, ValueError, ArithmeticError)
 """What a Codec raises for a value that it cannot write, or that does not fit its type."""
 
-_MAY_BE_EMPTY: Final = (*CONTAINERS, tuple, frozenset, str, bytes, int, float, Decimal)
-
 Packed = tuple[bytes, Sequence[Correction]]
 """A value in msgpack, and what restores the rest of it."""
+
+Refuse = Callable[[object, object, int], None]
+"""Gets a value, its loaded copy and its first index, and raises ValueError if the copy cannot replace it."""
 
 
 class Use(enum.Enum):
@@ -67,11 +66,19 @@ class Inexact(ValueError):
 
     Attributes:
         nearest: The value without that.
+        find_dropped: Returns which data `nearest` lacks, or an empty string if it has all data.
     """
 
-    def __init__(self, loss: str, nearest: Packed) -> None:
+    def __init__(self, loss: str, nearest: Packed, find_dropped: Callable[[], str]) -> None:
         super().__init__(loss)
         self.nearest = nearest
+        self.find_dropped = find_dropped
+
+
+def refuse_dropped(value: object, loaded: object, first_index: int) -> None:
+    """Raise ValueError if loading drops data."""
+    for dropped in find_dropped(value, loaded, first_index):
+        raise ValueError(str(dropped))
 
 
 class Codec:
@@ -116,23 +123,23 @@ class Codec:
         """Return the bytes of a value without a check. Sets are sorted. Raises those in UNFIT."""
         return encode(ordered(value) if self.has_sets else value)
 
-    def pack(self, value: object, use: Use, first_index: int = 0) -> Packed:
+    def pack(self, value: object, use: Use, first_index: int = 0, refuse: Refuse = refuse_dropped) -> Packed:
         """Return what `unpack()` turns into the same value. Raises those in UNFIT, with the path and the reason.
 
-        The error is Inexact if the loaded value would be equal and have its data, or is a result that fits its type.
-        If the value is a part of a list, `first_index` is where that part begins.
+        The error is Inexact if the loaded value would be equal, or is a result that fits its type. For the state,
+        `refuse` must also accept it. If the value is a part of a list, `first_index` is where that part begins.
         """
         if type(value) is self.simple_class:
             return encode(value), ()
         data = self.encode(value)
         if (times := self._scan(value)) is None:
-            return self._pack_compared(value, data, use, first_index)
+            return self._pack_compared(value, data, use, first_index, refuse)
         if use is not Use.RESULT:
             # This checks the constraints. For a result, the caller does that.
             self.decode(data)
         return data, [zone_of(path, each) for path, each in times] if times else ()
 
-    def _pack_compared(self, value: object, data: bytes, use: Use, first_index: int) -> Packed:
+    def _pack_compared(self, value: object, data: bytes, use: Use, first_index: int, refuse: Refuse) -> Packed:
         loaded = self.decode(data)
         if self._has_json and (wrong := find_not_json(self.kind, loaded)) is not None:
             place = place_of(loaded, wrong[:PATH_SHOWN_MAX], first_index)
@@ -147,10 +154,10 @@ class Codec:
         equals = partial(is_equal, value, any_sequence=use is Use.ARGUMENT)
         if loss is not None and not (use is Use.RESULT or equals(loaded) or equals(self.decode(data))):
             raise ValueError(loss)
-        if use is not Use.RESULT and (loss is not None or (use is Use.STATE and self._scan_declared(value) is None)):
-            refuse_dropped(value, loaded, use, first_index)
+        if use is Use.STATE and (loss is not None or self._scan_declared(value) is None):
+            refuse(value, loaded, first_index)
         if loss is not None:
-            raise Inexact(loss, packed) from cause
+            raise Inexact(loss, packed, partial(_dropped_by, value, loaded, use)) from cause
         return packed
 
     def _compare(self, value: object, data: bytes, loaded: object, use: Use) -> tuple[Packed, Any, Difference | None]:
@@ -207,17 +214,18 @@ class Codec:
         return corrected(value, corrections) if corrections else value
 
 
-def refuse_dropped(value: object, loaded: object, use: Use, first_index: int) -> None:
-    """Raise ValueError if loading drops data.
+def _dropped_by(value: object, loaded: object, use: Use) -> str:
+    """Return which data a value lacks after loading, or an empty string."""
+    dropped = next(find_dropped(value, loaded), None)
+    if dropped is None or (use is Use.RESULT and _has_only_other_forms(value, loaded)):
+        return ""
+    return str(dropped)
 
-    An argument is the same on all nodes, and its attributes may be the caller's own, or be recomputed. So it is refused
-    only if the command would find an empty or zero attribute in place of the caller's data. A private attribute
-    is often a cache, so it is never a reason.
-    """
-    for dropped in find_dropped(value, loaded, first_index):
-        is_empty = isinstance(dropped.loaded, _MAY_BE_EMPTY) and not dropped.loaded
-        if use is Use.STATE or (is_empty and not dropped.is_private):
-            raise ValueError(str(dropped))
+
+def _has_only_other_forms(value: object, loaded: object) -> bool:
+    """Return whether a result has all its data after loading, although it has a dict for a dataclass, for example."""
+    losses = (each for each in differences(value, loaded) if not _is_conversion(each, Use.RESULT))
+    return not any(any(find_dropped(each.one, each.other)) for each in losses)
 
 
 def _is_conversion(found: Difference, use: Use) -> bool:

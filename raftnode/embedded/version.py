@@ -2,19 +2,23 @@
 
 import inspect
 import operator
-from collections.abc import Iterator, MutableMapping, MutableSequence, MutableSet
+from collections.abc import Callable, Iterator, MutableMapping, MutableSequence, MutableSet
 from contextlib import suppress
-from functools import cache, reduce
+from functools import cache, cached_property, partial, reduce
 from typing import Any, Final, get_origin
 
 import msgspec
 
+from raftnode.embedded.contents import reachable
 from raftnode.embedded.declarations import Declaration, declare, order_of, text_of
 from raftnode.embedded.fields import codecs_of, dump_fields
-from raftnode.embedded.isolation import current_level
+from raftnode.embedded.isolation import current_level, isolated
 from raftnode.embedded.kinds import RECORDS, within
 from raftnode.embedded.machine import Machine, commands_of, unguarded
+from raftnode.embedded.notices import Losses
+from raftnode.embedded.reach import Reach
 from raftnode.embedded.signature import Signature, shape_of
+from raftnode.embedded.snapshot_check import NEW_VERSION, SnapshotCheck, shared_default_error
 from raftnode.embedded.structure import children, fields_of, is_mutable
 from raftnode.embedded.undeclared import filled_slots, whole_copy
 from raftnode.embedded.values import Codec
@@ -101,22 +105,60 @@ class Version:
                 setattr(copied, name, item)
         return copied
 
-    def shared_defaults(self) -> list[str]:
-        """Return the attributes of nested classes whose default is a mutable object that all instances share."""
-        codecs = [*self._codecs().values()]
-        codecs += [codec for each in self.commands.values() for codec in each.parameters.values()]
-        records = {id(kind): kind for codec in codecs for kind in within(codec.kind) if isinstance(kind, RECORDS)}
-        found = {
-            f"{kind.cls.__name__}.{field.name}"
-            for kind in records.values()
-            for field in kind.fields
-            if _can_change(field.default)
+    @cached_property
+    def flaw(self) -> str:
+        """Why snapshots of this class would lose data, and the repair. It is empty if the class shows no reason."""
+        for attribute in self.shared_defaults:
+            return shared_default_error(attribute)
+        for cls in self.records:
+            for name in _unannotated_containers(cls):
+                return (
+                    f"all instances share {cls.__name__}.{name}, and no snapshot has it; annotate a constant with "
+                    f"ClassVar; make anything else a field with a default_factory, and {NEW_VERSION}"
+                )
+        if not self.has_own_dump:
+            check = self.snapshot_check(Losses(report=lambda text: None))
+            try:
+                isolated(EXACT_LEVEL)(lambda: list(dump_fields(self.cls(), EXACT_LEVEL, check)))
+            except ValueError as error:
+                return f"in a new {self.cls.__name__}, {error}"
+        return ""
+
+    @cached_property
+    def shared_defaults(self) -> dict[str, object]:
+        """The mutable defaults that all instances of a nested class share, by their attributes."""
+        fields = [(kind, field) for kind in self._kinds() if isinstance(kind, RECORDS) for field in kind.fields]
+        return {
+            f"{_class_of(kind).__name__}.{each.name}": each.default
+            for kind, each in fields
+            if _can_change(each.default)
         }
-        classes = {get_origin(kind.cls) or kind.cls for kind in records.values()}
-        found |= {
-            f"{cls.__name__}.{name}" for cls in classes if fields_of(cls) for name in _unannotated_containers(cls)
-        }
-        return sorted(found)
+
+    @cached_property
+    def records(self) -> list[type]:
+        """The classes of the objects in the fields and arguments."""
+        classes = (_class_of(kind) for kind in self._kinds() if isinstance(kind, RECORDS))
+        return [cls for cls in dict.fromkeys(classes) if fields_of(cls) is not None]
+
+    def snapshot_check(self, losses: Losses, keep_alive: Callable[[], None] = lambda: None) -> SnapshotCheck:
+        """Return the check for one snapshot."""
+        shared = {id(each): name for name, default in self.shared_defaults.items() for each in reachable(default)}
+        return SnapshotCheck(losses, partial(self.reach, keep_alive), shared)
+
+    def reach(self, keep_alive: Callable[[], None], excluded: object = None) -> Reach:
+        """Return what the commands can do. Earlier versions count too, because `migrate()` may keep their callbacks."""
+        functions: list[object] = []
+        classes: list[type] = []
+        for version in self.history():
+            functions += [version.cls.migrate, *(each.method for each in version.commands.values())]
+            classes += [version.cls, *(_class_of(kind) for kind in version._kinds() if hasattr(kind, "cls"))]
+        return Reach(functions, classes, keep_alive, excluded)
+
+    def _kinds(self) -> Iterator[Any]:
+        """Yield the types in the fields and in the parameters."""
+        parameters = (codec for each in self.commands.values() for codec in each.parameters.values())
+        for codec in (*self._codecs().values(), *parameters):
+            yield from within(codec.kind)
 
     def _codecs(self) -> dict[str, Codec]:
         """Return the codecs of the fields. A machine with its own dump() may have fields without one."""
@@ -192,6 +234,11 @@ class Version:
     def history(self) -> list["Version"]:
         """Return this version and those before it, the newest first."""
         return [self, *(self.previous.history() if self.previous else ())]
+
+
+def _class_of(kind: Any) -> type:
+    cls: type = get_origin(kind.cls) or kind.cls
+    return cls
 
 
 def _unannotated_containers(cls: type) -> list[str]:

@@ -70,6 +70,8 @@ def run_trials(
         except ValueError:
             reason = f"two new instances of {cls.__name__} differ: give its fields constant defaults"
             raise AssertionError(reason) from None
+        if version.flaw:
+            raise AssertionError(f"{cls.__name__}: {version.flaw}")
         given = [(method, adapter.encode(method, args, {})) for method, *args in examples]
         is_importable = "<locals>" not in cls.__qualname__ and cls.__module__ != "__main__"
         others = [stack.enter_context(other_process(cls, host)) for host in (0, 1) if processes and is_importable]

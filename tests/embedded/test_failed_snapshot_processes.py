@@ -66,7 +66,7 @@ def test_the_log_keeps_an_undeclared_attribute_and_doctor_names_each_field(tmp_p
             line = ("-m", "raftctl", "doctor", "-o", "json", "--timeout", "60s", "-e", address)
             doctor = await asyncio.create_subprocess_exec(sys.executable, *line, stdout=asyncio.subprocess.PIPE)
             found = {each["code"]: each["text"] for each in json.loads((await doctor.communicate())[0])["findings"]}
-            assert "value.lines" in found["snapshot.failed"]
+            assert "journal.lines" in found["snapshot.failed"]
             assert "field methods" in found["machine.inexact"]
         async with Node(tmp_path / "a", Server(), name="a") as node:
             await node.refresh()

@@ -76,7 +76,7 @@ FAULTS = {
     "uuid": (text(lambda _: uuid.uuid4()), "two runs differ", 1),
     "id": (text(lambda self: KEPT.append(self) or id(self)), "two runs differ", 1),
     "set order": (text(lambda self: next(iter(self.names), "")), "the field text", 3),
-    "class state": (lambda self, name: self.cache.append(name) or len(self.cache), "the result", 1),
+    "class state": (lambda self, name: self.cache.append(name) or len(self.cache), r"Planted\.cache is no field", 1),
     "shared default": (text(lambda _: Basket().items.append(1) or Basket()), "the field text", 1),
     "time zone": (text(lambda _: datetime.date.fromtimestamp(3600)), "the field text", 1),
     "rare choice": (text(lambda _: random.randrange(10**9) == 0), "random", 1),
@@ -109,7 +109,7 @@ def test_what_a_snapshot_keeps_is_no_fault() -> None:
 
 def test_a_cache_and_a_counter_that_do_not_reach_the_state_are_no_fault() -> None:
     length = functools.cache(len)
-    check_machine(machine_with(lambda self, name: self.cache.append(name) or length(name)), runs=1, steps=8)
+    check_machine(machine_with(lambda self, name: KEPT.append(name) or length(name)), runs=1, steps=8)
 
 
 def test_a_global_that_only_the_first_run_changes_is_found() -> None:

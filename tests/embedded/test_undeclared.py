@@ -9,6 +9,8 @@ import logging
 import queue
 import random
 import re
+import sqlite3
+import struct
 import threading
 import weakref
 from collections import Counter, OrderedDict, defaultdict, deque
@@ -197,7 +199,9 @@ HARMLESS = {
     "proxy": (lambda self: MappingProxyType({self.name: 1}), repr),
     "cached function": (lambda _: cache(lambda: 1), lambda it: it()),
     "cached property": (lambda _: Tally(), lambda it: it.size),
-    "index in another order": (lambda _: {1: 1, 2: 2}, lambda it: it.update({1: it.pop(1)})),
+    "view": (lambda self: {self.name: 1}.keys(), list),
+    "format": (lambda _: struct.Struct("i"), repr),
+    "empty queue": (lambda _: queue.SimpleQueue(), repr),
     "index that a reader has used": (lambda _: defaultdict(list), lambda it: it["a"]),
 }
 
@@ -298,15 +302,6 @@ def test_an_argument_is_refused_if_the_command_would_find_its_attribute_empty() 
         call(exact(cls), cls.put, account)
 
 
-def test_an_argument_may_have_an_attribute_that_differs_in_each_copy() -> None:
-    serials = itertools.count(1)
-    record = with_attribute(lambda _: next(serials))()
-    cls = box(type(record))
-    adapter = exact(cls)
-    assert call(adapter, cls.put, record) == record
-    assert any("argument value" in warning for warning in adapter.warnings())
-
-
 def test_a_list_in_the_body_of_a_nested_class_causes_a_warning() -> None:
     @dataclass
     class Shared:
@@ -337,7 +332,7 @@ def test_data_in_a_slot_of_the_machine_fails_the_snapshot_unless_the_program_has
     call(adapter, Notes.upgrade)
     adapter.digest()
     call(adapter, Notes.add, 5)
-    with pytest.raises(StateNotSaved, match=r"\.notes"):
+    with pytest.raises(StateNotSaved, match="notes has data"):
         adapter.digest()
 
 
@@ -471,23 +466,11 @@ def test_callbacks_do_not_fail_the_snapshot(name: str, level: int) -> None:
     assert restarted.digest() == adapter.digest()
 
 
-@at_each_level
 @pytest.mark.parametrize("name", NO_DATA)
-def test_the_warning_about_a_callback_says_that_a_restart_loses_it(name: str, level: int, caplog) -> None:
+def test_a_listener_causes_no_warning(name: str, caplog) -> None:
     record = replaced(*NO_DATA[name])
-    adapter = holding(list[type(record)], [record], level)
-    adapter.digest()
-    adapter.digest()
-    (warning,) = caplog.messages
-    assert "value[0]._extra" in warning
-    assert warning.endswith("which a restart loses; no command may store a callback or depend on one")
-
-
-@at_each_level
-def test_the_warning_about_another_loss_names_no_callback(level: int, caplog) -> None:
-    holding(list[int], subclass(list)([5]), level).digest()
-    (warning,) = caplog.messages
-    assert "callback" not in warning
+    holding(list[type(record)], [record]).digest()
+    assert caplog.messages == []
 
 
 @at_each_level
@@ -581,12 +564,15 @@ def test_a_callback_in_a_slot_does_not_fail_the_snapshot() -> None:
     adapter.digest()
 
 
-def test_a_slot_that_the_program_has_passed_in_with_a_callback_stays_local() -> None:
+def test_a_slot_that_the_program_has_passed_in_may_have_its_callback_but_no_data_of_a_command() -> None:
     machine = Notes()
     machine.notes.append(print)
     adapter = Adapter(machine)
-    call(adapter, Notes.add, 5)
+    call(adapter, Notes.upgrade)
     adapter.digest()
+    call(adapter, Notes.add, 5)
+    with pytest.raises(StateNotSaved, match=r"Notes\.notes is no field"):
+        adapter.digest()
 
 
 @pytest.mark.parametrize(("name", "init"), [("groups", True), ("groups", False), ("_groups", True), ("_groups", False)])
@@ -618,22 +604,57 @@ def test_a_direct_call_reads_a_state_with_a_callback() -> None:
     assert adapter.machine.total() == 0
 
 
-@pytest.mark.parametrize(("make", "extra"), [(dict, {"total": 5}), (int, 5), (lambda: {"a": []}, {"a": [5]})])
-def test_a_private_attribute_of_an_argument_causes_only_a_warning(make: Any, extra: object) -> None:
+@pytest.mark.parametrize(("make", "extra"), [(dict, {"total": 5}), (int, 5), (lambda: {"a": [1]}, {"a": [5]})])
+def test_an_argument_is_refused_if_its_private_attribute_would_change(make: Any, extra: object) -> None:
     record = replaced(make, extra)
     cls = box(type(record))
-    adapter = exact(cls)
-    assert call(adapter, cls.put, record) == record
-    assert any("argument value" in warning for warning in adapter.warnings())
-
-
-def test_a_private_attribute_of_an_argument_does_not_hide_a_public_one() -> None:
-    @dataclass
-    class Record:
-        def __post_init__(self) -> None:
-            self._count = self.count = 0
-
-    cls, record = box(Record), Record()
-    record._count = record.count = 5
-    with pytest.raises(TypeError, match=r"value\.count"):
+    with pytest.raises(TypeError, match=r"value\._extra"):
         call(exact(cls), cls.put, record)
+
+
+def test_an_argument_may_have_a_listener() -> None:
+    record = replaced(list, [print])
+    cls = box(type(record))
+    assert call(exact(cls), cls.put, record) == record
+
+
+def test_the_default_of_a_parameter_does_not_keep_its_class_from_starting() -> None:
+    record = replaced(int, 5)
+
+    class Old(Machine):
+        @command
+        def name(self, of: type(record) = record) -> str:
+            return of.name
+
+    assert call(exact(Old), Old.name) == "a"
+
+
+class Closing(sqlite3.Connection):
+    def __del__(self) -> None:
+        self.close()
+
+
+def shared_row() -> list[list[int]]:
+    return 2 * [[]]
+
+
+SAME_DATA = {
+    "order": (lambda: {1: 1, 2: 2}, lambda: {2: 2, 1: 1}, "another order"),
+    "type": (lambda: 1, lambda: True, "type bool, but int"),
+    "digits": (lambda: Decimal("1.5"), lambda: Decimal("1.50"), "1.50"),
+    "sign": (lambda: 0.0, lambda: -0.0, "-0.0"),
+    "factory": (lambda: defaultdict(int), lambda: defaultdict(list), "default_factory"),
+    "one object": (lambda: [[], []], shared_row, "same object"),
+    "two objects": (shared_row, lambda: [[], []], "same object"),
+    "generator": (lambda: (each for each in "ab"), None, "hides its content"),
+    "cycle": (lambda: itertools.cycle("ab"), None, "hides its content"),
+    "database": (lambda: sqlite3.connect(":memory:", factory=Closing), None, "hides its content"),
+}
+
+
+@pytest.mark.parametrize("name", SAME_DATA)
+def test_any_other_difference_in_an_attribute_fails_the_snapshot(name: str) -> None:
+    make, make_live, reason = SAME_DATA[name]
+    record = replaced(make, (make_live or make)())
+    with pytest.raises(StateNotSaved, match=rf"value\[0\]\._extra.*{reason}.*new version"):
+        holding(list[type(record)], [record]).digest()

@@ -19,7 +19,7 @@ from raftnode.embedded import CommandFailed, Json, Machine, MachineFailed, comma
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.equality import difference
 from raftnode.embedded.fields import ITEMS_AT_ONCE
-from raftnode.embedded.values import Codec, Use
+from raftnode.embedded.values import Codec, Use, refuse_dropped
 from raftnode.machine.errors import StateNotSaved
 from raftnode.machine.protocol import LevelNeeded
 from tests.embedded.adapters import box, call, exact, loaded
@@ -120,7 +120,8 @@ def test_a_random_value_is_the_same_after_a_call_a_replay_and_a_snapshot(seed: i
             assert replayed.apply(1, data) == result
             # The comparison, which the fast check saves, gives the same.
             codec = Codec(kind, "it")
-            assert text(codec.unpack(*codec._pack_compared(value, codec.encode(value), Use.STATE, 0))) == text(value)
+            packed = codec._pack_compared(value, codec.encode(value), Use.STATE, 0, refuse_dropped)
+            assert text(codec.unpack(*packed)) == text(value)
         restarted = loaded(live.snapshot(), cls)
         for adapter in (live, replayed, restarted):
             assert text(adapter.machine.values) == text(values)

@@ -98,6 +98,9 @@ MODEL_EXAMPLES = counted(25, 1000)
 RESTORE_SEEDS = counted(4, 100)
 """Random writes, deletions and about 50 restores each (tests/raftctl/exports/test_kv_restore_random.py)."""
 
+CLASS_SEEDS = counted(4, 200)
+"""Fifty generated machines each, with one snapshot (tests/embedded/test_generated_classes.py)."""
+
 VALUE_SEEDS = counted(8, 1000)
 """Ten random types each, whose values go through an embedded machine (tests/embedded/test_values.py)."""
 
