@@ -108,7 +108,7 @@ class SnapshotCheck:
             value, loaded, first_index, is_listener=self._is_listener, objection=self._objection, holder=holder
         )
         if (dropped := next(found, None)) is not None:
-            for data in find_dropped(value, loaded, first_index):
+            if (data := next(find_dropped(value, loaded, first_index), None)) is not None:
                 raise WouldChange(f"{field}{data.place} has data that loading does not restore; {_DECLARE}")
             raise WouldChange(f"{field}{dropped.place} {dropped.reason or _CALLBACK}")
 
@@ -128,10 +128,13 @@ class SnapshotCheck:
     def _objection(self, one: Any, other: Any, holder: Holder | None) -> str:
         """Return how two values with the same data differ, and the repair. Their children do not count."""
         if change := self._change(one, other, holder):
-            return f"{change}; {_DECLARE if holder else _PLAIN}"
-        if _has_identity(one) and not self._has_same_aliases(one, other, holder):
-            return f"is the same object as another attribute only before or after loading; {_DECLARE}"
-        return ""
+            reason = f"{change}; {_DECLARE if holder else _PLAIN}"
+        elif _has_identity(one) and not self._has_same_aliases(one, other, holder):
+            reason = f"is the same object as another attribute only before or after loading; {_DECLARE}"
+        else:
+            return ""
+        # A collection of listeners is the program's, whatever its form.
+        return "" if count_callbacks(one, self._is_listener) else reason
 
     def _change(self, one: Any, other: Any, holder: Holder | None) -> str:
         cls = type(one)
@@ -159,19 +162,14 @@ class SnapshotCheck:
             return "has a default_factory that loading does not restore"
         if list(one) == list(other):
             return ""
-        if isinstance(one, defaultdict | Counter) and not self._is_registry(one, holder):
+        # If commands only iterate over the groups, as over listeners, the empty ones come from lookups.
+        if isinstance(one, defaultdict | Counter) and (holder is None or holder.name in self._reach.filled):
             empty = [each.keys() - without_defaults(each).keys() for each in (one, other)]
             if keys := empty[0] ^ empty[1]:
                 return f"has the key {min(map(repr, keys)):.40} with the default value only before or after loading"
         if [key for key in one if key in other] != [key for key in other if key in one]:
             return "has another order after loading"
         return ""
-
-    def _is_registry(self, groups: dict[Any, Any], holder: Holder | None) -> bool:
-        """Return whether no command keeps data in these groups, so that only lookups have added the empty ones."""
-        if holder is None:
-            return False
-        return holder.name not in self._reach.filled or bool(count_callbacks(groups, self._is_listener))
 
     def _has_same_aliases(self, one: object, other: object, holder: Holder | None) -> bool:
         """A snapshot records which fields share an object, but only `__post_init__()` links other attributes."""

@@ -224,6 +224,15 @@ def test_a_listener_of_the_program_does_not_fail_the_snapshot(name: str, place: 
     assert caplog.messages == []
 
 
+def test_the_program_may_give_its_listeners_another_collection_and_share_it() -> None:
+    adapter = shop(notify)
+    prices = adapter.machine.prices
+    prices.rules = prices.by_event["a"] = prices.emitter.handlers["a"] = (print,)
+    adapter.digest()
+    prices.named = prices.emitter.handlers = {"a": [print]}
+    adapter.digest()
+
+
 def test_a_method_that_only_the_program_calls_may_create_a_listener() -> None:
     adapter, seen = shop(lambda prices: [rule(5) for rule in prices.rules]), []
     adapter.machine.prices.watch(seen)
