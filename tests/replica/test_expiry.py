@@ -214,7 +214,7 @@ def test_a_long_time_is_renewed_in_the_log() -> None:
 
 
 def test_many_keys_end_in_few_entries() -> None:
-    """At most a thousand in each."""
+    """At most a thousand in each batch, and 128 in each of its entries."""
     cluster = Cluster(1)
     client = cluster.client()
     keys = [b"k%04d" % number for number in range(2500)]
@@ -222,7 +222,8 @@ def test_many_keys_end_in_few_entries() -> None:
         then = [PutExpiring(key, b"", 6000) for key in keys[first : first + 100]]
         client.send(1, wire.Write(client.next_id(), 0, 1, 0, encode(Transact([], [*then]))))
     cluster.run_for(TTL + 1)
-    assert [len(command.keys) for command in commands(cluster) if isinstance(command, Expire)] == [1000, 1000, 500]
+    sizes = [len(command.keys) for command in commands(cluster) if isinstance(command, Expire)]
+    assert sizes == 2 * ([128] * 7 + [104]) + [128] * 3 + [116]
     assert len(machine_of(cluster, 1)) == 0
 
 

@@ -9,6 +9,7 @@ reads.py         linearizable reads with the read index
 polls.py         watches and other long polls; reports.py sends the progress reports to watchers
 lock_queues.py   the waiters of locks
 expiry.py        keys with a TTL, by the time of cluster_clock.py
+unapplied.py     the keys that writes in flight may attach to an expiring lease
 members.py       membership changes; leadership.py has leadership transfer
 statuses.py      the node's status; digests.py and snapshots.py serve the operator's other requests
 revocations.py   who may add to the shared revocations, and what the gateways have confirmed

@@ -15,10 +15,14 @@ therefore read before keys end.
 
 A TTL above SHORT_TTL_MS_MAX ends by the cluster clock (see `raftnode.machine.kv.ttl_table`), which the leader advances
 in the log (see `cluster_clock`). Its renewal is an entry, too.
+
+Keys that are due together are proposed as one batch of Expire entries. Each entry is a revision, and deletes at most
+REVISION_KEYS_MAX keys, or the keys of one lease. Only the leader follows this rule: an entry means the same to every
+release. So the leader must also count the keys that earlier entries, which it has not applied yet, attach to a lease.
 """
 
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from heapq import heapify, heappop, heappush
 from itertools import islice
 from typing import Final, NamedTuple
@@ -34,6 +38,7 @@ from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
 from raftnode.replica.requests.cluster_clock import ClusterClock
 from raftnode.replica.requests.inflight import Inflight
+from raftnode.replica.requests.unapplied import UnappliedWrites
 from raftnode.replica.requests.writes import ENTRY_OVERHEAD_BYTES
 from raftnode.storage.wal import LogFullError
 from raftnode.wire.client import ErrorCode, Failed, GetLeases, GetTtl, KeepAlive, KeptAlive, KeyTtl, LeasesResult
@@ -60,10 +65,22 @@ LEAST_TIMEOUTS: Final = 3
 """The shortest TTL, in longest election timeouts: so a lock outlives an election, after which it can be renewed."""
 
 EXPIRY_BATCH_INTERVAL_SECONDS: Final = 0.01
-"""How long after an entry that ends as many keys as possible the next one may follow."""
+"""How long after a batch that ends as many keys as possible the next one may follow."""
 
 PROPOSED_MAX: Final = 4
-"""How many Expire entries may wait for a quorum."""
+"""How many batches of Expire entries may wait for a quorum."""
+
+REVISION_KEYS_MAX: Final = 128
+"""The most keys that expire in one revision, unless one lease has more.
+
+`etcdctl make-mirror` copies a revision as one transaction, and by default etcd refuses a larger one.
+"""
+
+ALONE: Final = REVISION_KEYS_MAX + 1
+"""A number of keys that shares its revision with nothing else."""
+
+DECODED_BYTES_PER_LEASE: Final = 512
+"""How many bytes of unapplied writes a batch decodes for each of its leases. Beyond that, an entry each is cheaper."""
 
 RENEWING_BYTES_MAX: Final = 16 * 1024 * 1024
 """How many bytes of Renew entries may wait for a quorum. Further renewals of long TTLs are answered BUSY."""
@@ -76,7 +93,7 @@ PAGES_AT_ONCE: Final = 10
 
 
 class Ending(NamedTuple):
-    """An Expire entry at `log_index`, which ends a key if it still has this `mod_revision`."""
+    """A batch of Expire entries up to `log_index`, which ends a key if it still has this `mod_revision`."""
 
     log_index: int = 0
     mod_revision: int = 0
@@ -136,11 +153,14 @@ class ExpiryHeap:
 class Expiry(Component):
     """The TTLs of a key-value machine, while this node leads. Other machines have none."""
 
-    def __init__(self, context: ReplicaContext, *, machine: SessionMachine, durability: Durability) -> None:
+    def __init__(
+        self, context: ReplicaContext, *, machine: SessionMachine, durability: Durability, unapplied: UnappliedWrites
+    ) -> None:
         super().__init__(context)
         self._machine = machine.inner if isinstance(machine.inner, KvMachine) else KvMachine()
         self._machine.ttl_ms_min = round(LEAST_TIMEOUTS * context.settings.election_timeout_max * 1000)
         self._durability = durability
+        self._unapplied = unapplied
         self._timer = context.timers.timer(lambda now: None)
         self._seen_at = context.clock()
         self._now = 0.0
@@ -157,9 +177,9 @@ class Expiry(Component):
         self._unread: PagesLeft | None = None
         """The TTLs that this leader has not read yet."""
         self._under_way: dict[bytes, Ending] = {}
-        """The entry that is to end a key, if it is not applied yet."""
+        """The batch that is to end a key, if it is not fully applied yet."""
         self._proposed: deque[tuple[int, list[bytes]]] = deque()
-        """These entries with their keys."""
+        """The last index of each such batch, and its keys."""
         self._renewing_bytes = Inflight()
 
     @property
@@ -321,7 +341,7 @@ class Expiry(Component):
     # Ends.
 
     def end_keys(self, *, requests_wait: bool = False) -> None:
-        """Propose the end of keys whose time is over. Called in each turn, after its requests.
+        """Propose the end of keys whose time is over. Called in each turn, after its writes are proposed.
 
         If further `requests_wait`, a renewal may be among them. Then keys end a little later, but they do end.
         """
@@ -355,7 +375,7 @@ class Expiry(Component):
             return
         named = [(key, self._machine.revisions(key)[1]) for key in over]
         try:
-            index = self._propose(Expire(named))
+            index = self._propose(*map(Expire, _in_revisions(named, self._count_keys(over))))
         except ProposalRejected:
             # A transfer is under way. If it fails, these keys are still due.
             for key in over:
@@ -364,6 +384,23 @@ class Expiry(Component):
             return
         self._under_way.update((key, Ending(index, revision)) for key, revision in named)
         self._proposed.append((index, over))
+
+    def _count_keys(self, names: list[bytes]) -> list[int]:
+        """Return the most keys that an entry proposed now deletes for each name, or ALONE if that is unknown."""
+        table = self._machine.leases
+        leases = list(map(lease_named, names))
+        lease_count = len(leases) - leases.count(0)
+        attaching = self._unapplied.count_attachments(lease_count * DECODED_BYTES_PER_LEASE)
+        counts = []
+        for name, lease in zip(names, leases, strict=True):
+            if not lease:
+                counts.append(1)
+            elif attaching is None or table.pages.get(name) is None:
+                # A key with a lease's name may yet become a lease: see `raftnode.machine.kv.upgrade`.
+                counts.append(ALONE)
+            else:
+                counts.append(table.count_keys(lease, ALONE) + attaching[lease])
+        return counts
 
     def flush_clock(self) -> None:
         """Propose the time that the cluster clock lacks, because this node is about to stop or to hand over."""
@@ -382,7 +419,7 @@ class Expiry(Component):
         self._cluster_clock.proposed(self._term, self._now)
 
     def _pop_over(self) -> tuple[list[bytes], bool]:
-        """Return keys whose time is over, as many as one entry can end, and whether they fill it."""
+        """Return keys whose time is over, as many as one batch may end, and whether they fill it."""
         over: list[bytes] = []
         count = size = 0
         for ends, now in ((self._short, self._now), (self._long, float(self._machine.times.clock_ms))):
@@ -395,9 +432,24 @@ class Expiry(Component):
                     return over, True
         return over, False
 
-    def _propose(self, command: Level2Command) -> int:
-        """Propose a command, and return its index. Raises ProposalRejected."""
-        return self._node.propose_batch([encode_write(NO_SESSION, 0, 0, encode(command), time_ms=self._time_ms())])
+    def _propose(self, *commands: Level2Command) -> int:
+        """Propose all commands or none, and return the index of the last. Raises ProposalRejected."""
+        time_ms = self._time_ms()
+        entries = [encode_write(NO_SESSION, 0, 0, encode(command), time_ms=time_ms) for command in commands]
+        return self._node.propose_batch(entries) + len(entries) - 1
+
+
+def _in_revisions(named: list[tuple[bytes, int]], key_counts: Iterable[int]) -> Iterator[list[tuple[bytes, int]]]:
+    """Split expiries in their order, so that each part has at most REVISION_KEYS_MAX keys, or only one lease."""
+    part: list[tuple[bytes, int]] = []
+    total = 0
+    for expiry, count in zip(named, key_counts, strict=True):
+        if part and total + count > REVISION_KEYS_MAX:
+            yield part
+            part, total = [], 0
+        part.append(expiry)
+        total += count
+    yield part
 
 
 def _in_entries(keys: dict[bytes, int]) -> Iterator[list[tuple[bytes, int]]]:

@@ -30,6 +30,7 @@ from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.queued import PendingAdminRequests
 from raftnode.replica.requests.quota import Quota
 from raftnode.replica.requests.replies import Replies
+from raftnode.replica.requests.unapplied import UnappliedWrites
 from raftnode.replica.timers import Timers
 from raftnode.storage.data_dir import NodeIdentity
 from raftnode.storage.wal import Wal
@@ -142,7 +143,7 @@ class Parts:
         )
         self.replies = Replies(self.context)
         admission = Admission(self.address_book.identity, {}, lambda node, instance: None)
-        self.expiry = Expiry(**self.handed_in("machine", "durability"))
+        self.expiry = Expiry(unapplied=UnappliedWrites(), **self.handed_in("machine", "durability"))
         self.levels = Levels(admission=admission, has_snapshot=lambda: False, **self.handed_in("machine", "durability"))
         self.freshness = Freshness(rng=random.Random(0), **self.handed_in("durability"))
         self.gate = WriteGate(self.context, process=Process())
