@@ -97,6 +97,7 @@ def test_the_numbers_on_the_page_are_those_of_the_code() -> None:
         f"The minimum is {expiry.LEAST_TIMEOUTS} times raft.election_timeout_max",
         f"The maximum is {kv.TTL_MS_MAX} ms",
         f"normally expires within {expiry.IDLE_TICK_SECONDS} seconds",
+        f"At most {expiry.REVISION_KEYS_MAX} keys expire in one revision",
         f"before {lease.HELD_FRACTION:.0%} of the TTL has passed",
         f"keeps the place for {lock_queues.ABSENT_SECONDS} seconds",
         f"reached limit, {kv.LIST_ITEMS_MAX} keys or about {kv.ANSWER_BYTES_MAX // mebi} MiB",
