@@ -169,7 +169,10 @@ def cluster_findings(facts: Facts) -> Iterator[Finding]:
 
 
 def find_awaited_voters(facts: Facts) -> Iterator[Finding]:
-    """A new cluster that accepts no writes, because some of its voters have not joined."""
+    """A new cluster that accepts no writes, because some of its voters have not joined, or have not been met."""
+    if any(problem.code == REPLACED for problem in facts.view.problems):
+        # That finding has the cause, and waiting would not help.
+        return
     for problem in map(facts.remedies.adapt, forming_problems(facts.view.leader)):
         finding = Finding(Severity.CRITICAL, problem.code, "", problem.text)
         yield finding.with_step(_WAIT_FOR_HEALTH)

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 from typing import Any, TypeVar
 
+from raftnode.cli_common.founders import unmet_founders
 from raftnode.cli_common.text import quote
 from raftnode.client.connections.guard import ClusterGuard, load_tls_config
 from raftnode.client.dispatch.dispatcher import Dispatcher
@@ -176,11 +177,12 @@ class Lifecycle:
             raise self.explained(error) from None
 
     def explained(self, error: ClientError) -> ClientError:
-        """Return the error of a call, with the reason if the node's end, certificate or directory has caused it."""
+        """Return the error of a call, with the reason if the node's end, certificate or status shows one."""
         if isinstance(error, ClientClosed):
             return NotDone(self.why_stopped())
         if isinstance(error, NotDone):
-            reason = self.why_stopped() or self.started().revoked or _why_apart(self.started().status)
+            status = self.started().status
+            reason = self.why_stopped() or self.started().revoked or _why_apart(status) or _why_new(status)
             return NotDone(reason) if reason else error
         if not self.is_running:
             return OutcomeUnknown(f"the call was in progress, and may take effect: {self.why_stopped()}")
@@ -194,6 +196,13 @@ class Lifecycle:
             return f"node {self.name} was stopped"
         shut_out = self.started().shut_out
         return shut_out and f"{shut_out}; {way_back(self.name)}"
+
+
+def _why_new(status: NodeStatus) -> str:
+    """Return why a leader accepts no calls, if its cluster waits for founders; else empty."""
+    if not status.leader_id or not status.awaited_voters:
+        return ""
+    return "; ".join(unmet_founders(status))
 
 
 def _why_apart(status: NodeStatus) -> str:

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from raftnode.client import Refused
+from raftnode.client import NotDone, Refused
 from raftnode.embedded import Machine, NodeFailed, command
 from raftnode.replica.levels import Levels
 from raftnode.storage.data_dir import DataDir, read_identity
@@ -46,9 +46,14 @@ async def states(nodes: Nodes) -> set[str]:
     return {repr(node.machine.times) for node in nodes.running.values()}
 
 
-def test_a_new_cluster_keeps_zones_before_its_last_member_is_up(tmp_path: Path) -> None:
+def test_the_first_call_keeps_zones_while_a_member_is_down(tmp_path: Path) -> None:
     async def main() -> None:
         async with cluster(tmp_path, "") as nodes:
+            await start(nodes, "abc")
+            # Entry 2 records that the founders have met.
+            await until(lambda: all(node.status().applied_index > 1 for node in nodes.running.values()))
+            for name in "abc":
+                await nodes.stop(name)
             await start(nodes, "ab")
             assert repr(await nodes["a"].apply(Calendar.add, REPEATED)) == repr(REPEATED)
             await nodes["b"].snapshot()
@@ -105,9 +110,13 @@ def test_a_reordered_enum_is_refused_by_a_directory_a_member_and_a_leader(
     async def main() -> None:
         async with cluster(tmp_path, "") as nodes:
             await start(nodes, "ab", right)
-            await nodes["a"].apply(right.upgrade)
             await start(nodes, "c", wrong)
             await until(lambda: "values[].OPEN: node 3 has the value 2" in caplog.text)
+            await until(lambda: nodes["a"].leader and nodes["a"].status().cannot_dial_codes.get(3) == "machine")
+            with pytest.raises(NotDone, match=r"until it has met c; .* to c is refused: .*values\[\]\.OPEN"):
+                await nodes["a"].with_timeout(0.5).apply(right.upgrade)
+            await nodes["a"].remove_member("c")
+            await nodes["a"].apply(right.upgrade)
             with pytest.raises(NodeFailed, match=change):
                 await nodes.start("d", wrong(), join=nodes.members["a"], address=address())
             with pytest.raises(NodeFailed, match=change):

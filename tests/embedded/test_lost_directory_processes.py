@@ -50,8 +50,10 @@ def test_a_late_first_start_works_and_a_wiped_node_comes_back_only_as_a_new_memb
         async with cluster(tmp_path, "") as nodes:
             nodes.members = {name: address() for name in "abc"}
             a, _ = await asyncio.gather(*(start(nodes, name, **given[name]) for name in "ab"))
+            await nodes.leader()
+            c = await start(nodes, "c", **given["c"])
             await a.apply(Counters.add, "x")
-            assert await (await start(nodes, "c", **given["c"])).apply(Counters.add, "x") == 2
+            assert await c.apply(Counters.add, "x") == 2
 
             await wipe(nodes, "b")
             with pytest.raises(NodeFailed, match=r"b has lost its data.*member remove b.*join="):
@@ -121,27 +123,5 @@ def test_a_node_that_was_formatted_while_the_others_were_down_is_refused_when_th
             await until(lambda: "lost" in a.status().no_leader_reason)
             with pytest.raises(NotDone, match=r"a has lost its data.*member remove a.*join="):
                 await a.apply(Counters.add, "x")
-
-    asyncio.run(main())
-
-
-def test_a_node_that_returns_to_a_new_empty_cluster_keeps_its_data_and_forwards_no_call(tmp_path: Path) -> None:
-    """The new cluster has the same id and addresses, so it would answer the calls from its own state."""
-
-    async def main() -> None:
-        async with cluster(tmp_path, "") as nodes:
-            await form(nodes)
-            await nodes.stop("c")
-            await wipe(nodes, "ab")
-            a, _ = await asyncio.gather(start(nodes, "a"), start(nodes, "b"))
-            assert await a.apply(Counters.add, "x") == 1
-            c = await start(nodes, "c", settings={**nodes.settings, "limits": {"request_timeout": "500ms"}})
-            with pytest.raises(NotDone):
-                await c.apply(Counters.add, "x")
-            await until(lambda: list(c.status().cannot_dial_codes.values()) == ["instance"] * 2)
-            with pytest.raises(NotDone, match=r"c and a, b refuse each other.*lost.*raftctl doctor"):
-                await c.refresh()
-            assert await a.apply(Counters.add, "x") == 2
-            assert c.machine.values == {"x": 100}
 
     asyncio.run(main())

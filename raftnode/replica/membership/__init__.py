@@ -6,5 +6,6 @@ conf_change.py      plans a membership change, and computes its risk
 admission.py        checks the first frame of a connection
 removals.py         disconnects removed nodes
 write_gate.py       holds back the first write of a new cluster until its voters have joined
+founders.py         keeps that gate closed until an embedded leader has met every founder
 member_quotas.py    tracks each member's quota
 """

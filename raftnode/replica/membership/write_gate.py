@@ -6,6 +6,8 @@ clients if a cluster was formed by mistake: the nodes with data never join it.
 The names of the awaited voters are in the context of every member, because the founder may lose the leadership or its
 disk. A name leaves that list in the entry that gives the node its vote, and no entry adds one. So the gate opens once,
 and a write that follows that entry cannot be committed without it.
+
+Embedded founders already have their votes, so `founders.py` decides when their gate opens.
 """
 
 from collections.abc import Iterable, Sequence
@@ -67,17 +69,31 @@ class WriteGate(Component):
         self._timer = context.timers.timer(self._review)
         self.awaited: tuple[str, ...] = ()
         """The gate is closed while this is not empty."""
+        self.unmet_founders: tuple[str, ...] = ()
+        """The same, if the nodes are embedded. They may have acknowledged writes, so reads are refused too."""
+
+    @property
+    def reported(self) -> tuple[str, ...]:
+        """The awaited nodes for a status. An embedded node without a log cannot know that its cluster is new."""
+        return () if self.unmet_founders and not self._node.last_log_index else self.awaited
 
     @property
     def reason(self) -> str:
         """Why no write is accepted; empty: the gate is open."""
-        if not self.awaited:
+        names = ", ".join(self.reported)
+        if not names:
             return ""
-        return f"the new cluster accepts no writes until these nodes have joined as voters: {', '.join(self.awaited)}"
+        if self.unmet_founders:
+            return f"the new cluster accepts no calls until it has met these founders: {names}"
+        return f"the new cluster accepts no writes until these nodes have joined as voters: {names}"
+
+    def await_founders(self, names: tuple[str, ...]) -> None:
+        """Keep the gate of an embedded node closed for these founders; none: open it."""
+        self.awaited = self.unmet_founders = names
 
     def members_changed(self) -> None:
         """Follow the core's configuration."""
-        self.awaited = awaited_voters(self._node.configuration)
+        self.awaited = self.unmet_founders or awaited_voters(self._node.configuration)
         if recorded_voters(self._node.configuration):
             self._timer.set(self._clock() + REVIEW_SECONDS)
 

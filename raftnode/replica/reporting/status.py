@@ -129,7 +129,7 @@ class StatusReport(Component):
             past_at="" if oldest is None else oldest.created_at,
             retains_past=self._snapshots.survives_next,
             past_limit="" if limit is None else limit.value,
-            awaited_voters=self._write_gate.awaited,
+            awaited_voters=self._write_gate.reported,
             joining=self._process.unfinished_join(),
             restored_index=restored_index,
             dialing=self._connectivity.dialing,

@@ -12,6 +12,7 @@ index, which is its commit index at that time. What could make a read stale, and
 - A read joins a barrier whose round began before the read arrived. Barriers never grow: a later read gets a new one.
 - A new leader does not know yet which entries are committed. The core first commits an entry of its own term.
 - The machine lags behind the commit index. A confirmed read waits until its read index is applied.
+- A majority of embedded nodes has lost its data. Its leader confirms no read until it has met every founder.
 
 If leadership is lost and regained, a read gets a new barrier. Its deadline still counts from its arrival.
 """
@@ -26,6 +27,7 @@ from raftnode.core.types import NodeRole
 from raftnode.machine.protocol import CommandRefused
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.component import Component, ReplicaContext
+from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.replies import Replies, memory_short, refusal
 from raftnode.storage.wal import LogFullError
@@ -53,10 +55,13 @@ class Reads(Component):
     microsecond longer, which is half of its time.
     """
 
-    def __init__(self, context: ReplicaContext, *, machine: SessionMachine, expiry: Expiry, replies: Replies) -> None:
+    def __init__(
+        self, context: ReplicaContext, *, machine: SessionMachine, expiry: Expiry, gate: WriteGate, replies: Replies
+    ) -> None:
         super().__init__(context)
         self._machine = machine
         self._expiry = expiry
+        self._gate = gate
         self._replies = replies
         self._timer = context.timers.timer(self.expire)
         self._closed = False
@@ -216,7 +221,12 @@ class Reads(Component):
         now = self._replies.begin_slice()
         waiting: list[tuple[int, list[WaitingRead]]] = []
         for index, reads in self._confirmed:
-            if index <= applied:
+            if index > applied:
+                waiting.append((index, reads))
+            elif self._gate.unmet_founders:
+                for read in reads:
+                    self._replies.fail(read.client, read.request.id, ErrorCode.BUSY, self._gate.reason)
+            else:
                 self._counters["reads"] += len(reads)
                 for read in reads:
                     request = read.request
@@ -226,8 +236,6 @@ class Reads(Component):
                         now = self._clock()
                     else:
                         now = self.serve(read.client, request, now)
-            else:
-                waiting.append((index, reads))
         self._confirmed = waiting
 
     def _settle(self, read: WaitingRead, request: KeepAlive) -> int:

@@ -107,7 +107,7 @@ class Router(Component):
             replies=replies,
         )
         self.expiry = Expiry(context, machine=machine, durability=durability, unapplied=self.writes.unapplied)
-        self.reads = Reads(context, machine=machine, expiry=self.expiry, replies=replies)
+        self.reads = Reads(context, machine=machine, expiry=self.expiry, gate=write_gate, replies=replies)
         self.polls = Polls(
             context, machine=machine, log=log, freshness=freshness, replies=replies, shown=self._access.shown
         )

@@ -83,20 +83,26 @@ def test_a_waiting_node_that_is_no_member_is_a_warning(cli: Cli, cluster: FakeCl
         ("kv put key value --timeout 0.5s", 5),
     ],
 )
-def test_a_new_cluster_says_for_which_voters_it_waits(cli: Cli, command: str, code: int) -> None:
+@pytest.mark.parametrize("is_embedded", [False, True], ids=["boot line", "embedded"])
+def test_a_new_cluster_says_for_which_voters_it_waits(cli: Cli, command: str, code: int, is_embedded: bool) -> None:
+    machine = ("Counter", 1, (1,)) if is_embedded else None
     with FakeCluster(1) as cluster:
 
         def interfere(node: int, request: Any) -> Reply | None:
             if isinstance(request, GetStatus):
-                return StatusResult(0, replace(cluster.status(node), awaited_voters=("n2", "n3")))
+                return StatusResult(0, replace(cluster.status(node), awaited_voters=("n2", "n3"), machine=machine))
             return Failed(0, ErrorCode.BUSY, "not yet") if isinstance(request, Write) else None
 
         cluster.interfere = interfere
         got = cli(command, "-e", cluster.endpoints)
     said = got.out + got.err
     assert (got.code, "HEALTHY" in said) == (code, False)
-    assert "accepts no writes until n2 and n3 have joined as voters" in said
-    assert "delete them from the cluster file on every machine" in said
+    if is_embedded:
+        assert "accepts no calls until it has met n2 and n3" in said
+        assert ("member remove n3" in said, "cluster file" in said) == (True, False)
+    else:
+        assert "accepts no writes until n2 and n3 have joined as voters" in said
+        assert "delete them from the cluster file on every machine" in said
     assert "tolerates no failure" not in said
 
 

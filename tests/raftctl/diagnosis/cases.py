@@ -146,6 +146,7 @@ CASES: dict[str, Callable[[], list[Finding]]] = {
     "member.joining refused": lambda: status(joining=Joining(JoinState.REFUSED, "a reason")),
     "member.joining unlisted": lambda: status(joining=Joining(JoinState.UNLISTED, "a reason")),
     "cluster.forming": lambda: answers(changed(N1, awaited_voters=["n4"]), N2, N3),
+    "cluster.forming embedded": lambda: answers(changed(N1, awaited_voters=["n3"], machine=("Counter", 1, (1,))), N2),
     "quorum.lost": lambda: answers(LEADERLESS, failures=OTHERS),
     "leader.none": lambda: answers(LEADERLESS, changed(N3, leader_id=None, last_log_index=8)),
     "leader.unreachable": lambda: answers(changed(N2, leader_contact_ms=50), N3),

@@ -8,7 +8,7 @@ from raftnode.wire.client import ErrorCode
 from raftnode.wire.kv import Get, encode
 from tests.replica.requests.parts import SETTINGS, Parts
 
-HANDED_IN = ("machine", "expiry", "replies")
+HANDED_IN = ("machine", "expiry", "gate", "replies")
 READ = wire.Read(7, encode(Get(b"k")))
 
 
