@@ -6,7 +6,7 @@ from typing import Any, Final
 from raftctl.cluster.problems import Problem
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import keep_option, raftctl
-from raftnode.cli_common.founders import unmet_founders
+from raftnode.cli_common.founders import awaits_founders, unmet_founders
 from raftnode.cli_common.text import name_list
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.codes import JoinState
@@ -89,7 +89,7 @@ def forming_problems(leader: NodeStatus | None) -> list[Problem]:
     """Return the problem of a new cluster that still waits for voters, if the leader reports any."""
     if leader is None or not leader.awaited_voters:
         return []
-    if leader.machine is not None:
+    if awaits_founders(leader):
         return [Problem(FORMING, "", *unmet_founders(leader))]
     names = escape_text(name_list(leader.awaited_voters))
     joined, them = "have joined as voters", "them"

@@ -17,6 +17,7 @@ from raftctl.output.progress import reported
 from raftctl.snapshots.nodes import SnapshotUnavailable, ask_member, view_with_time_left
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import Unreachable
+from raftnode.cli_common.founders import awaits_founders, unmet_founders
 from raftnode.wire.client import MemberState, SnapshotInfo, SnapshotTaken, TriggerSnapshot
 from raftnode.wire.counted import counted
 
@@ -44,7 +45,7 @@ class Barrier(NamedTuple):
 def barrier_of(view: View) -> Barrier | None:
     """Return the barrier that a view proves; None: there is no leader, or it may have been deposed."""
     leader = view.leader
-    if leader is None:
+    if leader is None or awaits_founders(leader):
         return None
     # No node that answered is in a later term, or the view would have no leader.
     confirming = {m.id for m in view.members if _answers(m)}
@@ -158,6 +159,8 @@ def why_not_led(view: View) -> str:
     """Return the beginning of a sentence if no leader with a quorum answers; else ""."""
     if view.leader is None:
         return f"{view.without_leader}: "
+    if awaits_founders(view.leader):
+        return f"{unmet_founders(view.leader)[0]}: "
     if view.voters_up < view.quorum:
         return f"{view.leader.node_name} has lost its quorum: "
     return "" if barrier_of(view) else f"too few voters confirm that {view.leader.node_name} is the leader: "

@@ -11,8 +11,13 @@ from raftnode.wire.hello import REJECT_INSTANCE
 _SEE: Final = "see A LOST DIRECTORY in raftnode-embedded(7)"
 
 
+def awaits_founders(status: NodeStatus) -> bool:
+    """Return whether an embedded node has not met every founder. One of those may have acknowledged writes."""
+    return status.machine is not None and bool(status.awaited_voters)
+
+
 def unmet_founders(status: NodeStatus) -> tuple[str, str]:
-    """Return the fact and the advice for an embedded node whose status has `awaited_voters`."""
+    """Return the fact and the advice for a node that `awaits_founders()`."""
     awaited = [printable(name) for name in status.awaited_voters]
     names = name_list(awaited)
     fact = f"the new cluster accepts no calls until it has met {names}"

@@ -222,6 +222,19 @@ def test_an_empty_majority_never_begins_again(tmp_path: Path, repair: Callable[[
     run(tmp_path, "abc", story)
 
 
+def test_a_cluster_that_waits_gives_no_backup(tmp_path: Path) -> None:
+    """Empty backups would displace those with the data."""
+
+    async def story(founders: Founders) -> None:
+        await founders.start("ab")
+        await founders.check_refusal("ab", ("c",), "met c;")
+        with pytest.raises(AssertionError, match=r"(?s)has met c: a backup may lack acknowledged writes.*start c;"):
+            await founders.raftctl("snapshot", "save", str(tmp_path / "backup.snap"))
+        assert not (tmp_path / "backup.snap").exists()
+
+    run(tmp_path, "abc", story)
+
+
 def test_a_founder_with_data_does_not_count_even_if_it_accepts_the_leader(tmp_path: Path) -> None:
     """c has never seen the old directory of a, so it cannot tell that the new one is another."""
 

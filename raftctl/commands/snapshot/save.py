@@ -54,6 +54,7 @@ from raftnode.cli_common.errors import (
     Unreachable,
     UsageError,
 )
+from raftnode.cli_common.founders import awaits_founders, unmet_founders
 from raftnode.client.connections.member_address import forwarding_advice
 from raftnode.client.deadline import Deadline
 from raftnode.storage.snapshot_file import BlockReader, with_revocations
@@ -291,10 +292,13 @@ def _no_leader(ctx: CommandContext, view: View, best: Member) -> NoLeaderError:
     for member in view.members:
         if member.role == "leader" and member.is_unforwarded and member.up:
             step = forwarding_advice(member.address)
+    step += _rescue_advice(ctx, best)
+    if view.leader is not None and awaits_founders(view.leader):
+        _, step = unmet_founders(view.leader)
     return NoLeaderError(
         f"{why_not_led(view)}a backup may lack acknowledged writes",
         join("; ", ["nothing was saved", *view.reasons]),
-        step + _rescue_advice(ctx, best),
+        step,
     )
 
 
