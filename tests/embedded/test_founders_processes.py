@@ -213,7 +213,9 @@ def test_an_empty_majority_never_begins_again(tmp_path: Path, repair: Callable[[
         assert founders["c"].machine.values == {"x": 1}
 
         findings = json.loads(await founders.raftctl("doctor", "-o", "json", check=False))["findings"]
-        assert [finding["code"] for finding in findings if finding["severity"] == "critical"] == ["data.replaced"]
+        critical = {finding["code"] for finding in findings if finding["severity"] == "critical"}
+        # raftctl sees no leader if the old cluster has had more elections than the new one.
+        assert critical - {"leader.none"} == {"data.replaced"}
 
         await repair(founders)
         await founders.start("ab")
