@@ -110,8 +110,14 @@ class BlockingNetwork:
         self, round_: Round[T], request: Request[T] | Callable[[str], Request[T]], *, any_cluster: bool = False
     ) -> Answers[T]:
         """Ask the nodes of a round. The request may depend on the address. `any_cluster`: accept any cluster."""
-        guard, pool = (self.guard.for_any_cluster(), None) if any_cluster else (self.guard, self.scope().pool)
-        answers = fanout.run_round(round_, request, guard=guard, pool=pool, pipe=self.pipe)
+        scope = self.scope()
+        if any_cluster:
+            guard = self.guard.for_any_cluster()
+            answers = fanout.run_round(round_, request, guard=guard, pool=scope.foreign_pool, pipe=self.pipe)
+            for address in [*answers.answers, *answers.failed]:
+                scope.foreign_pool.retire(address, None)
+        else:
+            answers = fanout.run_round(round_, request, guard=self.guard, pool=scope.pool, pipe=self.pipe)
         if self._is_closed:
             raise ClientClosed
         return answers
@@ -150,6 +156,7 @@ class BlockingNetwork:
         for connection in list(scope.busy):
             connection.interrupt()
         scope.pool.close()
+        scope.foreign_pool.close()
 
 
 class _ProcessScope(Scope):
@@ -158,6 +165,8 @@ class _ProcessScope(Scope):
     def __init__(self) -> None:
         super().__init__(CALLS_MAX, ThreadEvent)
         self.pool = ConnectionPool()
+        self.foreign_pool = ConnectionPool()
+        """The connections that admit any cluster. No ordinary request may use them."""
         self.busy: set[Connection] = set()
         """The connections with a call under way."""
         # uWSGI, for example, forks without telling Python, so `forks()` does not count it.
@@ -175,6 +184,7 @@ class _ProcessScope(Scope):
     def close_after_fork(self) -> None:
         """Close this process's copies of its parent's connections, including those that its threads were using."""
         self.pool.close_after_fork()
+        self.foreign_pool.close_after_fork()
         while self.busy:
             self.busy.pop().close_after_fork()
 

@@ -52,7 +52,10 @@ class ClientNetwork(Protocol):
     async def ask_all(
         self, round_: Round[T], request: Request[T] | Callable[[str], Request[T]], *, any_cluster: bool = False
     ) -> Answers[T]:
-        """Ask the nodes of a round. The request may depend on the address. `any_cluster`: accept any cluster."""
+        """Ask the nodes of a round. The request may depend on the address.
+
+        `any_cluster`: accept any cluster. Such a connection is kept only while its answer is missing.
+        """
         ...
 
     def retire(self, address: str, node_id: int | None = None) -> None:
