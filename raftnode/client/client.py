@@ -52,8 +52,7 @@ class Client:
 
     The constructor reads no environment variable: see `from_environment()`.
 
-    A client stays with its first cluster. If another cluster takes over the endpoints, as after a restore, its calls
-    fail: create a new client.
+    A client stays with its first cluster. After a restore, its calls raise WrongCluster: create a new client.
 
     `credentials` is a directory with ca.crt, client.crt and client.key. With it, the client uses TLS, and connects only
     to nodes of the cluster in its certificate. New connections use renewed certificates. A directory without a

@@ -23,7 +23,7 @@ ClientError
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Self, TypeVar
 
 from raftnode.client.variables import CREDENTIALS
@@ -198,7 +198,17 @@ class NoLeader(NotDone):
         reason = f"no leader accepted the request within {round(seconds, 3):g} s" + (f": {said}" if said else "")
         if old := next((failure for failure in failures.values() if isinstance(failure, NodeTooOld)), None):
             reason += f"; {old.reason}"
+        if foreign := [failure for failure in failures.values() if failure.foreign]:
+            reason += f"; {describe_foreign(foreign)}"
         super().__init__(reason)
+
+
+def describe_foreign(failures: Iterable[ConnectionFailed]) -> str:
+    """Return the addresses at which other clusters answer, with what each cluster said."""
+    by_reason: dict[str, list[str]] = {}
+    for failure in sorted(failures, key=lambda failure: failure.address):
+        by_reason.setdefault(failure.reason, []).append(failure.address)
+    return "; ".join(f"{', '.join(addresses)}: {reason}" for reason, addresses in by_reason.items())
 
 
 class Compacted(NotDone):
@@ -313,10 +323,10 @@ class NotTrusted(NotAllowed):
 
 
 class WrongCluster(Refused):
-    """The endpoints are not all in one cluster, or not in cluster `expected`.
+    """The endpoints are not all in one cluster, or not in cluster `expected`, for example after a restore.
 
-    `found` has the endpoints of each cluster that answered, by the cluster's name and id. `reason` is what the
-    foreign nodes said. `statuses` has the answers of the nodes of all these clusters.
+    `found` has the addresses of each cluster that answered, by the cluster's name and id. `statuses` has the answers of
+    the nodes of all these clusters.
     """
 
     # The pickles of earlier releases lack it.
