@@ -19,6 +19,7 @@ from raftnode.client.locks.contender import Contender
 from raftnode.client.locks.lease import ELECTION_S, now
 from raftnode.client.locks.renewer import LAST_TRY_S, LOCK_RETRY_S, HeldKey, write_as_holder
 from raftnode.wire import kv
+from raftnode.wire.client import ErrorCode
 from raftnode.wire.slots import slot_keys
 
 NOTE_S: Final = 2.0
@@ -106,7 +107,8 @@ class CommandLock:
         try:
             self._cluster.run(self._contend(min(left, step), timeout))
         except UsageError as error:
-            if isinstance(error.__cause__, Refused) and self._terms.key and self._terms.ttl < TTL_S_MIN:
+            is_bad_request = isinstance(error.__cause__, Refused) and error.__cause__.code is ErrorCode.BAD_REQUEST
+            if is_bad_request and self._terms.key and self._terms.ttl < TTL_S_MIN:
                 error.next_step = "use a longer --ttl"
             raise
         if self._acquired is None and not wait_limit.passed:
