@@ -10,7 +10,7 @@ Begin with machine.py and node.py, which programs use. blocking.py has the node 
     types           kinds.py lists the allowed ones; scanning.py checks a value's types; structure.py finds its children
     snapshots       snapshot.py and fields.py; snapshot_check.py refuses a change; defaults.py copies defaults
     other data      undeclared.py and outside.py guard it; contents.py looks into any object
-    callbacks       callbacks.py tells them from data; reach.py tells a listener from a stored callback
+    callbacks       callbacks.py tells them from data; reach.py and bytecode.py tell a listener from a stored one
     problems        errors.py has the errors, and notices.py the warnings
     upgrades        version.py and declarations.py describe a class; transition.py makes calls during an upgrade
 """

@@ -13,6 +13,7 @@ from collections import Counter, deque
 from collections.abc import Iterator, MappingView
 from concurrent.futures import Executor
 from contextvars import ContextVar
+from functools import partial
 from itertools import count, repeat
 from types import (
     CellType,
@@ -78,6 +79,8 @@ def content_of(value: Any) -> object:
     match value:
         case FunctionType():
             return id(value.__code__), value.__defaults__, value.__closure__
+        case partial():
+            return value.func, value.args, value.keywords, stored_attributes(value)
         case CellType():
             return None if value == CellType() else value.cell_contents
         case weakref.ref():

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import wraps
 from typing import Any, ClassVar, Final, Self, TypeVar, cast
+from weakref import WeakKeyDictionary
 
 import msgspec
 
@@ -23,6 +24,9 @@ Method = TypeVar("Method", bound=Callable[..., Any])
 
 _MARK: Final = "__raft_command__"
 _GUARD: Final = "__raft_guard__"
+
+CLASS_BODIES: Final["WeakKeyDictionary[type, dict[str, object]]"] = WeakKeyDictionary()
+"""The attributes of each machine's class as it was defined. The program may attach its own objects later."""
 
 
 def command(method: Method) -> Method:
@@ -95,6 +99,7 @@ class Machine(msgspec.Struct):
 
     def __init_subclass__(cls, **options: Any) -> None:
         super().__init_subclass__(**options)
+        CLASS_BODIES[cls] = dict(vars(cls))
         if (own := cls.__post_init__) is not Machine.__post_init__:
             # It need not call super(), and may already change a default.
             @wraps(own)

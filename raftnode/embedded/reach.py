@@ -24,17 +24,24 @@ import operator
 import site
 import sys
 import weakref
-from collections.abc import Awaitable, Callable, Generator, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Generator, Iterable
 from functools import cache, partial
-from types import CodeType, FunctionType, MethodType, ModuleType
+from types import FunctionType, MethodType, ModuleType
 from typing import Any, Final
 
-from raftnode.embedded.contents import RESOURCES
+from raftnode.embedded.bytecode import (
+    ATTRIBUTE_LOADS,
+    GLOBAL_LOADS,
+    instructions_of,
+    is_called,
+    nested,
+    only_reads_item,
+)
+from raftnode.embedded.contents import RESOURCES, content_of
 from raftnode.embedded.structure import ATOMS
 
-_GLOBAL_LOADS: Final = ("LOAD_GLOBAL", "LOAD_NAME")
-_ATTRIBUTE_LOADS: Final = ("LOAD_ATTR", "LOAD_METHOD", "LOAD_SUPER_ATTR")
-_CALLS: Final = ("PRECALL", "CALL")
+_CONSTRUCTORS: Final = ("__new__", "__init__", "__post_init__", "__attrs_post_init__")
+_CONTEXT_METHODS: Final = ("__enter__", "__exit__", "__aenter__", "__aexit__")
 
 _FIND_ATTRIBUTES: Final = (getattr, operator.attrgetter, operator.methodcaller)
 _FIND_ANYTHING: Final = (globals, eval, exec, __import__, importlib.import_module, sys.modules)
@@ -52,7 +59,7 @@ class Reach:
     Attributes:
         names: The attributes that the code uses in any way.
         assigned: The attributes that it sets or deletes.
-        filled: The attributes that it uses other than by iterating over an item, as in `for each in self.groups[key]`.
+        filled: The attributes that it uses other than by reading an item, as in `for each in self.groups[key]`.
     """
 
     def __init__(
@@ -66,7 +73,7 @@ class Reach:
         self.assigned: set[str] = set()
         self.filled: set[str] = set()
         self._keep_alive = keep_alive
-        self._home = {_package_of(cls) for cls in classes}
+        self._is_own = partial(is_own, classes=classes)
         self._seen: dict[int, object] = {id(excluded): excluded}
         self._pending: list[object] = []
         self._classes: list[type] = []
@@ -74,13 +81,17 @@ class Reach:
         self._held: set[int] = set()
         """The objects that the code can get as values. Calling a function does not give that function."""
         self._held_names: set[str] = set()
+        self._constructed = set(map(id, classes))
+        """The classes that the code may call. It does not call one by reading its constant, or by using an instance."""
         self._created: set[int] = set()
         """The code of the functions that the code defines."""
         for each in (*functions, *classes):
             self._add(each, is_held=False)
-        while self._pending:
+        constructed = 0
+        while self._pending or constructed < len(self._constructed):
             while self._pending:
                 self._follow(self._pending.pop())
+            constructed = len(self._constructed)
             # The code may use any name on an instance of any class.
             for cls in self._classes:
                 self._follow_attributes(cls)
@@ -99,20 +110,24 @@ class Reach:
             if isinstance(callback, FunctionType):
                 return id(callback.__code__) in self._created
             return id(type(callback)) in self._seen
-        if hasattr(callback, "__wrapped__"):
-            return self.can_get(callback.__wrapped__)
+        if wrapped := self._wrapped_by(callback):
+            return any(map(self.can_get, wrapped))
+        if inspect.ismethoddescriptor(callback):
+            return True  # Like str.upper, it can notify nothing.
         receiver = getattr(callback, "__self__", sys)
         if not isinstance(receiver, ModuleType):
             return type(receiver) in ATOMS or callback.__name__ in self._held_names
         return _package_of(callback) in self._libraries - {"builtins"}
 
+    def _wrapped_by(self, callback: object) -> list[object]:
+        """Return the program's functions inside a library's wrapper."""
+        if hasattr(callback, "__wrapped__"):
+            return [callback.__wrapped__]
+        cells = (callback.__closure__ or ()) if isinstance(callback, FunctionType) else ()
+        return [each for each in map(content_of, cells) if inspect.isroutine(each) and self._is_own(_function_of(each))]
+
     def _uses(self, values: Iterable[object]) -> bool:
         return any(id(value) in self._seen for value in values)
-
-    def _is_own(self, value: object) -> bool:
-        """Return whether a function, class, module or instance is defined by the program, and not by a library."""
-        package = _package_of(value)
-        return package in self._home or not _is_library(package)
 
     def _add(self, value: object, *, is_held: bool) -> None:
         if type(value) in ATOMS:
@@ -142,8 +157,16 @@ class Reach:
             inside = gc.get_referents(value)
         for each in inside:
             self._add(each, is_held=True)
+            if each is not type(value):
+                self._constructed.add(id(each))
 
     def _follow_attributes(self, cls: type) -> None:
+        if "__subclasses__" in self.names and self._is_own(cls):
+            subclasses: list[type] = type.__subclasses__(cls)
+            for subclass in subclasses:
+                self._add(subclass, is_held=True)
+                self._constructed.add(id(subclass))
+        unused = {*_CONTEXT_METHODS, *(() if id(cls) in self._constructed else _CONSTRUCTORS)} - self.names
         for base in cls.__mro__:
             is_own = self._is_own(base)
             finds_all = is_own and self._uses(_FIND_ATTRIBUTES)
@@ -151,29 +174,51 @@ class Reach:
                 if not name.startswith("__"):
                     if finds_all or name in self.names:
                         self._add(value, is_held=finds_all or name in self._held_names)
-                elif is_own and isinstance(value, FunctionType) and not name.startswith("__annotate"):
+                        # A class method may call its class, and a nested class may be called.
+                        self._constructed.add(id(cls if isinstance(value, classmethod) else value))
+                elif is_own and isinstance(value, FunctionType) and name not in unused and "annotate" not in name:
                     self._add(value, is_held=name in self._held_names)
 
     def _read(self, function: FunctionType) -> None:
         self._keep_alive()
-        for code in _nested(function.__code__):
+        for code in nested(function.__code__):
             if code is not function.__code__:
                 self._created.add(id(code))
-            instructions, value = _instructions(code), None
+            instructions, value = instructions_of(code), None
             for position, each in enumerate(instructions[:-1]):
                 name, value = each.argval, _loaded(each, value, function)
                 if each.opname in ("STORE_ATTR", "DELETE_ATTR"):
                     self.names.add(name)
                     self.assigned.add(name)
-                elif each.opname in _ATTRIBUTE_LOADS:
+                elif each.opname == "WITH_EXCEPT_START":
+                    self.names.update(("__enter__", "__exit__"))
+                elif value is setattr:
+                    self.assigned.update(text for text in code.co_consts if isinstance(text, str))
+                elif each.opname in ATTRIBUTE_LOADS:
                     self.names.add(name)
-                    if not _is_called(each):
+                    if not is_called(each):
                         self._held_names.add(name)
-                    if not _iterates_over_item(instructions, position + 1):
+                    if not only_reads_item(instructions, position + 1):
                         self.filled.add(name)
-                # Of `module.name`, the code gets only that name.
-                if not (isinstance(value, ModuleType) and instructions[position + 1].opname in _ATTRIBUTE_LOADS):
-                    self._add(value, is_held=not _is_called(each))
+                # Of `module.name` and `Class.name`, the code gets only that name.
+                if instructions[position + 1].opname not in ATTRIBUTE_LOADS:
+                    self._add(value, is_held=not is_called(each))
+                    self._constructed.add(id(value))
+                elif not isinstance(value, ModuleType):
+                    self._add(value, is_held=False)
+
+
+def is_own(value: object, classes: list[type]) -> bool:
+    """Return whether the program defines a function, class, module or instance. It may be installed, like a library.
+
+    `classes` are known to be the program's.
+    """
+    package = _package_of(value)
+    return not _is_library(package) or package in map(_package_of, classes)
+
+
+def _function_of(routine: object) -> object:
+    return routine.__func__ if isinstance(routine, MethodType) else routine
 
 
 def _leads_everywhere(value: object) -> bool:
@@ -183,54 +228,17 @@ def _leads_everywhere(value: object) -> bool:
     return _package_of(value) == "raftnode" or (inspect.isbuiltin(value) and inspect.ismodule(value.__self__))
 
 
-def _nested(code: CodeType) -> Iterator[CodeType]:
-    """Yield the code of a function, and of the functions and classes inside it."""
-    yield code
-    for each in code.co_consts:
-        if isinstance(each, CodeType):
-            yield from _nested(each)
-
-
-def _instructions(code: CodeType) -> list[dis.Instruction]:
-    return [each for each in dis.get_instructions(code) if each.opname != "EXTENDED_ARG"]
-
-
 def _loaded(instruction: dis.Instruction, before: object, function: FunctionType) -> object:
     """Return the global object that an instruction loads, or None. `before` is that of the previous instruction."""
     name = instruction.argval
-    if instruction.opname in _GLOBAL_LOADS:
+    if instruction.opname in GLOBAL_LOADS:
         return function.__globals__.get(name, vars(builtins).get(name))
-    if instruction.opname in _ATTRIBUTE_LOADS and isinstance(before, ModuleType):
+    if instruction.opname in ATTRIBUTE_LOADS and isinstance(before, ModuleType):
         return vars(before).get(name)
     if instruction.opname == "IMPORT_NAME":
         package = function.__globals__.get("__package__")
         return sys.modules.get(f"{package}.{name}".rstrip(".")) or sys.modules.get(name)
     return None
-
-
-def _is_called(load: dis.Instruction) -> bool:
-    """Return whether the code calls what it loads at once. The compiler marks that in the argument's lowest bit."""
-    if load.opname == "LOAD_METHOD":
-        return True
-    has_mark = load.opname == "LOAD_GLOBAL" or (load.opname in _ATTRIBUTE_LOADS and sys.version_info >= (3, 12))
-    return has_mark and bool((load.arg or 0) & 1)
-
-
-def _iterates_over_item(instructions: list[dis.Instruction], start: int) -> bool:
-    """Return whether the mapping on top of the stack serves a loop over `mapping[key]` or `mapping.get(key, ...)`.
-
-    The item may pass through calls, such as `list()`.
-    """
-    is_get = instructions[start].opname in _ATTRIBUTE_LOADS and instructions[start].argval == "get"
-    height = 0
-    for position in range(start, len(instructions)):
-        each = instructions[position]
-        height += dis.stack_effect(each.opcode, each.arg)
-        if height <= 0:
-            is_item = each.opname in _CALLS if is_get else each.opname == "BINARY_SUBSCR" or each.argrepr == "[]"
-            after = (later.opname for later in instructions[position + 1 :] if later.opname not in _CALLS)
-            return is_item and next(after, "") == "GET_ITER"
-    return False
 
 
 def _package_of(value: object) -> str:

@@ -8,7 +8,7 @@ from raftnode.embedded.corrections import Correction
 from raftnode.embedded.errors import CommandFailed, Raised, ZoneMissing, pack_error, unpack_error
 from raftnode.embedded.notices import Losses
 from raftnode.embedded.structure import encode
-from raftnode.embedded.values import UNFIT, Codec, Inexact, Packed, Use
+from raftnode.embedded.values import UNFIT, Codec, Inexact, Packed, Reshaped, Use
 from raftnode.machine.protocol import CommandRefused
 from raftnode.wire.calls import EXACT_LEVEL
 
@@ -27,9 +27,9 @@ _corrected: Final = msgspec.msgpack.Decoder(tuple[msgspec.Raw, list[Correction]]
 class Converted(bytes):
     """The result of a command whose value had to be converted, such as a subclass of the annotated dataclass.
 
-    The bytes are the error that version 0.3.0 records, and the caller gets `answer`. The size of remembered results
-    decides whether a session's next write is applied, so it must be the same in every version with this feature level.
-    A snapshot has only the bytes.
+    The bytes are what version 0.3.0 records, mostly an error, and the caller gets `answer`. The size of remembered
+    results decides whether a session's next write is applied, so it must be the same in every version with this feature
+    level. A snapshot has only the bytes.
     """
 
     answer: bytes
@@ -44,24 +44,30 @@ def returned(name: str, codec: Codec, value: object, level: int, losses: Losses)
             return _of_packed(name, codec.pack(value, Use.RESULT))
         # A float may be an int here, and a float on a node that has loaded a snapshot.
         return _of_packed(name, (codec.encode(codec.decode(encode(value)) if codec.has_floats else value), ()))
+    except Reshaped as reshaped:
+        result: bytes
+        result = Converted(_of_packed(name, reshaped.nearest))
+        result.answer = _answer(name, reshaped)
+        return result
     except UNFIT as error:
         result = _LOST + _unfit(name, error).encode(errors="replace")
         if isinstance(error, Inexact):
             result = Converted(
                 raised(cause, "") if isinstance(cause := error.__cause__, NotImplementedError) else result
             )
-            result.answer = _answer(name, error, losses)
+            result.answer = _answer(name, error)
+            if result.answer[:1] != _LOST:
+                losses.note(f"the result of {name}", str(error))
         return result
 
 
-def _answer(name: str, loss: Inexact, losses: Losses) -> bytes:
+def _answer(name: str, loss: Inexact) -> bytes:
     """Return what the caller gets for a value that is not kept exactly. It never raises, which would be recorded."""
     try:
-        if loss.find_dropped():
-            raise loss
+        if dropped := loss.find_dropped():
+            raise ValueError(dropped)
     except Exception as error:
         return _LOST + _unfit(name, error).encode(errors="replace")
-    losses.note(f"the result of {name}", str(loss))
     return _of_packed(name, loss.nearest)
 
 

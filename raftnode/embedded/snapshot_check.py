@@ -7,7 +7,7 @@ depends. A repair that changes the class must come as a new version, because the
 import asyncio
 import re
 import threading
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, time
@@ -30,15 +30,15 @@ NEW_VERSION: Final = (
 )
 
 _DECLARE: Final = (
-    f"keep the data in a field that __post_init__() does not reset, and {NEW_VERSION}; only a cache, an index of the "
-    "fields or a connection needs no new version: build it in "
+    f"keep the data in a field that __post_init__() does not reset, and {NEW_VERSION}; only an index of the fields, a "
+    "connection or a collection of listeners needs no new version: build it in "
     "`@functools.cached_property def _index(self): return build_index(self)`, and discard it with "
     "`vars(self).pop('_index', None)` whenever those fields change"
 )
 _CALLBACK: Final = (
     "holds a callback that a command may have stored, and no snapshot has a callback; "
     f"store what it needs in a field, and {NEW_VERSION}; "
-    "if it is your program's listener, wrap it in a lambda, or keep the listeners in a functools.cached_property"
+    "if it is your program's listener, keep the listeners in a functools.cached_property"
 )
 _PLAIN: Final = f"store the annotated type, and {NEW_VERSION}"
 
@@ -148,6 +148,8 @@ class SnapshotCheck:
             return "hides its content, so no snapshot can have it"
         elif isinstance(one, dict) and cls is not Attributes:
             return self._change_of_mapping(one, other, holder)
+        elif isinstance(one, deque) and one.maxlen != other.maxlen:
+            return "has another maxlen after loading"
         elif cls in (float, Decimal, datetime, time):
             if differences(one, other) and not _has_foreign_fixed_zone(one, other):
                 return f"is {one!r:.120}, but {other!r:.120} after loading"
@@ -162,7 +164,7 @@ class SnapshotCheck:
             return "has a default_factory that loading does not restore"
         if list(one) == list(other):
             return ""
-        # If commands only iterate over the groups, as over listeners, the empty ones come from lookups.
+        # If commands only read single groups, as they do with listeners, they cannot see the empty ones.
         if isinstance(one, defaultdict | Counter) and (holder is None or holder.name in self._reach.filled):
             empty = [each.keys() - without_defaults(each).keys() for each in (one, other)]
             if keys := empty[0] ^ empty[1]:

@@ -74,6 +74,7 @@ class Dropped(NamedTuple):
     """A place, such as `["a"].payments`, that has other data after loading."""
 
     place: str
+    is_undeclared: bool = False
     reason: str = ""
     """The objection to a place that has the same data."""
 
@@ -110,17 +111,17 @@ def find_dropped(
         key = id(one), id(other)
         inner = () if key in seen else _pair_children(one, other, 0 if trail else first_index, is_listener)
         if inner is None:
-            yield Dropped(_place(trail))
+            yield Dropped(_place(trail), holder is not None)
             continue
         if objection is not None and (reason := objection(one, other, holder)):
-            yield Dropped(_place(trail), reason)
+            yield Dropped(_place(trail), holder is not None, reason)
         seen[key] = one, other
         for form, step, left, right in inner:
             if left is right or (type(left) is type(right) in (str, int) and left == right):
                 continue
             is_undeclared = form == _ATTRIBUTE and step not in saved_fields(type(one))
             if is_undeclared and own_methods(left, one) != own_methods(right, other):
-                yield Dropped(_place((trail, form, step)))
+                yield Dropped(_place((trail, form, step)), is_undeclared=True)
             elif is_undeclared:
                 queue.append(((trail, form, step), left, right, Holder(str(step), id(one), id(other))))
             elif holder and type(one) is Attributes:

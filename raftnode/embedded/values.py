@@ -75,6 +75,10 @@ class Inexact(ValueError):
         self.find_dropped = find_dropped
 
 
+class Reshaped(Inexact):
+    """A result has taken other types, which may hide a loss in an undeclared attribute. It is recorded as exact."""
+
+
 def refuse_dropped(value: object, loaded: object, first_index: int) -> None:
     """Raise ValueError if loading drops data."""
     for dropped in find_dropped(value, loaded, first_index):
@@ -146,11 +150,12 @@ class Codec:
             raise ValueError(f"the value{place} is not JSON with str keys, nested at most {JSON_DEPTH_MAX} deep")
         cause = None
         try:
-            packed, loaded, lost = self._compare(value, data, loaded, use)
+            packed, loaded, found = self._compare(value, data, loaded, use)
+            lost = _first_loss(found, use)
             loss = None if lost is None else f"the value{lost.text(value, first_index)} {use.value}"
         except (*UNFIT, NotImplementedError) as error:
             # An undeclared attribute may allow no comparison, like an array of numpy. A tzinfo may lack tzname().
-            packed, loss, cause = (data, ()), str(error), error
+            packed, loaded, loss, cause = (data, ()), self.decode(data), str(error), error
         equals = partial(is_equal, value, any_sequence=use is Use.ARGUMENT)
         if loss is not None and not (use is Use.RESULT or equals(loaded) or equals(self.decode(data))):
             raise ValueError(loss)
@@ -158,10 +163,12 @@ class Codec:
             refuse(value, loaded, first_index)
         if loss is not None:
             raise Inexact(loss, packed, partial(_dropped_by, value, loaded, use)) from cause
+        if use is Use.RESULT and any(isinstance(step, str) for each in found for step in each.path):
+            raise Reshaped("", packed, partial(_dropped_by, value, loaded, use))
         return packed
 
-    def _compare(self, value: object, data: bytes, loaded: object, use: Use) -> tuple[Packed, Any, Difference | None]:
-        """Return the value with its corrections, what that loads as, and a loss that remains."""
+    def _compare(self, value: object, data: bytes, loaded: object, use: Use) -> tuple[Packed, Any, list[Difference]]:
+        """Return the value with its corrections, what that loads as, and the differences that remain."""
         corrections = []
         if found := differences(value, loaded):
             if not self.has_sets and any(isinstance(each.one, (dict, set, frozenset)) for each in found):
@@ -180,12 +187,7 @@ class Codec:
             found = [
                 each for each in found if not (isinstance(each.one, RESOURCES) and type(each.one) is type(each.other))
             ]
-        losses = (each for each in found if use is Use.STATE or not _is_conversion(each, use))
-        lost = next(losses, None)
-        if lost is not None and use is not Use.RESULT and not lost.is_unequal:
-            # If the value is refused, the error must name the cause.
-            lost = next((each for each in losses if each.is_unequal), lost)
-        return (data, corrections), loaded, lost
+        return (data, corrections), loaded, found
 
     def has_immutable_items(self, value: object) -> bool:
         """Return whether a shallow copy is whole, and safe from later changes. A set may pose as a frozenset."""
@@ -214,18 +216,24 @@ class Codec:
         return corrected(value, corrections) if corrections else value
 
 
+def _first_loss(found: list[Difference], use: Use) -> Difference | None:
+    losses = (each for each in found if use is Use.STATE or not _is_conversion(each, use))
+    lost = next(losses, None)
+    if lost is not None and use is not Use.RESULT and not lost.is_unequal:
+        # If the value is refused, the error must name the cause.
+        return next((each for each in losses if each.is_unequal), lost)
+    return lost
+
+
 def _dropped_by(value: object, loaded: object, use: Use) -> str:
     """Return which data a value lacks after loading, or an empty string."""
-    dropped = next(find_dropped(value, loaded), None)
-    if dropped is None or (use is Use.RESULT and _has_only_other_forms(value, loaded)):
-        return ""
-    return str(dropped)
-
-
-def _has_only_other_forms(value: object, loaded: object) -> bool:
-    """Return whether a result has all its data after loading, although it has a dict for a dataclass, for example."""
-    losses = (each for each in differences(value, loaded) if not _is_conversion(each, Use.RESULT))
-    return not any(any(find_dropped(each.one, each.other)) for each in losses)
+    dropped = list(find_dropped(value, loaded))
+    if use is Use.RESULT and dropped and not any(each.is_undeclared for each in dropped):
+        # A field of a result may have another form, such as a dict for a dataclass.
+        losses = (each for each in differences(value, loaded) if not _is_conversion(each, use))
+        if not any(any(find_dropped(each.one, each.other)) for each in losses):
+            return ""
+    return str(dropped[0]) if dropped else ""
 
 
 def _is_conversion(found: Difference, use: Use) -> bool:

@@ -119,7 +119,9 @@ class Version:
         if not self.has_own_dump:
             check = self.snapshot_check(Losses(report=lambda text: None))
             try:
-                isolated(EXACT_LEVEL)(lambda: list(dump_fields(self.cls(), EXACT_LEVEL, check)))
+                isolated(EXACT_LEVEL)(lambda: list(dump_fields(self.new(), EXACT_LEVEL, check)))
+            except TypeError as error:
+                return f"a new {self.cls.__name__} cannot be copied: {error}; use only fields, and {NEW_VERSION}"
             except ValueError as error:
                 return f"in a new {self.cls.__name__}, {error}"
         return ""
@@ -127,12 +129,16 @@ class Version:
     @cached_property
     def shared_defaults(self) -> dict[str, object]:
         """The mutable defaults that all instances of a nested class share, by their attributes."""
-        fields = [(kind, field) for kind in self._kinds() if isinstance(kind, RECORDS) for field in kind.fields]
-        return {
-            f"{_class_of(kind).__name__}.{each.name}": each.default
-            for kind, each in fields
-            if _can_change(each.default)
-        }
+        found: dict[str, object] = {}
+        for kind in self._kinds():
+            if isinstance(kind, RECORDS):
+                cls = _class_of(kind)
+                defaults = [(field.name, field.default) for field in kind.fields]
+                if inspect.isfunction(initializer := inspect.getattr_static(cls, "__init__")):
+                    parameters = inspect.signature(initializer).parameters.values()
+                    defaults += [(each.name, each.default) for each in parameters]
+                found |= {f"{cls.__name__}.{name}": default for name, default in defaults if _can_change(default)}
+        return found
 
     @cached_property
     def records(self) -> list[type]:

@@ -179,7 +179,7 @@ def test_a_result_that_would_lose_data_fails_and_its_session_has_the_size_that_i
     machine.apply(1, encode_open_session())
     write = encode_write(1, 1, 0, adapter.encode(Shop.get, (), {}))
     (outcome,) = machine.apply_commands([LogEntry(index=2, term=1, kind=EntryKind.COMMAND, data=write)])
-    with pytest.raises(CommandFailed, match=r"get was applied, but .* Gift"):
+    with pytest.raises(CommandFailed, match=r"get was applied, but .* value\.tags"):
         adapter.decode(Shop.get, bytes(outcome.result))
     assert machine.result_bytes == 133 + RESULT_OVERHEAD_BYTES
 

@@ -56,6 +56,31 @@ class Half:
         return price // 2
 
 
+class Rule:
+    @classmethod
+    def new(cls) -> Any:
+        return cls()
+
+    def __init__(self) -> None:
+        self.apply = lambda price: price
+
+    def __enter__(self) -> Any:
+        return lambda price: price
+
+    def __exit__(self, *error: object) -> None: ...
+
+
+class Rounding(Rule):
+    @staticmethod
+    def down(price: int) -> int:
+        return price
+
+
+def entered() -> Any:
+    with Rule() as rule:
+        return rule
+
+
 class Step(enum.Enum):
     UP = 1
 
@@ -122,6 +147,10 @@ STORED = {
     "closure of a method": lambda prices: prices.discount(),
     "from a table": lambda _: TABLE["a"][0],
     "from an enum": lambda _: Step(1).rule,
+    "from a constructor": lambda _: Rule().apply,
+    "from a class method's constructor": lambda _: Rule.new().apply,
+    "from a context manager": lambda _: entered(),
+    "from a subclass": lambda _: Rule.__subclasses__()[0].down,
     "from a module": lambda _: samples.order,
     "from an import": lambda _: imported(),
     "by name in a module": lambda _: getattr(samples, "ORDER".lower()),
@@ -145,6 +174,7 @@ STORED = {
     "built-in method": lambda _: re.compile("a").match,
     "method of a text": lambda prices: getattr(str(prices.base), "FORMAT".lower()),
     "method of a built-in class": lambda _: str.upper,
+    "by name in a built-in class": lambda _: getattr(int, "__NEG__".lower()),
     "object of a library": lambda _: operator.itemgetter(0),
     "closure of a library": lambda _: functools.cmp_to_key(operator.sub),
 }
@@ -173,11 +203,23 @@ def test_a_listener_does_not_hide_a_stored_callback() -> None:
 
 
 class Application:
-    def __init__(self) -> None:
-        self.seen = []
+    IS_VERBOSE = False
 
-    def on_change(self, price: object) -> None:
-        self.seen.append(price)
+    def __init__(self) -> None:
+        self.made = lambda price: None
+
+    def __enter__(self) -> Any:
+        return lambda price: None
+
+    def count(self) -> None: ...
+
+
+class Service:
+    def on_change(self, price: object) -> None: ...
+
+
+APPLICATION = Application()
+del APPLICATION.made
 
 
 def notify(prices: Prices) -> None:
@@ -194,6 +236,10 @@ def notify(prices: Prices) -> None:
         listener(prices.base)
     for listener in prices.by_event.get("a", ()):
         listener(prices.base)
+    if prices.by_event["tested"] or Application.IS_VERBOSE:
+        APPLICATION.count()
+    further = prices.by_event["named"]
+    _ = [each(0) for each in further + prices.by_event["copied"].copy() + prices.by_event["sliced"][:]]
     prices.emitter.emit("unheard")
 
 
@@ -205,7 +251,10 @@ LISTENERS = {
     "closure": lambda: adding(1),
     "built-in": lambda: print,
     "partial": lambda: partial(print, "price"),
-    "method with the attribute's name": lambda: Application().on_change,
+    "method with the attribute's name": lambda: Service().on_change,
+    "from the constructor of a class that commands use": lambda: Application().made,
+    "from its context manager": lambda: APPLICATION.__enter__(),
+    "in a closure of a library": lambda: eval("lambda f: lambda x: f(x)", {"__name__": "functools"})(triple),
     "object": Half,
     "list": lambda: [].append,
     "queue": lambda: queue.Queue().put,
@@ -241,13 +290,27 @@ def test_a_method_that_only_the_program_calls_may_create_a_listener() -> None:
     assert seen == [5]
 
 
-def test_a_listener_that_a_command_could_store_works_in_the_advised_lambda() -> None:
-    adapter = shop(lambda prices: sorted([1], key=double))
-    adapter.machine.prices.on_change = double
-    with pytest.raises(StateNotSaved, match="wrap it in a lambda"):
-        adapter.digest()
-    adapter.machine.prices.on_change = lambda price: double(price)
+def test_a_listener_that_a_command_could_store_works_in_the_advised_property() -> None:
+    @dataclass
+    class Watched(Prices):
+        @functools.cached_property
+        def listeners(self) -> list[object]:
+            return []
+
+    class Shop(Machine):
+        prices: Watched = Watched()
+
+        @command
+        def sort(self) -> list[int]:
+            return sorted([1], key=double)
+
+    adapter = exact(Shop)
+    call(adapter, Shop.sort)
+    adapter.machine.prices.listeners.append(double)
     adapter.digest()
+    adapter.machine.prices.rules.append(double)
+    with pytest.raises(StateNotSaved, match=r"listener.*cached_property"):
+        adapter.digest()
 
 
 def drain(prices: Prices) -> None:
@@ -255,11 +318,23 @@ def drain(prices: Prices) -> None:
     prices.by_event["mail"].pop()
 
 
+def drain_by_name(prices: Prices) -> None:
+    mail = prices.by_event["mail"]
+    mail.append(1)
+    mail.pop()
+
+
+def look_up(prices: Prices) -> None:
+    prices.by_event["mail"]
+
+
 EMPTY_GROUPS = {
-    "lookup": lambda prices: prices.by_event["mail"],
+    "lookup": look_up,
+    "counted": lambda prices: prices.by_event["mail"] or len(prices.by_event),
+    "drained by name": drain_by_name,
     "assignment": lambda prices: prices.by_event.update(mail=[]),
     "drained": drain,
-    "inside an object": lambda prices: prices.emitter.handlers["mail"],
+    "inside an object": lambda prices: prices.emitter.handlers["mail"].clear(),
 }
 
 
@@ -273,6 +348,21 @@ def test_the_empty_groups_beside_a_listener_are_no_data() -> None:
     adapter = shop(EMPTY_GROUPS["lookup"])
     adapter.machine.prices.by_event["change"].append(print)
     adapter.digest()
+
+
+def test_a_partial_of_post_init_in_the_first_state_is_saved() -> None:
+    @dataclass
+    class Fee:
+        def __post_init__(self) -> None:
+            self.rule = partial(operator.add, 0)
+
+    class Fees(Machine):
+        fee: Fee = Fee()
+
+    adapter = exact(Fees)
+    call(adapter, Fees.upgrade)
+    adapter.digest()
+    assert adapter.flaw == ""
 
 
 def test_a_semaphore_that_a_command_keeps_fails_the_snapshot() -> None:

@@ -1,7 +1,9 @@
 """Data that a command keeps outside the fields fails the snapshot. What the program keeps there does not."""
 
+import hashlib
 import itertools
 import queue
+import random
 from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -24,6 +26,22 @@ class Stats:
     total: int = 0
 
 
+class Numbers:
+    def __init__(self) -> None:
+        self.last = 0
+
+    def next(self) -> None:
+        self.last += 1
+
+
+class Subscriber:
+    def __init__(self) -> None:
+        self.seen = []
+
+    def put(self, item: int) -> None:
+        self.seen.append(item)
+
+
 def store(body: Callable[[Any, Any], object]) -> tuple[Adapter, Any]:
     """Return a started machine whose command `run` calls `body(machine, Order)`, and the class Order."""
 
@@ -36,6 +54,9 @@ def store(body: Callable[[Any, Any], object]) -> tuple[Adapter, Any]:
         buffer: ClassVar[bytearray] = bytearray()
         totals: ClassVar[Stats] = Stats()
         ids: ClassVar[Any] = itertools.count()
+        dice: ClassVar[Any] = random.Random(1)
+        options: ClassVar[dict[str, Any]] = {"verbose": False}
+        first = None
 
     class Slots:
         __slots__ = ("count", "outbox")
@@ -43,6 +64,7 @@ def store(body: Callable[[Any, Any], object]) -> tuple[Adapter, Any]:
     class Store(Slots, Machine):
         orders: list[Order] = []
         subscribers: ClassVar[list[Any]] = []
+        numbers = Numbers()
 
         @command
         def run(self) -> None:
@@ -79,6 +101,14 @@ CHANGES = {
     "Order.buffer": lambda _, order: order.buffer.append(5),
     "Order.totals": lambda _, order: setattr(order.totals, "total", 5),
     "Order.ids": lambda _, order: next(order.ids),
+    "Order.SEEN, an object": lambda _, order: order.SEEN.update(b=Subscriber()),
+    "Order.SEEN, None": lambda _, order: order.SEEN.update(b=None),
+    "Order.SEEN, an empty group": lambda _, order: order.SEEN.update(b=[]),
+    "Order.number, by name": lambda _, order: setattr(order, "number", 1),
+    "Order.first": lambda _, order: setattr(order, "first", Subscriber()),
+    "Order.options": lambda _, order: order.options.update(verbose=True),
+    "Order.dice": lambda _, order: order.dice.random(),
+    "Store.numbers": lambda machine, _: machine.numbers.next(),
     "Store.further": add_attribute,
     "Store.subscribers": lambda machine, _: machine.subscribers.append(partial(max, 5)),
     "Store.count": count_in_slot,
@@ -90,7 +120,7 @@ CHANGES = {
 def test_a_command_that_changes_a_class_attribute_or_a_slot_fails_the_snapshot(place: str) -> None:
     adapter, _ = store(CHANGES[place])
     call(adapter, adapter.cls.run)
-    with pytest.raises(StateNotSaved, match=f"{place} is no field.*new version"):
+    with pytest.raises(StateNotSaved, match=f"{place.partition(',')[0]} is no field.*new version"):
         adapter.digest()
 
 
@@ -98,14 +128,18 @@ def test_the_program_may_keep_its_listeners_and_flags_there() -> None:
     def notify(machine: Any, order: Any) -> None:
         for each in machine.subscribers + machine.outbox if order.is_live else ():
             (each if callable(each) else each.put)(5)
+        if order.options["verbose"]:
+            machine.application.next()
 
     adapter, order = store(notify)
     seen, waiting = [], queue.Queue()
-    order.is_live = True
+    order.is_live = order.options["verbose"] = True
+    adapter.cls.application = Numbers()
     order.SEEN["b"] = [5]
-    adapter.machine.subscribers.extend([lambda it: seen.append(it), waiting])
+    adapter.machine.subscribers.extend([lambda it: seen.append(it), waiting, Subscriber()])
     adapter.machine.outbox.append(seen.append)
     call(adapter, adapter.cls.run)
+    adapter.machine.outbox.append(("a label", print))
     adapter.digest()
     assert (seen, waiting.get_nowait()) == ([5, 5], 5)
 
@@ -143,6 +177,27 @@ class Unannotated:
     payments = []
 
 
+@dataclass(init=False)
+class Tagged:
+    tags: list[int]
+
+    def __init__(self, tags: list[int] = []) -> None:  # noqa: B006
+        self.tags = tags
+
+
+@dataclass
+class Checksum:
+    def __post_init__(self) -> None:
+        self.hash = hashlib.sha256()
+
+
+class Checked(Machine):
+    checksum: Checksum = field(default_factory=Checksum)
+
+    @command
+    def read(self) -> None: ...
+
+
 class Fees(Machine):
     fees: dict[str, int] = field(default_factory=lambda: defaultdict(lambda: 70))
 
@@ -152,7 +207,14 @@ class Fees(Machine):
 
 
 @pytest.mark.parametrize(
-    ("cls", "place"), [(bank(), r"Account\.stats"), (box(Unannotated), r"Unannotated\.payments"), (Fees, "fees has")]
+    ("cls", "place"),
+    [
+        (bank(), r"Account\.stats"),
+        (box(Unannotated), r"Unannotated\.payments"),
+        (Fees, "fees has"),
+        (box(Tagged), r"Tagged\.tags"),
+        (Checked, "cannot be copied"),
+    ],
 )
 def test_the_machine_check_and_a_node_report_the_flaw_of_a_class(cls: type[Machine], place: str) -> None:
     with pytest.raises(AssertionError, match=f"{place}.*new version") as raised:

@@ -26,7 +26,7 @@ from typing import Any, NamedTuple
 import msgspec
 import pytest
 
-from raftnode.embedded import Machine, command
+from raftnode.embedded import CommandFailed, Machine, command
 from raftnode.embedded.adapter import Adapter
 from raftnode.embedded.fields import ITEMS_AT_ONCE
 from raftnode.machine.errors import StateNotSaved
@@ -612,6 +612,19 @@ def test_an_argument_is_refused_if_its_private_attribute_would_change(make: Any,
         call(exact(cls), cls.put, record)
 
 
+@pytest.mark.parametrize(("make", "extra"), [(lambda: None, 5), (int, 5), (str, "a"), (list, [5])])
+def test_a_result_is_refused_if_its_attribute_would_change(make: Any, extra: object) -> None:
+    record = replaced(make, extra)
+
+    class Source(Machine):
+        @command
+        def get(self) -> type(record):
+            return record
+
+    with pytest.raises(CommandFailed, match=r"value\._extra"):
+        call(exact(Source), Source.get)
+
+
 def test_an_argument_may_have_a_listener() -> None:
     record = replaced(list, [print])
     cls = box(type(record))
@@ -643,6 +656,7 @@ SAME_DATA = {
     "type": (lambda: 1, lambda: True, "type bool, but int"),
     "digits": (lambda: Decimal("1.5"), lambda: Decimal("1.50"), "1.50"),
     "sign": (lambda: 0.0, lambda: -0.0, "-0.0"),
+    "limit": (deque, lambda: deque(maxlen=2), "maxlen"),
     "factory": (lambda: defaultdict(int), lambda: defaultdict(list), "default_factory"),
     "one object": (lambda: [[], []], shared_row, "same object"),
     "two objects": (shared_row, lambda: [[], []], "same object"),
