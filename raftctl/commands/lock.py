@@ -128,7 +128,7 @@ def elect(
     codes of `raftctl lock`.
 
     Permanent errors, such as wrong credentials, are fatal only before the cluster has accepted its first request.
-    Likewise, a COMMAND that cannot be run is fatal only if it has never started.
+    Likewise, a COMMAND that cannot be run is fatal only if it has never started. A restore is always fatal.
 
     Example: raftctl elect svc/billing -- sh -c 'echo elected; exec sleep 1h'
     """

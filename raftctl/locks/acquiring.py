@@ -8,7 +8,7 @@ from raftctl.cluster.connection import Cluster, command_error
 from raftctl.local.programs import tell_systemd
 from raftctl.locks.advice import holder_text, outage, permanence
 from raftctl.locks.environment import outer_lock
-from raftctl.locks.obstacles import Obstacles, is_temporary
+from raftctl.locks.obstacles import Obstacles, is_restore, is_temporary
 from raftctl.locks.signals import Signals
 from raftctl.locks.terms import Terms
 from raftctl.output.text import escape_key
@@ -74,6 +74,9 @@ class CommandLock:
             try:
                 self._step(wait_limit, is_first=is_first)
             except CommandError as error:
+                if self._has_answered and is_restore(error):
+                    error.next_step = "the cluster was restored: start this command again"
+                    raise
                 if wait_limit.passed or not self._outlasts(error):
                     raise
                 self._obstacles.report(error)

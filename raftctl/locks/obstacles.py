@@ -30,6 +30,14 @@ def is_temporary(error: CommandError) -> bool:
     return False
 
 
+def is_restore(error: CommandError) -> bool:
+    """Return whether an error says that only a restored cluster answers. A running command never switches to it."""
+    cause = error.__cause__
+    if not isinstance(cause, client.WrongCluster) or not cause.statuses:
+        return False
+    return all(status.restored_index and status.cluster_id != cause.expected for status in cause.statuses)
+
+
 class Obstacles:
     """Reports each reason for waiting once, and reports when the last one is gone.
 

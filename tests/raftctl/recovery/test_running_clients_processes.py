@@ -24,7 +24,7 @@ def start_with_tls(cluster: ProcessCluster) -> None:
     cluster.wait_leader()
 
 
-def test_clients_with_few_rights_and_kv_watch_report_a_restore(tmp_path: Path, cli: Cli) -> None:
+def test_clients_with_few_rights_kv_watch_and_elect_report_a_restore(tmp_path: Path, cli: Cli) -> None:
     admin = authority().issue(tmp_path / "admin", "raft://test/client/admin?role=admin")
     limited = authority().issue(tmp_path / "limited", "raft://test/client/limited?role=writer&prefix=k")
     cluster = ProcessCluster(tmp_path, 1)
@@ -44,6 +44,10 @@ def test_clients_with_few_rights_and_kv_watch_report_a_restore(tmp_path: Path, c
         watch = stack.enter_context(subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True))
         stack.callback(watch.kill)
         assert watch.stdout.readline()
+        words = python_module("raftctl", "elect", "leader", "--ttl", "6s", *target, "--", "sh", "-c", "echo ran")
+        elect = stack.enter_context(subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True))
+        stack.callback(elect.kill)
+        assert elect.stdout.readline() == "ran\n"
         assert cli(f"snapshot save {backup}", *target).code == 0
         cluster.kill()
         shutil.rmtree(cluster.data_dir("n1"))
@@ -58,6 +62,8 @@ def test_clients_with_few_rights_and_kv_watch_report_a_restore(tmp_path: Path, c
             assert raised.value.found == {("test", new_id): cluster.endpoints}
         assert f"--cluster-id {new_id}" in watch.communicate(timeout=READY_SECONDS)[1]
         assert watch.returncode == 2
+        assert "was restored: start this command again" in elect.communicate(timeout=READY_SECONDS)[1]
+        assert elect.returncode == 125
         with Client(endpoints, cluster_id=cluster.cluster_id) as stranger, pytest.raises(NotTrusted) as refused:
             stranger.get("k")
         assert new_id not in str(refused.value)
