@@ -28,6 +28,7 @@ from raftctl.diagnosis.findings import Facts, Finding, Severity, by_urgency, fin
 from raftctl.diagnosis.remedies import MANUAL_PAGE, Step
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise, advise_shell, keep_option, raftctl
+from raftnode.cli_common.founders import awaits_founders
 from raftnode.cli_common.text import quote
 from raftnode.config.cluster_file import join_command, move_away
 from raftnode.config.values import rfc3339
@@ -428,6 +429,10 @@ def _if_it_is_gone(facts: Facts, member: Member) -> Iterator[str]:
     if view.leader is None or view.voters_up < view.quorum:
         return
     gone = f"if the machine of {member.name} is permanently lost"
+    if awaits_founders(view.leader) and member.name in view.leader.awaited_voters:
+        manual = "see A LOST DIRECTORY in raftnode-embedded(7)"
+        yield f"{member.name} may have the only copy of the data; {gone}, restore a backup: {manual}"
+        return
     if member.kind != "voter":
         yield f"{gone}, " + facts.remedies.replace(member.name)
         return

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import LEADER_S, POLL_S, ROUND_S, fetch_view
 from raftctl.cluster.patience import Patience
+from raftctl.cluster.problems import REPLACED
 from raftctl.cluster.view import REJECTED, Member, View
 from raftctl.output.progress import reported
 from raftctl.snapshots.nodes import SnapshotUnavailable, ask_member, view_with_time_left
@@ -173,6 +174,10 @@ def longest_log(*members: Member) -> int:
 
 def may_miss(view: View, missing: int) -> str:
     """Say how many entries a snapshot may lack if no leader gave it: one member may lack committed entries."""
+    if any(problem.code == REPLACED for problem in view.problems):
+        return "entries may be missing: other members have lost their data"
+    if view.leader is not None and awaits_founders(view.leader):
+        return "entries may be missing: these members may have lost their data"
     if _majority_answers(view):
         return f"up to {counted(missing, 'entry')} may be missing" if missing else "no entries are missing"
     known = f"{counted(missing, 'entry')} or more" if missing else "entries"

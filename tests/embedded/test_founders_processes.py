@@ -14,7 +14,7 @@ import pytest
 import tomli_w
 
 from raftctl.recovery.dated_id import dated_id
-from raftnode.client import NotDone
+from raftnode.client import NotDone, Refused
 from raftnode.embedded import Node
 from raftnode.wire.client import NodeStatus
 from tests.embedded.nodes import Counters, Nodes, address, cluster, until
@@ -53,7 +53,7 @@ class Founders:
         environment = os.environ | {"RAFTCTL_ENDPOINTS": ",".join(self.nodes.members.values())}
         done = await asyncio.to_thread(subprocess.run, command, env=environment, capture_output=True, text=True)
         assert not check or not done.returncode, done.stderr
-        return done.stdout
+        return done.stdout if "json" in words else " ".join((done.stdout + done.stderr).split())
 
     async def check_refusal(self, names: str, missing: tuple[str, ...], text: str) -> None:
         """Check that each kind of call fails on each of these nodes. Concurrent calls wait for one session."""
@@ -175,7 +175,9 @@ async def mount_old_directories(founders: Founders) -> None:
 
 async def restore_from_c(founders: Founders) -> None:
     path, members = founders.nodes.path, founders.nodes.members
-    await founders.raftctl("snapshot", "save", str(path / "rescue.snap"), "--from", "c")
+    assert "have lost their data" in await founders.raftctl(
+        "snapshot", "save", str(path / "rescue.snap"), "--from", "c"
+    )
     await founders.stop("abc")
     listed = [
         {"id": number, "name": name, "address": members[name], "data_dir": str(founders.directory(name))}
@@ -212,6 +214,8 @@ def test_an_empty_majority_never_begins_again(tmp_path: Path, repair: Callable[[
             await founders["c"].with_timeout(SHORT_S).refresh()
         assert founders["c"].machine.values == {"x": 1}
 
+        with pytest.raises(Refused, match="c has the data of an earlier cluster"):
+            await founders["a"].remove_member("c")
         findings = json.loads(await founders.raftctl("doctor", "-o", "json", check=False))["findings"]
         critical = {finding["code"] for finding in findings if finding["severity"] == "critical"}
         # raftctl sees no leader if the old cluster has had more elections than the new one.

@@ -14,22 +14,33 @@ the followers and the next leader would wait for a founder that has stopped sinc
 """
 
 from raftnode.core.errors import ProposalRejected
+from raftnode.core.membership import Configuration
 from raftnode.core.types import NodeId, NodeRole
 from raftnode.machine.sessions.machine import SessionMachine, encode_open_session
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.durability import Durability
+from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.membership.address_book import member_context
+from raftnode.replica.membership.conf_change import ChangeRefused
 from raftnode.replica.membership.write_gate import WriteGate
-from raftnode.wire.hello import Welcome
+from raftnode.wire.codes import Refusal
+from raftnode.wire.hello import REJECT_INSTANCE, Welcome
 
 
 class Founders(Component):
     """Closes the write gate for the founders that this node has not met. A removed founder no longer counts."""
 
     def __init__(
-        self, context: ReplicaContext, *, machine: SessionMachine, durability: Durability, gate: WriteGate
+        self,
+        context: ReplicaContext,
+        *,
+        machine: SessionMachine,
+        durability: Durability,
+        gate: WriteGate,
+        connectivity: Connectivity,
     ) -> None:
         super().__init__(context)
+        self._connectivity = connectivity
         self._machine = machine
         self._durability = durability
         self._gate = gate
@@ -57,6 +68,17 @@ class Founders(Component):
         configuration = self._node.configuration
         awaited = sorted(self._unmet.intersection(configuration.members())) if self.is_new else []
         self._gate.await_founders(tuple(member_context(configuration, node).name for node in awaited))
+
+    def check_members(self, target: Configuration) -> None:
+        """Raise ChangeRefused if a change would end the wait for a founder that is running with other data."""
+        for node in sorted(self._unmet.difference(target.members()) if self.is_new else ()):
+            if self._connectivity.dial_codes.get(node) == REJECT_INSTANCE:
+                name = self._address_book.name_of(node)
+                raise ChangeRefused(
+                    Refusal.IMPOSSIBLE,
+                    f"{name} has the data of an earlier cluster, and without {name} the cluster would begin empty: "
+                    f"see A LOST DIRECTORY in raftnode-embedded(7); only to give up that data, stop {name} first",
+                )
 
     def record(self) -> None:
         """Propose the first command, if this node leads other members and has met every founder."""

@@ -3,7 +3,7 @@
 A membership change takes a few turns. The answer is done, not done, or unknown if this node can no longer tell.
 """
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -67,6 +67,7 @@ class MemberRequests(PendingRequests[_Change]):
         replies: Replies,
         transferees: TransfereePicker,
         is_temporary: bool = False,
+        check_members: Callable[[Configuration], None] = lambda target: None,
     ) -> None:
         super().__init__(context, replies)
         self._admin_requests = admin_requests
@@ -74,6 +75,7 @@ class MemberRequests(PendingRequests[_Change]):
         self._quota = quota
         self._transferees = transferees
         self._is_temporary = is_temporary
+        self._check_members = check_members
 
     def change(self, client: Hashable, request: wire.ChangeMembers) -> None:
         """Change the members and answer when the change is committed, or answer at once why it is refused.
@@ -131,6 +133,7 @@ class MemberRequests(PendingRequests[_Change]):
             accept_quorum_loss=self._accepts_quorum_loss(request),
             caught_up=caught_up,
         )
+        self._check_members(plan.target)
         if self._node.node_id not in plan.target.voters and not self._accepts_quorum_loss(request):
             down = {voter for voter in status.configuration.voters if not member_health[voter].up}
             remaining = [voter for voter in plan.target.voters if voter not in down]

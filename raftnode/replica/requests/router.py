@@ -17,6 +17,7 @@ from raftnode.replica.freshness import Freshness
 from raftnode.replica.leadership.failure_detector import FailureDetector
 from raftnode.replica.leadership.leadership_transfer import TransfereePicker, Transfers
 from raftnode.replica.levels import Levels
+from raftnode.replica.membership.founders import Founders
 from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.process import Process
 from raftnode.replica.reporting.audit import ADMIN_REQUESTS, Audit
@@ -68,6 +69,7 @@ class Router(Component):
         levels: Levels,
         quota: Quota,
         write_gate: WriteGate,
+        founders: Founders,
         status: StatusReport,
         snapshots: Snapshots,
         snapshot_store: SnapshotStore,
@@ -123,6 +125,7 @@ class Router(Component):
             replies=replies,
             transferees=transferees,
             is_temporary=process.is_temporary(),
+            check_members=founders.check_members,
         )
         self._leadership = LeadershipRequests(
             context, admin_requests=admin_requests, replies=replies, transferees=transferees, transfers=transfers

@@ -1,9 +1,14 @@
 """Advice for embedded nodes has no commands of the daemon, and keeps the user's names and paths."""
 
+import pytest
+from msgspec.structs import replace
+
 from raftctl.cluster.view import View
 from raftctl.diagnosis.diagnose import diagnose
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.remedies import Embedded, Manual, Target
+from raftnode.wire.client import MemberState
+from tests.raftctl.diagnosis.cases import N2, answers, leader
 
 
 class EmbeddedView(View):
@@ -22,3 +27,10 @@ def test_a_step_for_an_embedded_node_is_an_instruction() -> None:
     assert found.with_step(Manual().start(Target("n1", "my dir"))).next == "raftnode run --data-dir 'my dir'"
     stop = found.with_step(Embedded().stop_removed(Target("n1", "", "n1")))
     assert (stop.next, stop.on, stop.evidence) == ("", "n1", ("stop the program that embeds the node",))
+
+
+@pytest.mark.parametrize(("awaited", "advice"), [([], "member replace n3"), (["n3"], "n3 may have the only copy")])
+def test_an_awaited_founder_is_not_to_be_replaced(awaited: list[str], advice: str) -> None:
+    status = replace(leader(state=MemberState.DOWN), awaited_voters=awaited, machine=("Counter", 1, (1,)))
+    (down,) = (finding for finding in answers(status, N2) if finding.subject == "n3")
+    assert [advice in line for line in down.evidence if "permanently lost" in line] == [True]
