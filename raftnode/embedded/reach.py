@@ -139,20 +139,20 @@ class Reach:
             self._pending.append(value)
 
     def _follow(self, value: Any) -> None:
-        is_own = self._is_own(value)
-        if not is_own:
+        is_library = not self._is_own(value)
+        if is_library:
             self._libraries.add(_package_of(value))
         inside: Iterable[object] = ()
         if isinstance(value, FunctionType):
             inside = [*(value.__closure__ or ()), value.__defaults__, value.__kwdefaults__, *vars(value).values()]
-            if is_own:
+            if not is_library:
                 self._read(value)
         elif isinstance(value, type):
             self._classes.append(value)
             inside = value.__members__.values() if isinstance(value, enum.EnumType) else ()
         elif isinstance(value, ModuleType):
             members = [each for name, each in vars(value).copy().items() if not name.startswith("__")]
-            inside = members if is_own else [each for each in members if inspect.isbuiltin(each)]
+            inside = filter(inspect.isbuiltin, members) if is_library else members
         elif not _leads_everywhere(value):
             inside = gc.get_referents(value)
         for each in inside:
@@ -168,15 +168,15 @@ class Reach:
                 self._constructed.add(id(subclass))
         unused = {*_CONTEXT_METHODS, *(() if id(cls) in self._constructed else _CONSTRUCTORS)} - self.names
         for base in cls.__mro__:
-            is_own = self._is_own(base)
-            finds_all = is_own and self._uses(_FIND_ATTRIBUTES)
+            is_readable = self._is_own(base)
+            finds_all = is_readable and self._uses(_FIND_ATTRIBUTES)
             for name, value in vars(base).copy().items():
                 if not name.startswith("__"):
                     if finds_all or name in self.names:
                         self._add(value, is_held=finds_all or name in self._held_names)
                         # A class method may call its class, and a nested class may be called.
                         self._constructed.add(id(cls if isinstance(value, classmethod) else value))
-                elif is_own and isinstance(value, FunctionType) and name not in unused and "annotate" not in name:
+                elif is_readable and isinstance(value, FunctionType) and name not in unused and "annotate" not in name:
                     self._add(value, is_held=name in self._held_names)
 
     def _read(self, function: FunctionType) -> None:

@@ -136,6 +136,16 @@ def imported() -> Any:
     return order
 
 
+def imported_relatively() -> Any:
+    from .samples import order
+
+    return order
+
+
+def library_closure(function: Any) -> Any:
+    return eval("lambda f: lambda x: f(x)", {"__name__": "functools"})(function)
+
+
 STORED = {
     "lambda": lambda _: lambda price: price + 20,
     "partial": lambda _: partial(operator.add, 20),
@@ -153,6 +163,7 @@ STORED = {
     "from a subclass": lambda _: Rule.__subclasses__()[0].down,
     "from a module": lambda _: samples.order,
     "from an import": lambda _: imported(),
+    "from a relative import": lambda _: imported_relatively(),
     "by name in a module": lambda _: getattr(samples, "ORDER".lower()),
     "by name in a library": lambda _: partial(getattr(operator, "ADD".lower()), 20),
     "by name in a class": lambda _: getattr(Half(), "OF".lower()),
@@ -214,6 +225,10 @@ class Application:
     def count(self) -> None: ...
 
 
+class Callback(Application):
+    def __call__(self, price: object) -> None: ...
+
+
 class Service:
     def on_change(self, price: object) -> None: ...
 
@@ -254,8 +269,9 @@ LISTENERS = {
     "method with the attribute's name": lambda: Service().on_change,
     "from the constructor of a class that commands use": lambda: Application().made,
     "from its context manager": lambda: APPLICATION.__enter__(),
-    "in a closure of a library": lambda: eval("lambda f: lambda x: f(x)", {"__name__": "functools"})(triple),
+    "in a closure of a library": lambda: library_closure(triple),
     "object": Half,
+    "object of a subclass of a class that commands use": Callback,
     "list": lambda: [].append,
     "queue": lambda: queue.Queue().put,
     "asyncio": lambda: asyncio.Queue().put_nowait,
@@ -280,6 +296,19 @@ def test_the_program_may_give_its_listeners_another_collection_and_share_it() ->
     adapter.digest()
     prices.named = prices.emitter.handlers = {"a": [print]}
     adapter.digest()
+
+
+def test_a_partial_is_a_listener_if_commands_make_none() -> None:
+    adapter = shop(lambda prices: sorted([1], key=double))
+    adapter.machine.prices.on_change = partial(double, 1)
+    adapter.digest()
+
+
+def test_a_library_closure_without_a_function_of_the_program_is_within_reach() -> None:
+    adapter = shop(lambda prices: functools.reduce(max, [1]))
+    adapter.machine.prices.on_change = library_closure(abs)
+    with pytest.raises(StateNotSaved, match="callback"):
+        adapter.digest()
 
 
 def test_a_method_that_only_the_program_calls_may_create_a_listener() -> None:

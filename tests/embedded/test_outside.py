@@ -144,6 +144,23 @@ def test_the_program_may_keep_its_listeners_and_flags_there() -> None:
     assert (seen, waiting.get_nowait()) == ([5, 5], 5)
 
 
+def test_a_class_attribute_and_the_first_state_may_have_cycles() -> None:
+    @dataclass
+    class Ring:
+        nodes: ClassVar[list[object]] = []
+
+        def __post_init__(self) -> None:
+            self.neighbors = [self]
+
+    class Rings(Machine):
+        ring: Ring = Ring()
+
+    Ring.nodes.append(Ring.nodes)
+    adapter = exact(Rings)
+    call(adapter, Rings.upgrade)
+    assert loaded(adapter.snapshot(), Rings).digest() == adapter.digest()
+
+
 def bank() -> type[Machine]:
     class Account(msgspec.Struct):
         stats: Stats = Stats()

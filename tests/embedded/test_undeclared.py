@@ -625,6 +625,12 @@ def test_a_result_is_refused_if_its_attribute_would_change(make: Any, extra: obj
         call(exact(Source), Source.get)
 
 
+def test_a_conversion_inside_an_argument_causes_no_warning() -> None:
+    adapter = exact(cls := box(Words))
+    assert call(adapter, cls.put, Words(("fig",))) == Words(["fig"])
+    assert adapter.warnings() == []
+
+
 def test_an_argument_may_have_a_listener() -> None:
     record = replaced(list, [print])
     cls = box(type(record))
