@@ -252,8 +252,10 @@ def test_a_founder_with_data_does_not_count_even_if_it_accepts_the_leader(tmp_pa
         assert await founders.add("c") == 1
         await founders["c"].refresh()
         await founders["c"].snapshot()
-        old_term = founders["c"].status().term
+        stopped = founders["c"]
         await founders.stop("bc")
+        # A leader that stops hands over, which begins another term.
+        old_term = stopped.status().term
         for name in "ab":
             shutil.rmtree(founders.directory(name))
 
