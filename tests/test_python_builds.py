@@ -15,7 +15,7 @@ import pytest
 import raftctl
 import raftnode
 from raftctl.commands.kv.watch_program import _as_standard_input
-from raftctl.local import processes
+from raftctl.launcher import processes
 from raftnode.embedded import Machine, command
 from raftnode.embedded.version import version_of
 from tests.support.old_python import NAMES, output_of

@@ -28,6 +28,7 @@ from raftctl.cli.time_range import parse_range
 from raftnode.cli_common.advice import advise, advise_shell, join
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import misspelled, quote_path
+from raftnode.config import data_files
 from raftnode.wire.address import correct_address
 
 OTHER_NAMES: Final = {
@@ -451,7 +452,6 @@ def _restart_cluster(given: list[str], _literal: Sequence[str]) -> str:
 def _show_logs(given: list[str], _literal: Sequence[str]) -> str:
     """Return the advice for `cluster logs`, in which -f may mean --follow."""
     from raftctl.local.cluster_files import load_cluster_file
-    from raftctl.local.processes import LOG_FILE
 
     file, names = _file_and_nodes(given)
     try:
@@ -459,7 +459,9 @@ def _show_logs(given: list[str], _literal: Sequence[str]) -> str:
     except UsageError:
         listed = ()
     chosen = [node for node in listed if node.name in names] or listed
-    logs = [quote_path(os.path.join(str(node.data_dir), LOG_FILE)) for node in chosen] or [f"DIR/data/NAME/{LOG_FILE}"]
+    logs = [quote_path(os.path.join(str(node.data_dir), data_files.LOG)) for node in chosen] or [
+        f"DIR/data/NAME/{data_files.LOG}"
+    ]
     steps = (
         advise_shell("the nodes of cluster up log to files", f"tail -n 50 {' '.join(logs)}"),
         advise("for the events of any cluster", "events tail"),

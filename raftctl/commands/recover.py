@@ -11,8 +11,8 @@ from raftctl.cli.context import CommandContext
 from raftctl.diagnosis.local_node import ask_address
 from raftctl.diagnosis.node_directory import find_process, read_settings
 from raftctl.diagnosis.remedies import Deployed
+from raftctl.launcher.processes import locked_by
 from raftctl.local.cluster_files import is_surely_here, is_taken
-from raftctl.local.processes import locked_by
 from raftctl.offline.data_dir import of_later_version, storage_errors
 from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text

@@ -7,7 +7,6 @@
     shared.py           joins the findings that several members share, for a terminal
     diagnose.py         runs the checks, and prints the line for --check
     remedies.py         the next step for each way to run a node
-    local_gateways.py   finds the gateways of `cluster up`, for their remedies
 
 The checks of a cluster:
 

@@ -22,7 +22,7 @@ from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.diagnosis.local_node import RunningNode, address_taken, diagnose_running
 from raftctl.diagnosis.node_directory import REVOKED, NodeDirectory, NodeProcess
 from raftctl.diagnosis.remedies import MANUAL_PAGE, Embedded, Manual, Step, Target, find_remedies
-from raftctl.local.processes import locked_by
+from raftctl.launcher.processes import locked_by
 from raftctl.output.text import format_bytes
 from raftctl.recovery.survivors import DAMAGED, EMPTY, UNUSABLE, voters_of
 from raftnode.cli_common.advice import advise_shell, raftctl

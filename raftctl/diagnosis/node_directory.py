@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Final
 
 from raftctl.diagnosis.past import PastCheck
-from raftctl.local.file_advice import explain_missing_data
-from raftctl.local.processes import lock_held, locked_by
+from raftctl.launcher.file_advice import explain_missing_data
+from raftctl.launcher.processes import lock_held, locked_by
 from raftctl.offline.data_dir import storage_errors, with_progress
 from raftctl.recovery.survivors import UNUSABLE, Survivor, read_survivor
 from raftnode.cli_common.errors import CommandError, ConflictError, UsageError

@@ -34,14 +34,14 @@ from raftctl.cluster.problems import REPLACED, Problem
 from raftctl.cluster.view import View
 from raftctl.cluster.waiting import FORMING, JOINING
 from raftctl.diagnosis.healing import REPLACE_DAMAGED
-from raftctl.diagnosis.local_gateways import started_gateways
+from raftctl.launcher.file_advice import FileAdvice
+from raftctl.launcher.gateways import first_port_of
+from raftctl.launcher.newcomer import directory_of, is_owner
+from raftctl.launcher.processes import locked_by
+from raftctl.launcher.started_gateways import started_gateways
 from raftctl.local import node as installed
 from raftctl.local.cluster_files import holder_of
 from raftctl.local.deployment import local_cluster_of, ran_under_cluster_up
-from raftctl.local.file_advice import FileAdvice
-from raftctl.local.gateways import first_port_of
-from raftctl.local.newcomer import directory_of, is_owner
-from raftctl.local.processes import locked_by
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, completed, raftctl
 from raftnode.cli_common.dev_advice import INIT_CLUSTER
 from raftnode.cli_common.text import path_word, quote, quote_path

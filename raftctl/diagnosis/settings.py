@@ -9,8 +9,8 @@ from raftctl.cluster.certificates import client_problems, inherited_problem
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.nodes import find_slow_links
 from raftctl.diagnosis.remedies import Step
-from raftctl.local.file_advice import FileAdvice
-from raftctl.local.roster import leaders_roster, nodes_beside
+from raftctl.launcher.file_advice import FileAdvice
+from raftctl.launcher.roster import leaders_roster, nodes_beside
 from raftctl.members.plan import by_member_name, plan_steps
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import advise, raftctl

@@ -11,8 +11,8 @@ import msgspec
 
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.contexts import share_address
-from raftctl.local.processes import LOG_FILE
 from raftnode.cli_common.errors import CommandError, ConditionFalse
+from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.deployed import deployed_from
 from raftnode.wire.files import decode_text
@@ -82,7 +82,7 @@ def local_cluster_of(data_dirs: Iterable[str]) -> ClusterFile | None:
 
 def ran_under_cluster_up(data_dir: str) -> bool:
     """Return whether `cluster up` or `add` has started a node on this directory. Only they make the log file."""
-    return os.path.exists(os.path.join(data_dir, LOG_FILE))
+    return os.path.exists(os.path.join(data_dir, data_files.LOG))
 
 
 def _cluster_files(paths: Iterable[Path]) -> Iterator[ClusterFile]:

@@ -8,8 +8,6 @@ catch_up.py         adds a member, and waits until it has caught up
 advance.py          decides whether that member still advances
 replacement.py      decides whether NEW may replace OLD, also if OLD is gone; no I/O
 revocation.py       revokes the certificates of a member that leaves
-local_plan.py       checks and plans `cluster add` and `cluster remove`; local_cluster.py asks the nodes for it
-local_steps.py      takes the steps of that plan
 plan.py             plans the steps from the present members to those of cluster.toml; no I/O
 silence.py          decides whether --dead-after allows those steps; no I/O
 """

@@ -5,7 +5,6 @@ certificates.py       makes and reads certificates
 rules.py              lifetimes, due dates, hosts, and the guard against a lockout
 admins.py             chooses the administrator's name, which changes if it is revoked
 rotation.py           the steps that replace the CA
-local_cluster.py      sets up TLS for a cluster on this machine
 """
 
 import os

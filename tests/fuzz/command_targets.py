@@ -24,8 +24,8 @@ from raftctl.commands.kv.txn_words import transaction
 from raftctl.exports.export_file import ExportReader, ExportWriter, Item
 from raftctl.exports.import_formats import READERS, recognize
 from raftctl.exports.input_file import InputFile, open_input
+from raftctl.launcher.processes import Child, locked_by
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.processes import Child, locked_by
 from raftctl.local.target import Flags, find_target
 from raftctl.main import dispatch
 from raftctl.output.output import Output

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from raftctl.local import processes
+from raftctl.launcher import processes
 from raftctl.main import run
 from raftctl.recovery.dated_id import dated_id
 from raftnode.testing.nodes import reserved_ports

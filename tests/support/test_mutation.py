@@ -11,7 +11,7 @@ from types import FunctionType
 
 import pytest
 
-from raftctl.local import processes
+from raftctl.launcher import processes
 from raftnode.cli_common.errors import CommandError
 from tests.support import mutation
 from tests.support.mutants import Mutant, mutants, mutated

@@ -17,10 +17,10 @@ from raftctl.cluster.fetch import POLL_S, view_with_leader
 from raftctl.cluster.quota import falling_quota
 from raftctl.cluster.view import DOWN, Member, View, find_member, find_one_member
 from raftctl.cluster.waiting import advice_of, reason_of
+from raftctl.launcher.file_advice import FileAdvice
+from raftctl.launcher.removed_nodes import former_member, outlives_removal
+from raftctl.launcher.roster import unlisted_nodes
 from raftctl.local.cluster_files import data_dir_of
-from raftctl.local.file_advice import FileAdvice
-from raftctl.local.removed_nodes import former_member, outlives_removal
-from raftctl.local.roster import unlisted_nodes
 from raftctl.members.catch_up import certificate_hint, change_when_caught_up
 from raftctl.members.change import MemberChange, effect_text, say_if_access_differs
 from raftctl.members.operations import (

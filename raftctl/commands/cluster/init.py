@@ -12,11 +12,11 @@ from uuid import uuid4
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
+from raftctl.launcher.certificates import issue_all, new_pki, save_context, turn_off
 from raftctl.local.atomic_write import PUBLIC, locked, whole_file
 from raftctl.local.cluster_files import load_cluster_file, tls_data_dirs
 from raftctl.offline.data_dir import storage_errors
 from raftctl.output.report import Column, Report
-from raftctl.pki.local_cluster import issue_all, new_pki, save_context, turn_off
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, RefusedError, UsageError
 from raftnode.cli_common.text import path_word

@@ -8,6 +8,16 @@ from typing import Annotated, Final
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, ONLY_NODES
+from raftctl.launcher.file_advice import FileAdvice
+from raftctl.launcher.gateways import gateway_of
+from raftctl.launcher.processes import (
+    lock_held,
+    locked_by,
+    send_signal,
+)
+from raftctl.launcher.removed_nodes import former_member, non_members
+from raftctl.launcher.roster import find_roster, nodes_beside, own_directories, unlisted_nodes
+from raftctl.launcher.stopping import check_processes_seen, wait_for_end
 from raftctl.local.cluster_files import (
     cluster_id_here,
     is_surely_here,
@@ -15,16 +25,6 @@ from raftctl.local.cluster_files import (
     nodes_here,
     usable_credentials,
 )
-from raftctl.local.file_advice import FileAdvice
-from raftctl.local.gateways import gateway_of
-from raftctl.local.processes import (
-    lock_held,
-    locked_by,
-    send_signal,
-)
-from raftctl.local.removed_nodes import former_member, non_members
-from raftctl.local.roster import find_roster, nodes_beside, own_directories, unlisted_nodes
-from raftctl.local.stopping import check_processes_seen, wait_for_end
 from raftctl.output.output import note
 from raftctl.output.report import Column, Report, list_report
 from raftnode.cli_common.advice import advise_shell

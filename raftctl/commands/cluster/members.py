@@ -1,4 +1,4 @@
-"""raftctl cluster add and remove: change the nodes of a cluster on this machine. See members/local_plan.py."""
+"""raftctl cluster add and remove: change the nodes of a cluster on this machine. See launcher/plan.py."""
 
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
@@ -9,16 +9,16 @@ from raftctl.cli.command import CREDENTIALS, Arg, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, YES
 from raftctl.events.removals import read_removals
+from raftctl.launcher.cluster import LocalCluster
+from raftctl.launcher.file_advice import FileAdvice, file_word
+from raftctl.launcher.gateways import FIRST_PORT, first_port_of, without_gateway
+from raftctl.launcher.plan import Plan, plan_addition, plan_removal, plan_replacement
+from raftctl.launcher.steps import Steps
 from raftctl.local.atomic_write import locked
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.file_advice import FileAdvice, file_word
-from raftctl.local.gateways import FIRST_PORT, first_port_of, without_gateway
 from raftctl.members.catch_up import check_name
 from raftctl.members.change import effect_record, effect_text
 from raftctl.members.kinds import LEARNER, OBSERVER, asked_kind
-from raftctl.members.local_cluster import LocalCluster
-from raftctl.members.local_plan import Plan, plan_addition, plan_removal, plan_replacement
-from raftctl.members.local_steps import Steps
 from raftctl.output.report import Report
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise, completed

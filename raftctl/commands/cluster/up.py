@@ -14,6 +14,25 @@ from raftctl.cli.command import CREDENTIALS, Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, ONLY_NODES
 from raftctl.cluster.connection import Cluster
+from raftctl.launcher.certificates import gateway_credentials
+from raftctl.launcher.endpoints import export_line
+from raftctl.launcher.file_advice import FileAdvice, file_word
+from raftctl.launcher.gateways import FIRST_PORT, gateway_of, start_gateways, url_of, wait_for_gateways, without_gateway
+from raftctl.launcher.processes import (
+    HOW_TO_MOVE,
+    Child,
+    loading_s,
+    lock_held,
+    raftnode_command,
+    start_node,
+    still_running,
+    wait_for_answers,
+    wait_for_leader,
+    wait_for_start,
+)
+from raftctl.launcher.removed_nodes import non_members
+from raftctl.launcher.roster import find_roster, nodes_beside, unlisted_nodes
+from raftctl.launcher.taken_ports import init_command, is_unused
 from raftctl.local.cluster_files import (
     answering_for,
     chosen_credentials,
@@ -28,27 +47,8 @@ from raftctl.local.cluster_files import (
     usable_credentials,
 )
 from raftctl.local.credentials import load_credentials
-from raftctl.local.endpoints import export_line
-from raftctl.local.file_advice import FileAdvice, file_word
-from raftctl.local.gateways import FIRST_PORT, gateway_of, start_gateways, url_of, wait_for_gateways, without_gateway
-from raftctl.local.processes import (
-    HOW_TO_MOVE,
-    Child,
-    loading_s,
-    lock_held,
-    raftnode_command,
-    start_node,
-    still_running,
-    wait_for_answers,
-    wait_for_leader,
-    wait_for_start,
-)
-from raftctl.local.removed_nodes import non_members
-from raftctl.local.roster import find_roster, nodes_beside, unlisted_nodes
-from raftctl.local.taken_ports import init_command, is_unused
 from raftctl.output.progress import reported
 from raftctl.output.report import Report
-from raftctl.pki.local_cluster import gateway_credentials
 from raftnode.cli_common.advice import Advice, Arguments, ShellCommand, advise, advise_shell, join, raftctl
 from raftnode.cli_common.errors import (
     EXIT_CONFLICT,

@@ -7,7 +7,7 @@ from msgspec import structs, to_builtins
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
-from raftctl.local.processes import locked_by
+from raftctl.launcher.processes import locked_by
 from raftctl.offline.data_dir import members_record, of_later_version, storage_errors, warn_if_cached, with_progress
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, format_bytes, shown_time

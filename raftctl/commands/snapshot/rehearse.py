@@ -26,16 +26,16 @@ from raftctl.cluster.comparison import KeyPage, KeysFound, first_surplus, item_t
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import view_with_leader
 from raftctl.cluster.view import View
+from raftctl.launcher.certificates import issue_all, new_pki
+from raftctl.launcher.processes import Child, loading_s, raftnode_command, start_node, wait_for_answers, wait_for_leader
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
-from raftctl.local.processes import Child, loading_s, raftnode_command, start_node, wait_for_answers, wait_for_leader
 from raftctl.local.scratch import scratch_directory
 from raftctl.offline.snapshot_contents import keys_needed, read_expiring
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key, escape_text, shown_time
-from raftctl.pki.local_cluster import issue_all, new_pki
 from raftctl.snapshots.files import head_record, level_of, machine_of, opened, sha256_of
 from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.advice import advise

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from raftctl.local.processes import lock_held, locked_by, send_signal
+from raftctl.launcher.processes import lock_held, locked_by, send_signal
 from tests.gateway.processes import wait_until
 from tests.raftctl.conftest import Cli
 from tests.support.processes import neighboring_ports

@@ -6,8 +6,8 @@ from dataclasses import replace as replace_fields
 from pathlib import Path
 
 from raftctl.cluster.problems import Problem
-from raftctl.diagnosis.local_gateways import LocalGateway
 from raftctl.diagnosis.remedies import Local, Manual, Step, Target, find_remedies
+from raftctl.launcher.started_gateways import LocalGateway
 from raftctl.local.cluster_files import load_cluster_file
 
 

@@ -10,7 +10,7 @@ from raftctl.pki.directory import Pki
 from raftnode.wire import client as wire
 from raftnode.wire.codes import Refusal
 from raftnode.wire.revocations import ShownCertificates, key_and_value
-from tests.raftctl.members.scripted_demo import FILE, ScriptedDemo, Typed
+from tests.raftctl.launcher.scripted_demo import FILE, ScriptedDemo, Typed
 
 REMOVALS = ["member remove n4", "cluster remove demo n4", "cluster apply demo"]
 

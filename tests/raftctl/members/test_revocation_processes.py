@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.local.processes import raftnode_command, send_signal
-from raftctl.members import local_steps
+from raftctl.launcher import steps
+from raftctl.launcher.processes import raftnode_command, send_signal
 from raftnode.config.access_file import render_revoked
 from raftnode.config.cluster_file import move_away
 from raftnode.wire.tls import Credentials
 from tests.gateway.processes import wait_until
-from tests.raftctl.members.real_demo import FILE, Demo, kill, running
+from tests.raftctl.launcher.real_demo import FILE, Demo, kill, running
 
 N3 = "demo/data/n3"
 
@@ -263,7 +263,7 @@ def interrupt(*_):
 
 def test_a_resumed_addition_installs_the_present_access_toml(demo, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr(local_steps.Steps, "_write", interrupt)
+        patch.setattr(steps.Steps, "_write", interrupt)
         assert demo.cli("cluster add demo n4").code == 130
     demo.run("tls token ci --role writer --file token -f demo")
     demo.add("n4")

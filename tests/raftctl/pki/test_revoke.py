@@ -4,7 +4,7 @@ import pytest
 
 from raftnode.wire import client as wire
 from raftnode.wire.revocations import ConnectedGateway
-from tests.raftctl.members.scripted_demo import ScriptedDemo
+from tests.raftctl.launcher.scripted_demo import ScriptedDemo
 
 
 @pytest.mark.parametrize(("is_current", "code"), [(True, 0), (False, 7)])

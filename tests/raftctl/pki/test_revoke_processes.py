@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.local.processes import send_signal
+from raftctl.launcher.processes import send_signal
 from raftctl.pki.directory import Pki
 from raftnode.config.access_file import render_revocations
 from raftnode.config.cluster_file import ClusterFile

@@ -15,7 +15,7 @@ from raftnode.wire.revocations import by_name, by_serial
 from raftnode.wire.tls import Credentials
 from tests.raftctl.conftest import Cli, use_terminal
 from tests.raftctl.data_dirs import tree
-from tests.raftctl.members.scripted_demo import ScriptedDemo
+from tests.raftctl.launcher.scripted_demo import ScriptedDemo
 from tests.support.fake_node import HANG_UP
 
 NARROW = "tls client bob --read public/ --replace -f demo"

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from raftctl.commands.snapshot import rehearse
-from raftctl.local.processes import Child
+from raftctl.launcher.processes import Child
 from tests.raftctl.conftest import Cli
 from tests.raftctl.data_dirs import flip
 from tests.support.processes import running_cluster

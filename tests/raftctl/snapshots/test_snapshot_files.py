@@ -19,8 +19,8 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftctl.launcher.processes import raftnode_command
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.processes import raftnode_command
 from raftctl.offline.snapshot_contents import prefix_of
 from raftctl.output.progress import progress_line, progress_text
 from raftctl.recovery.dated_id import dated_id, index_of

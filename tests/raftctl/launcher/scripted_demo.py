@@ -11,10 +11,10 @@ from uuid import uuid4
 
 from msgspec.structs import replace
 
+from raftctl.launcher.certificates import issue_all
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.pki.directory import Pki
-from raftctl.pki.local_cluster import issue_all
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, render
 from raftnode.storage.data_dir import format_data_dir
 from raftnode.storage.event_files import EventFiles, StoredEvent
@@ -88,8 +88,8 @@ class ScriptedDemo(ExitStack):
             self.format(f"demo/data/{node.name}", node.id)
             self.lock(f"demo/data/{node.name}")
         self.callback(lambda: [lock.close() for lock in self.locks.values()])
-        monkeypatch.setattr("raftctl.members.local_steps.send_signal", self._signal)
-        monkeypatch.setattr("raftctl.members.local_steps.start_node", self._start)
+        monkeypatch.setattr("raftctl.launcher.steps.send_signal", self._signal)
+        monkeypatch.setattr("raftctl.launcher.steps.start_node", self._start)
 
     def address(self, number):
         return self.nodes.nodes[number].address

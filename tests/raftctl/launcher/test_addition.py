@@ -8,7 +8,7 @@ import pytest
 
 from raftnode.storage.data_dir import read_identity
 from raftnode.wire import client as wire
-from tests.raftctl.members.scripted_demo import FILE, ScriptedDemo
+from tests.raftctl.launcher.scripted_demo import FILE, ScriptedDemo
 from tests.raftctl.scripted import report
 from tests.support.fake_node import HANG_UP
 

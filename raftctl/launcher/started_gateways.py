@@ -3,8 +3,9 @@
 from pathlib import Path
 from typing import NamedTuple
 
-from raftctl.local.gateways import URL_FILE, gateway_of
-from raftctl.local.processes import LOG_FILE, locked_by
+from raftctl.launcher.gateways import URL_FILE, gateway_of
+from raftctl.launcher.processes import locked_by
+from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
 
 
@@ -36,5 +37,5 @@ def started_gateways(file: ClusterFile) -> dict[str, LocalGateway]:
             # Nothing is known about this gateway, so it gets the general advice.
             continue
         directory = path.parent
-        found[directory.name] = LocalGateway(url, str(directory / LOG_FILE), locked_by(str(directory)))
+        found[directory.name] = LocalGateway(url, str(directory / data_files.LOG), locked_by(str(directory)))
     return found

@@ -7,10 +7,10 @@ from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, fetch_view, known_directories
 from raftctl.cluster.health import count_up
 from raftctl.cluster.view import View
+from raftctl.launcher.file_advice import FileAdvice, file_word
+from raftctl.launcher.processes import locked_by
+from raftctl.launcher.roster import Roster, leaders_roster, nodes_beside, own_directories, stored_roster, unlisted_nodes
 from raftctl.local.cluster_files import chosen_credentials, cluster_id_here, listening_address, load_cluster_file
-from raftctl.local.file_advice import FileAdvice, file_word
-from raftctl.local.processes import locked_by
-from raftctl.local.roster import Roster, leaders_roster, nodes_beside, own_directories, stored_roster, unlisted_nodes
 from raftctl.local.target import Target
 from raftctl.output.progress import reported
 from raftnode.cli_common.advice import advise, join

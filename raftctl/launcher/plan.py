@@ -1,6 +1,6 @@
 """Plans `cluster add`, `cluster add --replace` and `cluster remove`. All checks come before the first change.
 
-A plan has only the steps that are left, so repeating a command continues it. local_steps.py takes the steps.
+A plan has only the steps that are left, so repeating a command continues it. steps.py takes the steps.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -11,13 +11,11 @@ from typing import Final
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.revocations import survey
 from raftctl.cluster.view import Member, View
-from raftctl.local.atomic_write import check_target
-from raftctl.local.cluster_edit import text_with_node, text_without_node
-from raftctl.local.cluster_files import answering_for, is_taken, listening_address
-from raftctl.local.contexts import check_member_address
-from raftctl.local.file_advice import is_local
-from raftctl.local.leaver import Leaver, find_leaver
-from raftctl.local.newcomer import (
+from raftctl.launcher.certificates import needs_certificate, needs_tls_off
+from raftctl.launcher.cluster import LocalCluster
+from raftctl.launcher.file_advice import is_local
+from raftctl.launcher.leaver import Leaver, find_leaver
+from raftctl.launcher.newcomer import (
     Newcomer,
     check_never_had_data,
     check_no_other_directory,
@@ -25,19 +23,21 @@ from raftctl.local.newcomer import (
     find_newcomer,
     free_name,
 )
-from raftctl.local.processes import lock_held
-from raftctl.local.roster import leaders_roster, nodes_beside
-from raftctl.local.stopping import check_processes_seen
+from raftctl.launcher.processes import lock_held
+from raftctl.launcher.roster import leaders_roster, nodes_beside
+from raftctl.launcher.stopping import check_processes_seen
+from raftctl.local.atomic_write import check_target
+from raftctl.local.cluster_edit import text_with_node, text_without_node
+from raftctl.local.cluster_files import answering_for, is_taken, listening_address
+from raftctl.local.contexts import check_member_address
 from raftctl.members.catch_up import check_newcomer, existing
 from raftctl.members.change import MemberChange
 from raftctl.members.kinds import final_kind
-from raftctl.members.local_cluster import LocalCluster
 from raftctl.members.operations import change_of, swap_of
 from raftctl.members.replacement import Removals, absence_warning, check_swap, excuse_absence
 from raftctl.members.revocation import Revocation
 from raftctl.output.text import with_article
 from raftctl.pki import pki_beside
-from raftctl.pki.local_cluster import needs_certificate, needs_tls_off
 from raftnode.cli_common.advice import join
 from raftnode.cli_common.errors import ConflictError, NotFound, RefusedError
 from raftnode.config import data_files

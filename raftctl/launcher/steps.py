@@ -1,4 +1,4 @@
-"""Takes the steps of a plan from local_plan.py. The command may be killed after any of them, and then continues."""
+"""Takes the steps of a plan from plan.py. The command may be killed after any of them, and then continues."""
 
 import signal
 from collections.abc import Iterator, Sequence
@@ -8,13 +8,13 @@ from pathlib import Path
 from typing import Final
 
 from raftctl.cluster.view import Member, View
-from raftctl.local.atomic_write import locked, rename
-from raftctl.local.cluster_edit import text_with_node, write_ids, write_text
-from raftctl.local.cluster_files import listening_address
-from raftctl.local.endpoints import Endpoints
-from raftctl.local.file_advice import file_word
-from raftctl.local.leaver import Leaver
-from raftctl.local.processes import (
+from raftctl.launcher.certificates import give_access_file, give_certificate, turn_off
+from raftctl.launcher.cluster import LocalCluster
+from raftctl.launcher.endpoints import Endpoints
+from raftctl.launcher.file_advice import file_word
+from raftctl.launcher.leaver import Leaver
+from raftctl.launcher.plan import Plan, cleanup_steps, text_without
+from raftctl.launcher.processes import (
     POLL_S,
     loading_s,
     lock_held,
@@ -23,16 +23,16 @@ from raftctl.local.processes import (
     start_node,
     wait_for_answers,
 )
-from raftctl.local.stopping import wait_for_end
+from raftctl.launcher.stopping import wait_for_end
+from raftctl.local.atomic_write import locked, rename
+from raftctl.local.cluster_edit import text_with_node, write_ids, write_text
+from raftctl.local.cluster_files import listening_address
 from raftctl.members.advance import Advance
 from raftctl.members.catch_up import change_when_caught_up, progress_text
 from raftctl.members.change import MemberChange, say_if_access_differs, wait_everywhere
 from raftctl.members.kinds import final_kind
-from raftctl.members.local_cluster import LocalCluster
-from raftctl.members.local_plan import Plan, cleanup_steps, text_without
 from raftctl.members.operations import change_of, is_removal_wanted, is_swap_wanted, swap_of, swap_question
 from raftctl.output.progress import reported
-from raftctl.pki.local_cluster import give_access_file, give_certificate, turn_off
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import EXIT_UNKNOWN, CommandError, ConflictError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.interrupts import Interrupted, tell_if_interrupted

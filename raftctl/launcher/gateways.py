@@ -12,8 +12,8 @@ from itertools import chain, count
 from pathlib import Path
 from typing import Final
 
+from raftctl.launcher.processes import POLL_S, Child, check_alive, lock_held, locked_by, raftnode_command, start_node
 from raftctl.local.atomic_write import whole_file
-from raftctl.local.processes import POLL_S, Child, check_alive, lock_held, locked_by, raftnode_command, start_node
 from raftnode.cli_common.errors import UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from raftctl.local.processes import POLL_S, lock_held, locked_by
+from raftctl.launcher.processes import POLL_S, lock_held, locked_by
 from raftnode.cli_common.errors import RefusedError
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterNode

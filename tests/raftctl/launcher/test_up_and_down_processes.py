@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from raftctl.launcher.processes import lock_held
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.processes import lock_held
 from raftnode import commands
 from raftnode.client.deadline import Deadline
 from raftnode.testing.nodes import READY_SECONDS

@@ -11,13 +11,13 @@ from itertools import count, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
+from raftctl.launcher.file_advice import FileAdvice, file_word, is_local
+from raftctl.launcher.gateways import gateway_of
+from raftctl.launcher.newcomer import check_case, check_owner, copy_error, directory_of, is_owner
+from raftctl.launcher.processes import lock_held
+from raftctl.launcher.removed_nodes import former_member
+from raftctl.launcher.roster import Roster, directories_beside
 from raftctl.local.cluster_files import cluster_id_here
-from raftctl.local.file_advice import FileAdvice, file_word, is_local
-from raftctl.local.gateways import gateway_of
-from raftctl.local.newcomer import check_case, check_owner, copy_error, directory_of, is_owner
-from raftctl.local.processes import lock_held
-from raftctl.local.removed_nodes import former_member
-from raftctl.local.roster import Roster, directories_beside
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConflictError, NotFound
 from raftnode.config.cluster_file import ClusterFile, ClusterNode

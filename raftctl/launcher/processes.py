@@ -48,7 +48,6 @@ from raftnode.storage.data_dir import IF_REPLACED
 from raftnode.storage.directory import pass_to_owner
 from raftnode.wire.client import GetStatus, NodeStatus
 
-LOG_FILE: Final = "raftnode.log"
 LOG_TAIL_LINES: Final = 8
 LOG_TAIL_BYTES: Final = 64 * 1024
 """Enough for the last lines of a log."""
@@ -213,7 +212,7 @@ def start_node(name: str, data_dir: str, command: Sequence[str]) -> Child:
     It inherits nothing else from this command: it runs in its data directory, without other open files, and without
     blocked or ignored signals.
     """
-    log_path = os.path.join(data_dir, LOG_FILE)
+    log_path = os.path.join(data_dir, data_files.LOG)
     flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND
     try:
         log = os.open(log_path, flags | os.O_CLOEXEC, 0o644)
@@ -331,7 +330,7 @@ def _no_answer(silent: Sequence[ClusterNode], children: Sequence[Child], deadlin
     return UnknownOutcomeError(
         f"{', '.join(f'{n.name} at {n.address}' for n in silent)} did not answer within {deadline.seconds:.4g} s",
         why,
-        f"see {quote(os.path.join((ended or silent)[0].data_path, LOG_FILE))}; repeat the command to {then}",
+        f"see {quote(os.path.join((ended or silent)[0].data_path, data_files.LOG))}; repeat the command to {then}",
         code="E_TIMEOUT",
     )
 

@@ -16,7 +16,7 @@ from raftctl.local.cluster_files import load_cluster_file
 from raftnode.client import Client
 from raftnode.config.cluster_file import move_away
 from raftnode.storage.data_dir import IF_REPLACED, read_identity
-from tests.raftctl.members.real_demo import FILE, KILLED_AT_A_RENAME, Demo, kill, running, writer
+from tests.raftctl.launcher.real_demo import FILE, KILLED_AT_A_RENAME, Demo, kill, running, writer
 from tests.support.processes import python_module
 
 
@@ -61,11 +61,11 @@ def test_a_cluster_grows_returns_and_shrinks_under_a_writer(demo, tls):
 
 STEPS = (
     "raftctl.pki.directory.Pki.install",
-    "raftctl.members.local_steps.join",
+    "raftctl.launcher.steps.join",
     "raftnode.provisioning.join.format_data_dir",
-    "raftctl.members.local_steps.write_text",
-    "raftctl.members.local_steps.start_node",
-    "raftctl.members.local_steps.change_when_caught_up",
+    "raftctl.launcher.steps.write_text",
+    "raftctl.launcher.steps.start_node",
+    "raftctl.launcher.steps.change_when_caught_up",
 )
 
 

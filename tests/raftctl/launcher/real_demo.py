@@ -8,8 +8,8 @@ import threading
 from contextlib import contextmanager
 from pathlib import Path
 
-from raftctl.local.processes import locked_directories, raftnode_command, send_signal, start_node
-from raftctl.local.stopping import wait_for_end
+from raftctl.launcher.processes import locked_directories, raftnode_command, send_signal, start_node
+from raftctl.launcher.stopping import wait_for_end
 from raftnode.client import Client, NotDone, OutcomeUnknown
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterNode

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftctl.launcher.processes import locked_directories
 from raftctl.local.cluster_files import cluster_id_here
-from raftctl.local.processes import locked_directories
 from raftctl.offline.data_dir import committed_to, members_record
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.dispatch.leader_search import ask_up_to_leader, settled_leader

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.local import processes
+from raftctl.launcher import processes
 from raftctl.local.cluster_files import load_cluster_file
 from tests.raftctl.conftest import Cli, interrupt_the_command
 from tests.support.certificates import Authority, authority
@@ -52,7 +52,7 @@ def test_up_leaves_out_who_has_not_joined_yet(cli: Cli, made: Path, monkeypatch:
     assert cli("cluster up -f", str(made)).err.splitlines()[0] == f"n4 has not joined yet: raftctl deploy '{made}'"
 
     (made.parent / "deployed" / "state.json").unlink()
-    monkeypatch.setattr("raftctl.local.file_advice.is_local", lambda _, address: address != "127.0.0.1:9")
+    monkeypatch.setattr("raftctl.launcher.file_advice.is_local", lambda _, address: address != "127.0.0.1:9")
     voters = ",".join(n.address for n in load_cluster_file(str(made)).voters)
     join = f"raftnode join --cluster {voters} --name n4 --address 127.0.0.1:9 --data-dir '{made.parent}/d 4' --observer"
     assert cli("cluster up -f", str(made)).err.splitlines()[0] == f"n4 has not joined yet: {join}"

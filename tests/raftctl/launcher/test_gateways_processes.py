@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from raftctl.local.processes import lock_held, send_signal
+from raftctl.launcher.processes import lock_held, send_signal
 from raftnode.client import Client
 from raftnode.wire.gateway import GATEWAY, member_key
 from tests.gateway.processes import wait_until

@@ -11,9 +11,9 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
+from raftctl.launcher import steps as local_steps
 from raftctl.local.atomic_write import locked
 from raftctl.local.contexts import config_path
-from raftctl.members import local_steps
 from raftctl.pki.directory import Pki
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.access_file import AccessList, render_revoked
@@ -21,7 +21,7 @@ from raftnode.wire import client as wire
 from raftnode.wire.client import ChangeMembers, MemberStatus
 from raftnode.wire.details import NodeDetails
 from raftnode.wire.revocations import by_serial
-from tests.raftctl.members.scripted_demo import FILE, ScriptedDemo, Typed
+from tests.raftctl.launcher.scripted_demo import FILE, ScriptedDemo, Typed
 from tests.support.printed_commands import commands_in
 
 REMOVAL = ["remove", "stop", "rename", "table"]
@@ -198,7 +198,7 @@ def written_only(_):
 
 def on_another_machine(demo):
     demo.nodes.members.append(MemberStatus(9, "n9", "127.0.0.1:9", "learner"))
-    demo.patch("raftctl.local.leaver.is_local", lambda _, address: address != "127.0.0.1:9")
+    demo.patch("raftctl.launcher.leaver.is_local", lambda _, address: address != "127.0.0.1:9")
 
 
 def in_another_case(_):
@@ -317,7 +317,7 @@ def test_a_finished_removal_is_known_from_directories_that_are_not_in_data(cli, 
 
 
 def test_no_member_is_removed_whose_process_cannot_be_stopped(cli, demo, monkeypatch):
-    monkeypatch.setattr("raftctl.local.stopping.locked_by", lambda _: None)
+    monkeypatch.setattr("raftctl.launcher.stopping.locked_by", lambda _: None)
     check_refusal(cli, demo, "cluster remove demo n4", "E_PROCESS_HIDDEN")
 
 
@@ -678,7 +678,7 @@ def test_an_unknown_key_stops_only_the_commands_that_compare_the_file(cli, demo,
 
 def test_up_starts_whom_the_leader_lists_whatever_its_kind_and_its_events(cli, start, monkeypatch):
     dead(start(learners=1))
-    monkeypatch.setattr("raftctl.local.removed_nodes.has_recorded_removal", lambda _: True)
+    monkeypatch.setattr("raftctl.launcher.removed_nodes.has_recorded_removal", lambda _: True)
     assert cli("cluster up demo --dry-run -o json").json["would_start"] == ["n4"]
 
 

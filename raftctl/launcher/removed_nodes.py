@@ -8,9 +8,9 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 
+from raftctl.launcher.processes import locked_by
+from raftctl.launcher.roster import Roster, directories_beside, own_directories
 from raftctl.local.cluster_files import cluster_id_here
-from raftctl.local.processes import locked_by
-from raftctl.local.roster import Roster, directories_beside, own_directories
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.provisioning.peer_records import has_recorded_removal, recorded_events

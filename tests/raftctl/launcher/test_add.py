@@ -12,15 +12,15 @@ import pytest
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.health import build_view
 from raftctl.completion.offer import offer
+from raftctl.launcher.cluster import LocalCluster
+from raftctl.launcher.file_advice import FileAdvice
+from raftctl.launcher.newcomer import check_never_had_data, find_newcomer, free_address, free_name
+from raftctl.launcher.removed_nodes import non_members
+from raftctl.launcher.roster import Roster, nodes_beside, stored_roster
+from raftctl.launcher.steps import Steps
 from raftctl.local.atomic_write import locked
 from raftctl.local.cluster_edit import text_with_node, text_without_node
 from raftctl.local.cluster_files import cluster_id_here, load_cluster_file
-from raftctl.local.file_advice import FileAdvice
-from raftctl.local.newcomer import check_never_had_data, find_newcomer, free_address, free_name
-from raftctl.local.removed_nodes import non_members
-from raftctl.local.roster import Roster, nodes_beside, stored_roster
-from raftctl.members.local_cluster import LocalCluster
-from raftctl.members.local_steps import Steps
 from raftctl.pki.directory import Pki
 from raftnode.cli_common.errors import CommandError
 from raftnode.config.cluster_file import ClusterNode
@@ -87,7 +87,7 @@ def test_a_name_and_a_port_are_skipped_for_a_member_a_directory_or_a_program(por
 
 
 def test_the_last_port_has_no_successor(port, monkeypatch):
-    monkeypatch.setattr("raftctl.local.newcomer.is_taken", lambda _: False)
+    monkeypatch.setattr("raftctl.launcher.newcomer.is_taken", lambda _: False)
     FILE.write_text(FILE.read_text().replace(f":{port + 2}", ":65534"))
     assert free_address(demo(), None) == "127.0.0.1:65535"
     FILE.write_text(FILE.read_text().replace(":65534", ":65535"))

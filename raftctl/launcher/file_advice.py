@@ -14,10 +14,10 @@ from dataclasses import replace
 from functools import cached_property
 from pathlib import Path
 
+from raftctl.launcher.removed_nodes import former_member, non_members
+from raftctl.launcher.roster import Roster, own_directories
 from raftctl.local.cluster_files import cluster_id_here, find_lost_data, is_of_this_machine, is_surely_here
 from raftctl.local.deployment import is_deployment, local_cluster_of
-from raftctl.local.removed_nodes import former_member, non_members
-from raftctl.local.roster import Roster, own_directories
 from raftnode.cli_common.advice import Advice, advise, advise_shell, raftctl
 from raftnode.cli_common.errors import RefusedError
 from raftnode.cli_common.text import path_word

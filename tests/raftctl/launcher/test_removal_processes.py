@@ -10,11 +10,11 @@ from pathlib import Path
 
 import pytest
 
+from raftctl.launcher.processes import send_signal
 from raftctl.local.contexts import config_path, load_contexts
-from raftctl.local.processes import send_signal
 from raftnode.storage.data_dir import read_identity
 from tests.gateway.processes import wait_until
-from tests.raftctl.members.real_demo import FILE, KILLED_AT_A_RENAME, Demo, kill, running, writer
+from tests.raftctl.launcher.real_demo import FILE, KILLED_AT_A_RENAME, Demo, kill, running, writer
 from tests.support.processes import python_module
 
 
@@ -86,7 +86,7 @@ def test_a_cluster_grows_replaces_shrinks_and_returns_under_a_writer(demo, tls, 
 KILLED_AFTER_A_STEP = """
 import os, sys
 from raftctl.main import run
-from raftctl.members.local_steps import Steps
+from raftctl.launcher.steps import Steps
 
 class Done(list):
     def append(self, step):

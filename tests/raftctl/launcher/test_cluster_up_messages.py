@@ -8,11 +8,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftctl.local import processes
+from raftctl.launcher import processes
+from raftctl.launcher.gateways import wait_for_gateways
+from raftctl.launcher.processes import Child, loading_s, still_running, wait_for_answers
+from raftctl.launcher.taken_ports import init_command, is_unused
 from raftctl.local.cluster_files import load_cluster_file
-from raftctl.local.gateways import wait_for_gateways
-from raftctl.local.processes import Child, loading_s, still_running, wait_for_answers
-from raftctl.local.taken_ports import init_command, is_unused
 from raftnode.cli_common.errors import CommandError, UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ConnectionDenied

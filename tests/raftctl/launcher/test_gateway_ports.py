@@ -7,14 +7,14 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftctl.local.gateways import first_port_of, gateway_ports, start_gateways
+from raftctl.launcher.gateways import first_port_of, gateway_ports, start_gateways
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
 
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("raftctl.local.gateways.start_node", Mock())
+    monkeypatch.setattr("raftctl.launcher.gateways.start_node", Mock())
 
 
 def file_of(*ids):

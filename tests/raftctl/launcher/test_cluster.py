@@ -15,7 +15,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftctl.local import processes
+from raftctl.launcher import processes
 from raftctl.local.cluster_files import chosen_credentials, load_cluster_file
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.dispatch.fanout import Answers
@@ -170,7 +170,7 @@ def test_up_starts_what_does_not_run_and_down_stops_it(cli: Cli, made: Path) -> 
 
 
 def test_up_names_a_node_that_has_recorded_its_removal(cli: Cli, made: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raftctl.local.removed_nodes.has_recorded_removal", lambda path: path.endswith("n3"))
+    monkeypatch.setattr("raftctl.launcher.removed_nodes.has_recorded_removal", lambda path: path.endswith("n3"))
     planned = cli("cluster up --dry-run -o json -f", str(made)).json
     assert (planned["would_start"], planned["not_members"]) == (["n1", "n2"], ["n3"])
 
@@ -349,7 +349,7 @@ def test_only_the_holder_of_the_lock_is_signalled(
 
 def test_down_stops_nothing_if_a_process_cannot_be_seen(cli: Cli, made: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """As that of a node in another container, which has the same data directory: exit 6."""
-    monkeypatch.setattr("raftctl.local.stopping.locked_by", lambda _: None)
+    monkeypatch.setattr("raftctl.launcher.stopping.locked_by", lambda _: None)
     with (made.parent / "data" / "n2" / "LOCK").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         got = cli("cluster down -f", str(made))

@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftctl.cluster.view import View
+from raftctl.launcher.file_advice import FileAdvice, file_word, is_local
+from raftctl.launcher.removed_nodes import non_members
+from raftctl.launcher.roster import Roster, directories_beside, own_directories
 from raftctl.local.cluster_files import cluster_id_here, is_taken
-from raftctl.local.file_advice import FileAdvice, file_word, is_local
-from raftctl.local.removed_nodes import non_members
-from raftctl.local.roster import Roster, directories_beside, own_directories
 from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import ConflictError, RefusedError
 from raftnode.cli_common.text import quote_path

@@ -1,0 +1,26 @@
+"""The clusters that `cluster up` runs on this machine. Begin with processes.py and cluster.py.
+
+Processes:
+
+    processes.py         starts nodes, finds them by their locks, and waits until they answer
+    stopping.py          stops nodes and gateways
+    gateways.py          starts the gateways of `cluster up --gateway`, and chooses their ports
+    started_gateways.py  finds those gateways, for the advice of `doctor`
+    taken_ports.py       advises a new cluster if the ports of an unused one are taken
+
+The cluster:
+
+    cluster.py           asks the running nodes of a cluster file
+    roster.py            finds the members, and the nodes that the file lacks
+    removed_nodes.py     finds the nodes that are no longer members
+    file_advice.py       tells a local file from a deployment's, and advises how its nodes join and leave
+    certificates.py      sets up TLS
+    endpoints.py         lets the contexts follow the members
+
+`cluster add` and `cluster remove`:
+
+    plan.py              checks and plans them
+    steps.py             takes the steps of that plan
+    newcomer.py          chooses the node that joins, and checks its data directory
+    leaver.py            finds the node that leaves, and its directories
+"""
