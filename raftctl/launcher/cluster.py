@@ -1,5 +1,6 @@
 """The running nodes of a cluster file on this machine, as `cluster add` and `cluster remove` ask them."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Self
 
@@ -8,18 +9,19 @@ from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, fetch_view, know
 from raftctl.cluster.health import count_up
 from raftctl.cluster.view import View
 from raftctl.launcher.file_advice import FileAdvice, file_word
-from raftctl.launcher.processes import locked_by
+from raftctl.launcher.processes import Child, loading_s, locked_by, wait_for_answers
 from raftctl.launcher.roster import Roster, leaders_roster, nodes_beside, own_directories, stored_roster, unlisted_nodes
 from raftctl.local.cluster_files import chosen_credentials, cluster_id_here, listening_address, load_cluster_file
 from raftctl.local.target import Target
 from raftctl.output.progress import reported
 from raftnode.cli_common.advice import advise, join
 from raftnode.cli_common.errors import CommandError, NoLeaderError, NotFound, Unreachable, UsageError
+from raftnode.cli_common.text import name_list
 from raftnode.client.dispatch.dispatcher import EXPLAIN_S
 from raftnode.client.dispatch.leader_search import settled_leader
 from raftnode.client.errors import WrongCluster
 from raftnode.client.variables import TOKEN_FILE, read_path
-from raftnode.config.cluster_file import ClusterFile
+from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.storage.data_dir import IF_REPLACED, MOUNT
 
 
@@ -101,6 +103,13 @@ class LocalCluster:
             return bool(running)
         voters = [member for member in self.view.members if member.kind == "voter"]
         return sum(voter.up or voter.id in running for voter in voters) >= self.view.quorum
+
+    def wait_for_answers(self, nodes: Sequence[ClusterNode], children: Sequence[Child]) -> None:
+        """Wait until these nodes have loaded their data, and answer. `children` are those that this command started."""
+        nodes = [replace(node, address=listening_address(node)) for node in nodes]
+        self.patience.allow(self.ctx.timeout + loading_s(nodes))
+        with reported(f"waiting for {name_list(node.name for node in nodes)} to start") as progress:
+            wait_for_answers(nodes, self.id, children, self.patience, self.ctx.trust, progress)
 
     def roster(self) -> Roster | None:
         """Return the members according to the last `look()`, or without a leader from the directories."""

@@ -12,7 +12,7 @@ from itertools import chain, count
 from pathlib import Path
 from typing import Final
 
-from raftctl.launcher.processes import POLL_S, Child, check_alive, lock_held, locked_by, raftnode_command, start_node
+from raftctl.launcher.processes import POLL_S, Child, check_alive, launch, lock_held, locked_by, raftnode_command
 from raftctl.local.atomic_write import whole_file
 from raftnode.cli_common.errors import UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import quote
@@ -117,7 +117,7 @@ def start_gateways(
             write(f"{'https' if uses_tls else 'http'}://{listen}\n".encode())
         tls = ("--credentials", credentials[node.name]) if uses_tls else ()
         command = raftnode_command("gateway", "--node", node.address, "--listen", listen, *tls)
-        children.append(start_node(gateway.name, gateway.data_path, [sys.executable, "-ISc", _LOCK_AND_RUN, *command]))
+        children.append(launch(gateway.name, gateway.data_path, [sys.executable, "-ISc", _LOCK_AND_RUN, *command]))
     return children
 
 

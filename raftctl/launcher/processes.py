@@ -1,4 +1,4 @@
-"""Starts and stops the raftnode processes on this machine, and waits until they answer.
+"""Starts and finds the raftnode processes on this machine, and waits until they answer.
 
 A node holds an exclusive flock on `LOCK` in its data directory while it runs. Only the kernel's list of locks has the
 right process id. The id in the file may be old, or from a container, where ids are different.
@@ -206,8 +206,13 @@ def raftnode_command(*arguments: str) -> list[str]:
     return [sys.executable, "-P", "-m", "raftnode", *arguments]
 
 
-def start_node(name: str, data_dir: str, command: Sequence[str]) -> Child:
-    """Start a node in a new session, its output appended to `raftnode.log` in its data directory.
+def start_node(node: ClusterNode) -> Child:
+    """Start a node on its data directory. Raises UsageError."""
+    return launch(node.name, node.data_path, raftnode_command("run", "--data-dir", node.data_path))
+
+
+def launch(name: str, data_dir: str, command: Sequence[str]) -> Child:
+    """Start a node or a gateway in a new session, its output appended to `raftnode.log` in its directory.
 
     It inherits nothing else from this command: it runs in its data directory, without other open files, and without
     blocked or ignored signals.

@@ -1,6 +1,5 @@
 """Takes the steps of a plan from plan.py. The command may be killed after any of them, and then continues."""
 
-import signal
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -16,17 +15,12 @@ from raftctl.launcher.leaver import Leaver
 from raftctl.launcher.plan import Plan, cleanup_steps, text_without
 from raftctl.launcher.processes import (
     POLL_S,
-    loading_s,
     lock_held,
-    raftnode_command,
-    send_signal,
     start_node,
-    wait_for_answers,
 )
-from raftctl.launcher.stopping import wait_for_end
+from raftctl.launcher.stopping import stop_nodes
 from raftctl.local.atomic_write import locked, rename
 from raftctl.local.cluster_edit import text_with_node, write_ids, write_text
-from raftctl.local.cluster_files import listening_address
 from raftctl.members.advance import Advance
 from raftctl.members.catch_up import change_when_caught_up, progress_text
 from raftctl.members.change import MemberChange, say_if_access_differs, wait_everywhere
@@ -34,7 +28,7 @@ from raftctl.members.kinds import final_kind
 from raftctl.members.operations import change_of, is_removal_wanted, is_swap_wanted, swap_of, swap_question
 from raftctl.output.progress import reported
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import EXIT_UNKNOWN, CommandError, ConflictError, RefusedError, UnknownOutcomeError
+from raftnode.cli_common.errors import EXIT_UNKNOWN, CommandError, ConflictError, RefusedError
 from raftnode.cli_common.interrupts import Interrupted, tell_if_interrupted
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
@@ -211,19 +205,15 @@ class Steps:
         return swap_of(self._ctx, cluster, old.name, old, member.name, MemberOperation(MemberAction.PROMOTE, member.id))
 
     def _start(self, node: ClusterNode) -> None:
-        local, node = self._local, replace(node, address=listening_address(node))
+        local = self._local
         children = []
         if not lock_held(node.data_path):
             if self._plan.turns_tls_off:
                 turn_off(Path(node.data_path))
             give_access_file(local.file, node)
-            children.append(
-                start_node(node.name, node.data_path, raftnode_command("run", "--data-dir", node.data_path))
-            )
-        local.patience.allow(self._ctx.timeout + loading_s([node]))
+            children.append(start_node(node))
         try:
-            with reported(f"waiting for {node.name} to start") as progress:
-                wait_for_answers([node], local.id, children, local.patience, self._ctx.trust, progress)
+            local.wait_for_answers([node], children)
         finally:
             if any(child.poll() is None for child in children):
                 self.done.append("start")
@@ -295,15 +285,9 @@ class Steps:
             local.read_file()
 
     def _stop(self, leaver: Leaver) -> None:
-        running = leaver.running(self._local.file)
-        for each in running:
-            send_signal(each.data_path, signal.SIGTERM)
-            # A stopped process would not act on it.
-            send_signal(each.data_path, signal.SIGCONT)
-        if left := wait_for_end(running, Deadline(self._ctx.timeout)):
-            kill = ("cluster down", file_word(self._local.file), "--node", leaver.node.name, "--kill")
-            what = f"still running after {self._ctx.timeout:g} s: {', '.join(each.name for each in left)}"
-            raise UnknownOutcomeError(what, "SIGTERM was sent", advise("wait, or kill it", *kill), code="E_TIMEOUT")
+        file = self._local.file
+        kill = advise("wait, or kill it", "cluster down", file_word(file), "--node", leaver.node.name, "--kill")
+        stop_nodes(leaver.running(file), self._ctx.timeout, kill)
 
     def _wait_until_silent(self, node: ClusterNode) -> None:
         """Warn if the node keeps answering. A node whose directory was deleted has no lock, and exits soon."""

@@ -1,11 +1,17 @@
-"""Checks that the nodes and gateways on this machine can be stopped, and waits until they have ended."""
+"""Stops the nodes and gateways on this machine."""
 
+import signal
 from collections.abc import Sequence
+from typing import Final
 
-from raftctl.launcher.processes import POLL_S, lock_held, locked_by
-from raftnode.cli_common.errors import RefusedError
+from raftctl.launcher.processes import POLL_S, lock_held, locked_by, send_signal
+from raftctl.output.output import note
+from raftnode.cli_common.errors import RefusedError, UnknownOutcomeError
 from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterNode
+
+KILL_S: Final = 5.0
+"""How long a killed process may take to end."""
 
 
 def check_processes_seen(running: Sequence[ClusterNode], otherwise: str) -> None:
@@ -18,6 +24,38 @@ def check_processes_seen(running: Sequence[ClusterNode], otherwise: str) -> None
             f"stop it there; {otherwise}",
             code="E_PROCESS_HIDDEN",
         )
+
+
+def ask_to_stop(nodes: Sequence[ClusterNode]) -> None:
+    """Send SIGTERM, upon which a leader hands over. Raises UsageError."""
+    for node in nodes:
+        send_signal(node.data_path, signal.SIGTERM)
+        # A stopped process would not act on it.
+        send_signal(node.data_path, signal.SIGCONT)
+
+
+def stop_nodes(nodes: Sequence[ClusterNode], timeout: float, next_step: str, *, kill: bool = False) -> list[str]:
+    """Stop nodes or gateways, and wait until they have ended. With `kill`, kill the rest, and return their names.
+
+    Raises UnknownOutcomeError with `next_step` if any still runs.
+    """
+    deadline = Deadline(timeout)
+    ask_to_stop(nodes)
+    left = wait_for_end(nodes, deadline)
+    killed = [node.name for node in left]
+    if left and kill:
+        note(f"killing the nodes that are still running after {timeout:g} s: {', '.join(killed)}")
+        for node in left:
+            send_signal(node.data_path, signal.SIGKILL)
+        left = wait_for_end(left, Deadline(KILL_S))
+    if left:
+        raise UnknownOutcomeError(
+            f"still running after {timeout:g} s: {', '.join(node.name for node in left)}",
+            f"SIGTERM was sent to process {', '.join(str(locked_by(node.data_path)) for node in left)}",
+            next_step,
+            code="E_TIMEOUT",
+        )
+    return killed
 
 
 def wait_for_end(nodes: Sequence[ClusterNode], deadline: Deadline) -> list[ClusterNode]:

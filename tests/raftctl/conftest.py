@@ -136,7 +136,7 @@ def fake_raftnode(monkeypatch: pytest.MonkeyPatch) -> None:
     def command(*arguments: str) -> list[str]:
         return [sys.executable, "-m", "tests.support.fake_raftnode", *arguments]
 
-    monkeypatch.setattr("raftctl.commands.cluster.up.raftnode_command", command)
+    monkeypatch.setattr("raftctl.launcher.processes.raftnode_command", command)
 
 
 @pytest.fixture
@@ -144,11 +144,13 @@ def made(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[
     """A cluster that was initialized; what still runs in the end is killed."""
     started: list[processes.Child] = []
 
+    launch = processes.launch
+
     def start(name: str, data_dir: str, command: Sequence[str]) -> processes.Child:
-        started.append(processes.start_node(name, data_dir, command))
+        started.append(launch(name, data_dir, command))
         return started[-1]
 
-    monkeypatch.setattr("raftctl.commands.cluster.up.start_node", start)
+    monkeypatch.setattr(processes, "launch", start)
     directory = tmp_path / "a demo"
     done = cli("cluster init --name demo", str(directory), "--base-port", str(neighboring_ports(3)))
     assert done.code == 0, done.err

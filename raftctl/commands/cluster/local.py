@@ -1,6 +1,5 @@
 """raftctl cluster down and list: find the nodes of a cluster file by the locks on their data directories."""
 
-import signal
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Annotated, Final
@@ -13,11 +12,10 @@ from raftctl.launcher.gateways import gateway_of
 from raftctl.launcher.processes import (
     lock_held,
     locked_by,
-    send_signal,
 )
 from raftctl.launcher.removed_nodes import former_member, non_members
 from raftctl.launcher.roster import find_roster, nodes_beside, own_directories, unlisted_nodes
-from raftctl.launcher.stopping import check_processes_seen, wait_for_end
+from raftctl.launcher.stopping import ask_to_stop, check_processes_seen, stop_nodes
 from raftctl.local.cluster_files import (
     cluster_id_here,
     is_surely_here,
@@ -25,11 +23,8 @@ from raftctl.local.cluster_files import (
     nodes_here,
     usable_credentials,
 )
-from raftctl.output.output import note
 from raftctl.output.report import Column, Report, list_report
 from raftnode.cli_common.advice import advise_shell
-from raftnode.cli_common.errors import UnknownOutcomeError
-from raftnode.client.deadline import Deadline
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
 
@@ -56,7 +51,6 @@ def down(
     """
     file = load_cluster_file(path or cluster_file, warn=ctx.note)
     chosen = _to_stop(ctx, file, node)
-    deadline = Deadline(ctx.timeout)
     gateways = {n.name: gateway_of(file, n) for n in chosen}
     running = [n for n in (*gateways.values(), *chosen) if lock_held(n.data_path)]
     names = [n.name for n in running]
@@ -65,24 +59,11 @@ def down(
         would = f"would stop: {', '.join(names) or 'nothing'}"
         ctx.output.emit(Report("cluster.down", *ctx.changed(bool(names), would=would, would_stop=names), names=names))
         return
-    for each in running:
-        send_signal(each.data_path, signal.SIGTERM)
     killed: list[str] = []
     if wait:
-        left = wait_for_end(running, deadline)
-        if left and kill:
-            killed = [n.name for n in left]
-            note(f"killing the nodes that are still running after {ctx.timeout:g} s: {', '.join(killed)}")
-            for each in left:
-                send_signal(each.data_path, signal.SIGKILL)
-            left = wait_for_end(left, Deadline(5.0))
-        if left:
-            raise UnknownOutcomeError(
-                f"still running after {ctx.timeout:g} s: {', '.join(n.name for n in left)}",
-                f"SIGTERM was sent to process {', '.join(str(locked_by(n.data_path)) for n in left)}",
-                "wait with a longer --timeout, or pass --kill",
-                code="E_TIMEOUT",
-            )
+        killed = stop_nodes(running, ctx.timeout, "wait with a longer --timeout, or pass --kill", kill=kill)
+    else:
+        ask_to_stop(running)
     said = f"{'stopped' if wait else 'asked to stop'}: {', '.join(names) or 'nothing'}"
     record, line = ctx.changed(bool(names), said, stopped=names, killed=killed)
     ctx.output.emit(Report("cluster.down", record, line, names=names))

@@ -23,7 +23,6 @@ from raftctl.launcher.processes import (
     Child,
     loading_s,
     lock_held,
-    raftnode_command,
     start_node,
     still_running,
     wait_for_answers,
@@ -153,7 +152,7 @@ def up(
     ):
         try:
             for n in stopped:
-                children.append(start_node(n.name, n.data_path, raftnode_command("run", "--data-dir", n.data_path)))
+                children.append(start_node(n))
             if wait:
                 loading.allow(loading_s(chosen))
                 wait_for_answers(chosen, cluster_id, children, loading, trust, progress)

@@ -27,7 +27,7 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import view_with_leader
 from raftctl.cluster.view import View
 from raftctl.launcher.certificates import issue_all, new_pki
-from raftctl.launcher.processes import Child, loading_s, raftnode_command, start_node, wait_for_answers, wait_for_leader
+from raftctl.launcher.processes import Child, loading_s, start_node, wait_for_answers, wait_for_leader
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials
@@ -332,8 +332,7 @@ def _restored(ctx: CommandContext, stored: StoredSnapshot) -> Iterator[Cluster]:
             deadline = ctx.patience()
             deadline.allow(loading_s(plan.nodes))
             with uninterrupted():
-                run = raftnode_command("run", "--data-dir", node.data_path)
-                children.append(start_node(node.name, node.data_path, run))
+                children.append(start_node(node))
             with reported("starting a node with the restored data"):
                 wait_for_answers(plan.nodes, plan.id, children, deadline, trust)
                 with Cluster([node.address], deadline, plan.id, trust) as cluster:

@@ -8,7 +8,7 @@ import threading
 from contextlib import contextmanager
 from pathlib import Path
 
-from raftctl.launcher.processes import locked_directories, raftnode_command, send_signal, start_node
+from raftctl.launcher.processes import launch, locked_directories, raftnode_command, send_signal
 from raftctl.launcher.stopping import wait_for_end
 from raftnode.client import Client, NotDone, OutcomeUnknown
 from raftnode.client.deadline import Deadline
@@ -70,7 +70,7 @@ class Demo:
     def run_by_hand(self, number, directory=""):
         self.join_by_hand(number, directory)
         path = os.path.abspath(directory or f"demo/data/n{number}")
-        start_node(f"n{number}", path, raftnode_command("run", "--data-dir", path))
+        launch(f"n{number}", path, raftnode_command("run", "--data-dir", path))
         self.ask(f"member add n{number} --address {self.address(number)}")
 
     def write_table(self, number, more="", node_id=0):

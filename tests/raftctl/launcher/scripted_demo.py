@@ -88,8 +88,8 @@ class ScriptedDemo(ExitStack):
             self.format(f"demo/data/{node.name}", node.id)
             self.lock(f"demo/data/{node.name}")
         self.callback(lambda: [lock.close() for lock in self.locks.values()])
-        monkeypatch.setattr("raftctl.launcher.steps.send_signal", self._signal)
-        monkeypatch.setattr("raftctl.launcher.steps.start_node", self._start)
+        monkeypatch.setattr("raftctl.launcher.stopping.send_signal", self._signal)
+        monkeypatch.setattr("raftctl.launcher.processes.launch", self._start)
 
     def address(self, number):
         return self.nodes.nodes[number].address

@@ -386,7 +386,7 @@ def test_a_started_node_gets_nothing_of_the_command_that_started_it(
     blocked = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
     monkeypatch.chdir("/")
     try:
-        child = processes.start_node("n1", str(tmp_path), [sys.executable, "-ISc", say])
+        child = processes.launch("n1", str(tmp_path), [sys.executable, "-ISc", say])
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
         signal.signal(signal.SIGHUP, ignored)

@@ -14,7 +14,7 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode
 @pytest.fixture(autouse=True)
 def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("raftctl.launcher.gateways.start_node", Mock())
+    monkeypatch.setattr("raftctl.launcher.gateways.launch", Mock())
 
 
 def file_of(*ids):

@@ -358,7 +358,7 @@ def test_a_failure_after_the_removal_is_exit_7_and_says_how_to_continue(cli, dem
 
 
 def test_the_directory_of_a_node_that_does_not_end_is_not_renamed(cli, demo, monkeypatch):
-    monkeypatch.setattr(local_steps, "wait_for_end", lambda nodes, _: nodes)
+    monkeypatch.setattr("raftctl.launcher.stopping.wait_for_end", lambda nodes, _: nodes)
     failed = cli("cluster remove demo n4 --yes")
     assert (failed.code, failed.error, failed.advice[-1]) == (7, "E_TIMEOUT", "cluster down demo --node n4 --kill")
     assert Path("demo/data/n4").exists()
