@@ -4,13 +4,13 @@ from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.fetch import POLL_S, ROUND_S, fetch_view, view_with_leader
+from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, fetch_view, view_with_leader
 from raftctl.cluster.view import DOWN, Member, View, find_one_member
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.dev_advice import REPLACE_DEV
 from raftnode.cli_common.errors import RefusedError
-from raftnode.cli_common.text import name_list
+from raftnode.cli_common.text import name_list, printable
 from raftnode.wire.client import LAGGING_ENTRIES, MemberState
 from raftnode.wire.codes import dial_refusal
 from raftnode.wire.counted import counted
@@ -130,6 +130,20 @@ def check_stop(cluster: Cluster, member: str, warn: Callable[[str], object] = la
             if not stop.votes:
                 view.warn_if_stale(warn)
             return stop
+
+
+def refused_files(cluster: Cluster, member: Member) -> tuple[tuple[str, ...], list[str]]:
+    """Return why a member has rejected its files, or would reject them now, and a warning if it did not say."""
+    if member.status is None:
+        return (), []
+    if member.status.reload_failures:
+        return tuple(member.status.reload_failures), []
+    reports, failures, _ = ask_details(cluster, [member.route], cluster.deadline.capped(ROUND_S))
+    unchecked = f"warning: the settings of {member.name} were not checked: "
+    found = []
+    for report in reports.values():
+        found += [report.details.settings_problem, report.details.cluster_file_problem]
+    return tuple(filter(None, found)), [unchecked + printable(reason) for reason in failures.values()]
 
 
 def evaluate_stop(view: View, member: Member) -> Stop:
