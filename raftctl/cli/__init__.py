@@ -7,6 +7,8 @@ time_range.py    reads --since, --until and --at
 parser.py        reads a valid command line quickly, without typer
 typer_app.py     uses typer to explain an invalid command line
 guesses.py       suggests a command line after a typo, or after another tool's command
+other_names.py   the table of those commands and options; translation.py applies it
+tasks.py         the suggestions that need several commands
 help_screen.py   the text of --help
 context.py       the settings, deadline and output of one run of a command
 named_file.py    lets a cluster file name a command's cluster

@@ -7,7 +7,9 @@ from pathlib import Path
 import pytest
 
 from raftctl.cli import registry
-from raftctl.cli.guesses import OTHER_NAMES, TASKS, translate_command
+from raftctl.cli.other_names import OTHER_NAMES
+from raftctl.cli.tasks import TASKS
+from raftctl.cli.translation import translate_command
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
 
