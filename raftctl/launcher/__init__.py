@@ -6,7 +6,12 @@ Processes:
     stopping.py          stops nodes and gateways
     gateways.py          starts the gateways of `cluster up --gateway`, and chooses their ports
     started_gateways.py  finds those gateways, for the advice of `doctor`
-    taken_ports.py       advises a new cluster if the ports of an unused one are taken
+
+`cluster up`:
+
+    startup.py           starts the nodes and gateways, and waits for a leader
+    startable.py         decides which nodes can start here
+    start_advice.py      explains a failed start; taken_ports.py advises a new cluster in place of an unused one
 
 The cluster:
 

@@ -253,8 +253,8 @@ def test_a_node_of_this_machine_that_has_lost_its_data_is_named(
     """Its address shows which one it is, and nobody says whether the cluster has run: it may be a dead disk."""
     answer_with(monkeypatch, Answers())
     file = tmp_path / "cluster.toml"
-    for module in ("up", "local"):
-        monkeypatch.setattr(f"raftctl.commands.cluster.{module}.is_surely_here", lambda address: address == "h3:1")
+    for module in ("launcher.startable", "commands.cluster.local"):
+        monkeypatch.setattr(f"raftctl.{module}.is_surely_here", lambda address: address == "h3:1")
     nodes = (f"[[node]]\nid={i}\nname='n{i}'\naddress='h{i}:1'\ndata_dir='n{i}'\n" for i in (1, 2, 3))
     file.write_text("[cluster]\nname='demo'\n" + "".join(nodes))
     got = cli("cluster up -f", str(file))

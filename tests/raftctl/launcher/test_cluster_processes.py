@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.launcher import processes
+from raftctl.launcher.processes import raftnode_command
 from raftctl.local.cluster_files import load_cluster_file
 from tests.raftctl.conftest import Cli, interrupt_the_command
 from tests.support.certificates import Authority, authority
@@ -158,4 +158,4 @@ def test_credentials_of_another_cluster_in_the_variable_are_no_riddle(
 def test_a_started_node_imports_nothing_from_the_current_directory(tmp_path: Path) -> None:
     """There may be a program called uuid.py, which is the user's own."""
     (tmp_path / "uuid.py").write_text("raise SystemExit('executed')")
-    assert b"raftnode" in subprocess.check_output(processes.raftnode_command("--version"), cwd=tmp_path)
+    assert b"raftnode" in subprocess.check_output(raftnode_command("--version"), cwd=tmp_path)
