@@ -83,6 +83,15 @@ def test_the_write_that_crosses_the_quota_is_the_last(command: Callable[[int], k
     assert QUOTA <= cluster.quota.data_bytes < QUOTA + len(VALUE) + 200
 
 
+def test_the_refusal_names_every_member_whose_quota_is_too_low() -> None:
+    cluster = Limited()
+    cluster.restart_with(2, 10 * QUOTA)
+    cluster.restart_with(3, QUOTA + 1)
+    cluster.fill()
+    refusal = failed(cluster.user.ask(cluster.leader(), cluster.request(kv.Put(b"more", VALUE))))
+    assert "restart n1, n3 with" in refusal.message
+
+
 def test_at_the_quota_the_leader_stays_and_serves_everything_that_adds_nothing() -> None:
     cluster = Limited()
     leader, user = cluster.leader(), cluster.user

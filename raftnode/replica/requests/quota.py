@@ -39,10 +39,17 @@ class Quota(Component):
     """The quota of the key-value store. Other machines have none."""
 
     def __init__(
-        self, context: ReplicaContext, *, machine: SessionMachine, members: MemberQuotas, budget: MemoryBudget
+        self,
+        context: ReplicaContext,
+        *,
+        machine: SessionMachine,
+        members: MemberQuotas,
+        budget: MemoryBudget,
+        is_temporary: bool = False,
     ) -> None:
         super().__init__(context)
         self.budget = budget
+        self._is_temporary = is_temporary
         self._sessions = machine
         self._store = machine.inner if isinstance(machine.inner, KvMachine) else None
         self._members = members
@@ -148,7 +155,7 @@ class Quota(Component):
             return Failed(request.id, ErrorCode.BUSY, "this new leader has not applied its log yet")
         growth, used = self._store.growth(request.command), self._store.size_bytes
         expected = used + self._unapplied.total + self._recent_bytes
-        limit, voter = self._members.smallest()
+        limit = self._members.smallest()[0]
         if not growth or expected < limit:
             return growth
         ceiling = self._ceiling(self._store.priority(request.command), used, limit)
@@ -156,13 +163,19 @@ class Quota(Component):
             return growth
         if used < ceiling:
             return Failed(request.id, ErrorCode.BUSY, "the writes in progress may use up the quota")
-        name, leases = self._address_book.name_of(voter), len(self._store.leases.pages)
-        free = f"delete keys, revoke leases (the store has {leases})" if leases else "delete keys"
-        message = (
-            f"the data takes {format_bytes(used)}, and the quota is {format_bytes(limit)}: "
-            f"{free}, or restart {name} with more memory or a higher limits.quota_bytes"
-        )
+        message = f"the data takes {format_bytes(used)}, and the quota is {format_bytes(limit)}: {self._remedy(used)}"
         return Failed(request.id, ErrorCode.NO_SPACE, message, reason_code=Refusal.QUOTA.value)
+
+    def _remedy(self, used: int) -> str:
+        """Return how to get below the quota. Raising it on only some of the small members would not be enough."""
+        assert self._store is not None
+        leases = len(self._store.leases.pages)
+        free = f"delete keys, revoke leases (the store has {leases})" if leases else "delete keys"
+        if self._is_temporary:
+            return f"{free}; do not restart this node, because it runs with --dev and would delete its data"
+        small = sorted(member for member, quota in self._members.of_members().items() if quota <= used)
+        names = ", ".join(self._address_book.name_of(member) or str(member) for member in small)
+        return f"{free}, or restart {names} with more memory or a higher limits.quota_bytes"
 
     def _ceiling(self, priority: Priority, used: int, limit: int) -> int:
         """Return the size up to which writes of this priority may fill the reserve."""
