@@ -37,7 +37,7 @@ OTHER_NAMES: Final = {
     "cluster down --node *": ("stop member|node|nodes *",),
     "cluster scale": ("cluster resize|grow|expand",),
     "cluster delete": ("cluster rm|del|destroy",),
-    "cluster restart": ("restart cluster $",),
+    "cluster restart": ("restart cluster $", "cluster reboot"),
     "cluster restart *": ("restart cluster *",),
     "cluster logs": ("cluster log",),
     "cluster list": ("cluster ls|ps",),

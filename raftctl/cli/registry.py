@@ -27,6 +27,7 @@ COMMANDS: Final = {
     "cluster up": Entry("cluster.up:up", "Start the nodes of a cluster file, and wait for a leader"),
     "cluster add": Entry("cluster.members:add", "Add a node to a cluster on this machine, and start it"),
     "cluster remove": Entry("cluster.members:remove", "Remove a node from a cluster on this machine, and stop it"),
+    "cluster restart": Entry("cluster.restart:restart", "Restart the nodes on this machine, one at a time"),
     "cluster down": Entry("cluster.local:down", "Stop the nodes of a cluster file that run on this machine"),
     "cluster list": Entry("cluster.local:list_nodes", "List the nodes of a cluster file and their local processes"),
     "cluster plan": Entry("cluster.apply:plan", "Show the steps that make the members match the cluster file"),

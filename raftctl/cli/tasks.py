@@ -44,13 +44,10 @@ def _restart_member(given: list[str], literal: Sequence[str]) -> str:
     if arguments is None:
         return ""
     member, *options = arguments
-    node = ("-f", file, "--node", member) if file else ("--node", member)
-    where = "" if file else " from the directory of cluster.toml"
     steps = (
-        advise("no command restarts one member; first check that it can stop", "member can-stop", member, *options),
+        advise("if cluster up has started it", "cluster restart", file or "DIR", "--node", member),
+        advise("otherwise, first check that it can stop", "member can-stop", member, *options),
         advise_shell("if systemd runs it, restart it on its machine", "sudo systemctl restart raftnode"),
-        advise(f"if cluster up started it, stop it{where}", "cluster down", *node),
-        advise("and start it", "cluster up", *node),
         advise("then wait for it", "wait --up", member, *options),
     )
     return join("; ", steps)
@@ -101,17 +98,6 @@ def delete_cluster(given: list[str], literal: Sequence[str]) -> str:
     return join("; ", steps)
 
 
-def _restart_cluster(given: list[str], _literal: Sequence[str]) -> str:
-    file, nodes = _file_and_nodes(given)
-    which = [file or "DIR", *(word for node in nodes if file and not node[0].isdigit() for word in ("--node", node))]
-    steps = (
-        advise("to restart nodes on this machine, stop them", "cluster down", *which),
-        advise("then start them, with --gateway if they had gateways", "cluster up", *which),
-        advise("to restart a deployment one node at a time", "deploy FILE --restart"),
-    )
-    return join("; ", steps)
-
-
 def _show_logs(given: list[str], _literal: Sequence[str]) -> str:
     """Return the advice for `cluster logs`, in which -f may mean --follow."""
     from raftctl.local.cluster_files import load_cluster_file
@@ -137,7 +123,6 @@ TASKS: Final = {
     "member step-down": _step_down,
     "cluster scale": scale_cluster,
     "cluster delete": delete_cluster,
-    "cluster restart": _restart_cluster,
     "cluster logs": _show_logs,
 }
 """Guesses that no single command stands for. Each function returns its advice, or "" if the arguments do not fit."""

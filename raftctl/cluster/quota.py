@@ -3,13 +3,14 @@
 They do not make a cluster degraded, because the rolling restart that raises the quota waits for a healthy cluster.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from raftctl.cluster.problems import Problem
 from raftctl.cluster.view import View
 from raftctl.output.text import escape_text, format_bytes
 from raftnode.cli_common.advice import raftctl
+from raftnode.cli_common.dev_advice import REPLACE_DEV
 from raftnode.cli_common.text import name_list
 from raftnode.wire.limits import nearly_fills
 
@@ -29,17 +30,20 @@ def quota_problems(view: View) -> Iterator[Problem]:
     if not nearly_fills(quota.data_bytes, quota.quota_bytes):
         for name, limit in small.items():
             fact = f"{size}, and {name} has room for {format_bytes(limit)}, but only voters limit the data"
-            yield Problem("quota.small-member", name, escape_text(fact), _advice([name]))
+            yield Problem("quota.small-member", name, escape_text(fact), _advice(view, [name]), members=(name,))
         return
     fact = f"{size}, {quota.data_bytes * 100 // quota.quota_bytes}% of the quota of {format_bytes(quota.quota_bytes)}"
-    advice = _advice(sorted({quota.member, *small}))
+    names = tuple(sorted({quota.member, *small}))
+    advice = _advice(view, names)
     if any(member.name == quota.member and member.status is None for member in view.members):
         advice += escape_text(f"; the quota of {quota.member} applies until it is restarted or removed")
-    advice, usage = f"{advice}; see what fills the store", raftctl("kv usage")
+    advice, usage = advice + "; see what fills the store", raftctl("kv usage")
     if quota.is_exceeded:
-        yield Problem(EXCEEDED, quota.member, f"{fact}, so writes that add data are refused", advice, usage)
+        yield Problem(
+            EXCEEDED, quota.member, f"{fact}, so writes that add data are refused", advice, usage, members=names
+        )
     else:
-        yield Problem("quota.nearly-full", quota.member, fact, advice, usage)
+        yield Problem("quota.nearly-full", quota.member, fact, advice, usage, members=names)
 
 
 def own_quotas(view: View) -> dict[str, int]:
@@ -55,6 +59,8 @@ def falling_quota(before: int, after: int) -> str:
     return f"{format_bytes(before) if before else 'none'} -> {format_bytes(after)}"
 
 
-def _advice(names: list[str]) -> str:
+def _advice(view: View, names: Sequence[str]) -> str:
+    if any(member.is_temporary for member in view.members):
+        return "delete keys or revoke leases, because a restart deletes the data of a node with --dev; " + REPLACE_DEV
     restart = f"restart {name_list(names)} with more memory or a higher limits.quota_bytes"
     return escape_text(f"delete keys or revoke leases, or {restart}")

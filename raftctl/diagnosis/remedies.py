@@ -2,7 +2,7 @@
 
     remedy           Manual                   Local        Embedded     Deployed               Kubernetes
     examine          doctor --data-dir        <            <            <                      kubectl logs
-    start, restart   systemctl, raftnode run  cluster up   its program  deploy [--restart]     delete the pod
+    start, restart   systemctl, raftnode run  cluster ...  its program  deploy [--restart]     delete the pod
     replace          member replace           cluster add  <            deploy --remove        the guide
     rebuild          member remove, join      cluster add  <            deploy --remove        delete the claim
     recover          recover                  <            the manual   deploy --recover       the guide
@@ -37,14 +37,16 @@ from raftctl.diagnosis.healing import REPLACE_DAMAGED
 from raftctl.launcher.file_advice import FileAdvice
 from raftctl.launcher.gateways import first_port_of
 from raftctl.launcher.newcomer import directory_of, is_owner
-from raftctl.launcher.processes import locked_by
+from raftctl.launcher.processes import locked_by, other_start
+from raftctl.launcher.roster import launched_at
 from raftctl.launcher.started_gateways import started_gateways
 from raftctl.local import node as installed
 from raftctl.local.cluster_files import holder_of
 from raftctl.local.deployment import local_cluster_of, ran_under_cluster_up
+from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, completed, raftctl
 from raftnode.cli_common.dev_advice import INIT_CLUSTER
-from raftnode.cli_common.text import path_word, quote, quote_path
+from raftnode.cli_common.text import name_list, path_word, quote, quote_path
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, move_away
 from raftnode.config.deployed import deployed_from
@@ -292,18 +294,31 @@ class Local(Manual):
 
     file: ClusterFile
 
-    def start(self, node: Target) -> Step:
+    def _is_listed(self, node: Target) -> bool:
         known = self.file.node(node.name)
-        is_listed = known and known.data_dir and os.path.abspath(known.data_path) == os.path.abspath(node.data_dir)
+        return bool(known and known.data_dir and os.path.abspath(known.data_path) == os.path.abspath(node.data_dir))
+
+    def start(self, node: Target) -> Step:
         # `cluster up` skips a node without data, but `raftnode run` says what to do about that.
         has_data = os.path.exists(os.path.join(node.data_dir, data_files.IDENTITY))
-        if node.on or node.is_service or node.wants_vote or not (is_listed and has_data):
+        if node.on or node.is_service or node.wants_vote or not (self._is_listed(node) and has_data):
             return super().start(node)
         return Step(raftctl("cluster up -f", self.file.path, "--node", node.name, "--no-wait"))
 
     def restart(self, node: Target, pid: int = 0) -> Step:
-        # `cluster down` would also stop the node's gateway.
-        return super().restart(node, pid or self._process(node))
+        if self._can_restart(node):
+            return Step(raftctl("cluster restart -f", self.file.path, "--node", node.name))
+        # `cluster up` would start it without its options.
+        return Manual().restart(node, pid or self._process(node))
+
+    def _can_restart(self, node: Target) -> bool:
+        return self._is_listed(node) and not (node.on or node.is_service or other_start(node.data_dir))
+
+    def change_settings(self, node: Target, file: str = "", *, needs_restart: bool = False) -> Step:
+        step = super().change_settings(node, file, needs_restart=needs_restart)
+        if needs_restart and self._can_restart(node):
+            return step._replace(instructions=(self.restart(node).advice("after the change, restart it"),))
+        return step
 
     @cached_property
     def _advice(self) -> FileAdvice:
@@ -364,6 +379,10 @@ class Local(Manual):
         return Step(self._advice.remove(node.name), "", (again,))
 
     def adapt(self, problem: Problem) -> Problem:
+        if problem.code.startswith("quota."):
+            raising = f"raise limits.quota_bytes in the node.toml of {escape_text(name_list(problem.members))}"
+            advice = f"delete keys or revoke leases, or {raising}; " + self._advice.restart_after_change()
+            return problem._replace(advice=advice + "; see what fills the store", command=raftctl("kv usage"))
         if problem.code.endswith(".rejected") and problem.command and self._node(problem.subject):
             node = Target(problem.subject, "", kind=problem.code.partition(".")[0])
             return problem._replace(advice="it cannot return under its id", command=self.rebuild(node, "").command)
@@ -820,12 +839,16 @@ def nodes_with_credentials(view: View, reports: Mapping[str, NodeReport]) -> lis
 def ask_remedies(ctx: CommandContext, view: View, problems: Iterable[Problem]) -> Manual:
     """Return the remedies for a command that has only the statuses. It asks for details if a problem needs them."""
     names: list[str] = []
-    if ctx.deployment and any(problem.code.startswith(("certificate.", "access.")) for problem in problems):
-        routes = [member.route for member in view.members if member.status is not None]
+    subjects = {problem.code.partition(".")[0] for problem in problems}
+    routes = [member.route for member in view.members if member.status is not None]
+    if ctx.deployment and subjects & {"certificate", "access"}:
         with ctx.cluster() as cluster:
             reports, _, _ = ask_details(cluster, routes, cluster.deadline.capped(ROUND_S))
         names = nodes_with_credentials(view, reports)
-    return find_remedies(is_embedded=view.is_embedded, deployment=ctx.deployment, with_credentials=names, view=view)
+    here = launched_at(routes) if "quota" in subjects else []
+    return find_remedies(
+        *here, is_embedded=view.is_embedded, deployment=ctx.deployment, with_credentials=names, view=view
+    )
 
 
 def _last_lines(show_log: str, event: str) -> str:

@@ -22,6 +22,11 @@ The cluster:
     certificates.py      sets up TLS
     endpoints.py         lets the contexts follow the members
 
+`cluster restart`:
+
+    restart.py           restarts the nodes in turn
+    restart_checks.py    refuses a restart that would not end well
+
 `cluster add` and `cluster remove`:
 
     plan.py              checks and plans them

@@ -1,4 +1,4 @@
-"""The running nodes of a cluster file on this machine, as `cluster add` and `cluster remove` ask them."""
+"""The running nodes of a cluster file on this machine, as the commands that change them ask them."""
 
 from collections.abc import Sequence
 from dataclasses import replace

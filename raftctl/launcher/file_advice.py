@@ -156,6 +156,10 @@ class FileAdvice:
         member = next((member for member in lost.members if member.name == node.name), node)
         return replace(lost, shortcut=self.for_lost_data(member) if lost.is_member else self.for_non_member(node))
 
+    def restart_after_change(self) -> Advice:
+        """Return the advice that applies changed settings."""
+        return advise("after changing a setting, restart the nodes", "cluster restart", file_word(self._file))
+
     def for_non_member(self, node: ClusterNode) -> str:
         """Return the advice for a node of the file that was removed, or has never joined."""
         name, join, path = node.name, self.to_join(node), self._file.path

@@ -8,11 +8,13 @@ import fcntl
 import glob
 import os
 import re
+import shlex
 import signal
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 import raftnode
@@ -209,6 +211,24 @@ def raftnode_command(*arguments: str) -> list[str]:
 def start_node(node: ClusterNode) -> Child:
     """Start a node on its data directory. Raises UsageError."""
     return launch(node.name, node.data_path, raftnode_command("run", "--data-dir", node.data_path))
+
+
+def other_start(data_dir: str) -> str:
+    """Return how a running node differs from one of `start_node()`, or "" if it does not, or if no node is seen.
+
+    Its Python may be another, because a restart is the way to upgrade.
+    """
+    if (pid := locked_by(data_dir)) is None:
+        return ""
+    process = Path("/proc", str(pid))
+    try:
+        if (user := process.stat().st_uid) != os.geteuid():
+            return f"its process {pid} belongs to the user with the id {user}"
+        words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")[:-1]
+        is_ours = words[1:-1] == raftnode_command("run", "--data-dir")[1:] and (process / "cwd").samefile(data_dir)
+    except (FileNotFoundError, ProcessLookupError):
+        return ""  # It has just ended.
+    return "" if is_ours else f"cluster up has not started its process {pid}: {shlex.join(words)}"
 
 
 def launch(name: str, data_dir: str, command: Sequence[str]) -> Child:

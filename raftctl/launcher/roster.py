@@ -8,8 +8,8 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftctl.launcher.processes import locked_directories
-from raftctl.local.cluster_files import cluster_id_here
+from raftctl.launcher.processes import locked_directories, other_start
+from raftctl.local.cluster_files import cluster_id_here, listening_address
 from raftctl.offline.data_dir import committed_to, members_record
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.dispatch.leader_search import ask_up_to_leader, settled_leader
@@ -19,6 +19,7 @@ from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S
 from raftnode.provisioning.peer_records import readable_identity
 from raftnode.storage.data_dir import NodeIdentity
 from raftnode.storage.inspect import DataDirError, DataDirReader, SerializationError, StorageError
+from raftnode.wire.address import same_address
 from raftnode.wire.client import NodeStatus
 
 _KINDS: Final = {"voters_outgoing": "voter", "voters": "voter", "learners": "learner", "observers": "observer"}
@@ -94,6 +95,18 @@ def _committed_roster(data_dir: str) -> Roster | None:
 def unlisted_nodes(file: ClusterFile) -> list[ClusterNode]:
     """Return the daemons of the file's cluster that run on this machine, in directories that the file does not have."""
     return _unlisted(file, map(Path, locked_directories()))
+
+
+def launched_at(addresses: Sequence[str]) -> list[str]:
+    """Return the directories of the nodes that `cluster up` runs at these addresses."""
+    found = []
+    for path in locked_directories():
+        identity = readable_identity(Path(path))
+        if identity is not None and not other_start(path):
+            own = listening_address(ClusterNode(identity.node_id, identity.node_name, identity.address, Path(path)))
+            if any(same_address(own, address) for address in addresses):
+                found.append(path)
+    return found
 
 
 def nodes_beside(file: ClusterFile) -> list[ClusterNode]:

@@ -13,6 +13,7 @@ from raftctl.launcher.processes import (
 from raftctl.launcher.roster import find_roster, nodes_beside
 from raftctl.local.cluster_files import (
     answering_for,
+    cluster_id_here,
     is_surely_here,
     listening_address,
     made_for_other_machines,
@@ -33,7 +34,7 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
 from raftnode.provisioning.lost_data import AS_NEW_MEMBER, format_command
 from raftnode.provisioning.ownership import denials_explained
-from raftnode.provisioning.peer_records import is_without_data
+from raftnode.provisioning.peer_records import is_without_data, readable_identity
 from raftnode.storage.data_dir import MOUNT
 
 
@@ -130,7 +131,35 @@ def skip_removed(
     return names
 
 
-def check_data(file: ClusterFile, nodes: Sequence[ClusterNode], advice: FileAdvice) -> None:
+def check_ids(file: ClusterFile, nodes: Sequence[ClusterNode]) -> None:
+    """Raise ConflictError if a directory belongs to another cluster than the file's."""
+    cluster_id = cluster_id_here(file)
+    identities = {node: readable_identity(Path(node.data_path)) for node in nodes}
+    others = {node: each.cluster_id for node, each in identities.items() if each and each.cluster_id != cluster_id}
+    if not cluster_id or not others:
+        return
+    found = "; ".join(f"{node.data_path} belongs to {other}" for node, other in others.items())
+    next_step = "check each data_dir in the file, and whether the right disks are mounted"
+    if len(others) == len(nodes) and len(ids := set(others.values())) == 1:
+        next_step = f'to start that cluster, write id = "{ids.pop()}" under [cluster] in {file.path}'
+    raise ConflictError(
+        f"{file.path} is for cluster {cluster_id}, but the data of {name_list(node.name for node in others)} is not",
+        f"{found}; nothing was started",
+        next_step + advise("; to restore a backup", "cluster init NEW_DIR --restore FILE"),
+        code="E_WRONG_CLUSTER",
+    )
+
+
+def check_stopped(
+    file: ClusterFile, stopped: Sequence[ClusterNode], advice: FileAdvice, deadline: Deadline, trust: TlsConfig | None
+) -> None:
+    """Raise CommandError for a node that has no data or another cluster's, or runs elsewhere, before any is started."""
+    check_ids(file, stopped)
+    _check_data(file, stopped, advice)
+    _check_not_running(stopped, deadline, trust)
+
+
+def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode], advice: FileAdvice) -> None:
     """Raise NotFound for a node that has no data directory, before any is started."""
     with denials_explained():
         node = next((n for n in nodes if is_without_data(Path(n.data_path))), None)
@@ -153,7 +182,7 @@ def check_data(file: ClusterFile, nodes: Sequence[ClusterNode], advice: FileAdvi
     raise NotFound(what, reason, advise_shell(f"{way}format it", format_command(file, node)), code="E_NO_DATA_DIR")
 
 
-def check_not_running(stopped: Sequence[ClusterNode], deadline: Deadline, trust: TlsConfig | None) -> None:
+def _check_not_running(stopped: Sequence[ClusterNode], deadline: Deadline, trust: TlsConfig | None) -> None:
     """Raise ConflictError for a node that runs on another data directory, before any is started."""
     for node in answering_for(stopped, deadline, trust):
         # Another command may have started it on this directory since the first look.

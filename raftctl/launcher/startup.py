@@ -20,7 +20,7 @@ from raftctl.launcher.processes import (
 from raftctl.launcher.removed_nodes import non_members
 from raftctl.launcher.roster import find_roster, nodes_beside, unlisted_nodes
 from raftctl.launcher.start_advice import left_running, offer_other_addresses, offer_other_credentials, say_what_runs
-from raftctl.launcher.startable import check_data, check_not_running, on_this_machine, pick, skip_removed, startable
+from raftctl.launcher.startable import check_stopped, on_this_machine, pick, skip_removed, startable
 from raftctl.local.cluster_files import (
     chosen_credentials,
     cluster_id_here,
@@ -84,8 +84,7 @@ class Startup:
         self.chosen = [node for node in chosen if node.name not in self.removed]
         self.stopped = [node for node in self.chosen if not lock_held(node.data_path)]
         self.without_gateway = without_gateway(file, self.chosen) if gateway else []
-        check_data(file, self.stopped, advice)
-        check_not_running(self.stopped, self._deadline, self._trust)
+        check_stopped(file, self.stopped, advice, self._deadline, self._trust)
         self.addresses = {n.name: n.address for n in (*file.nodes, *self.chosen) if n.name not in self.removed}
         self._cluster_id = cluster_id_here(file)
         options = ("--credentials", self.credentials) if self.credentials else ()

@@ -15,7 +15,7 @@ from typing import Any
 
 import pytest
 
-from raftctl.launcher import processes
+from raftctl.launcher import gateways, processes  # noqa: F401 (gateways must bind `launch` before a test replaces it)
 from raftctl.main import run
 from raftctl.recovery.dated_id import dated_id
 from raftnode.testing.nodes import reserved_ports

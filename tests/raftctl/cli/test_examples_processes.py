@@ -107,6 +107,7 @@ ORDER = (
     "member replace",
     "cluster add",
     "cluster remove",
+    "cluster restart",
     "cluster bench",
     "cluster down",
 )

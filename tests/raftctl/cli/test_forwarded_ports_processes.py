@@ -29,6 +29,7 @@ EXCUSED = {
     "deploy": "it reaches machines over ssh, at the addresses of its file: see tests/deployment",
     "cluster add": "it runs on the nodes' machine, and asks them at the addresses of its file",
     "cluster remove": "it runs on the nodes' machine, and asks them at the addresses of its file",
+    "cluster restart": "it runs on the nodes' machine, and asks them at the addresses of its file",
     "cluster up": "it runs on the nodes' machine, and asks them at the addresses of its file",
     "snapshot restore": "it runs on a new node's machine, and asks that node's future peers at their member addresses",
     "recover": "it reads data directories on the nodes' machine",

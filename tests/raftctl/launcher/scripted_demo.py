@@ -70,6 +70,8 @@ class ScriptedDemo(ExitStack):
         super().__init__()
         self.patch = monkeypatch.setattr
         self.locks, self.signals = {}, []
+        self.next_leader = 0
+        """The node that leads after a start, if none does; 0: none."""
         # Commands see the locks of all tests that run at the same time.
         self.id = uuid4().hex
         numbers = range(1, count + 1)
@@ -122,6 +124,7 @@ class ScriptedDemo(ExitStack):
     def _start(self, name, directory, _command):
         self.lock(directory)
         self.nodes.restart(int(name[1:]))
+        self.nodes.leader = self.nodes.leader or self.next_leader
         return SimpleNamespace(name=name, log_path=f"{directory}/raftnode.log", poll=lambda: None)
 
     def _signal(self, directory, number):
