@@ -32,5 +32,6 @@ The cluster:
     plan.py              checks and plans them
     steps.py             takes the steps of that plan
     newcomer.py          chooses the node that joins, and checks its data directory
+    settings.py          gives that node the members' settings
     leaver.py            finds the node that leaves, and its directories
 """

@@ -3,12 +3,12 @@
 import os
 from collections.abc import Mapping, Sequence, Set
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from raftctl.cli.context import CommandContext
+from raftctl.launcher.settings import settings_text, write_settings
 from raftctl.local.admin import ADMIN
-from raftctl.local.atomic_write import whole_file
-from raftctl.local.cluster_files import is_tls_off, tls_data_dirs
+from raftctl.local.cluster_files import tls_data_dirs
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
 from raftctl.pki import open_pki_beside
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS
@@ -18,7 +18,6 @@ from raftnode.config import data_files
 from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
-from raftnode.config.settings import read_file, template
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.format import formatting
 from raftnode.storage.data_dir import read_boots
@@ -29,11 +28,6 @@ from raftnode.wire.revocations import by_serial
 if TYPE_CHECKING:
     from raftctl.pki.directory import Pki
     from raftnode.wire.tls import Certificate
-
-_OFF: Final = 'mode = "off"'
-_WARNING: Final = (
-    "# Anyone who can reach this node's port can read and change everything. To use TLS, see node.toml(5)."
-)
 
 
 def new_pki(plan: ClusterFile) -> "Pki":
@@ -162,18 +156,7 @@ def gateway_credentials(file: ClusterFile, nodes: Sequence[ClusterNode]) -> Mapp
 
 def turn_off(data_dir: Path) -> None:
     """Write a node.toml that turns TLS off and explains what that means."""
-    text = template({"tls.mode": "off"}).replace(_OFF, f"{_WARNING}\n{_OFF}")
-    with whole_file(str(data_dir / data_files.SETTINGS), replace=True, keep_access=True) as write:
-        write(text.encode())
-
-
-def needs_tls_off(file: ClusterFile, data_dir: Path) -> bool:
-    """Return whether the file's nodes have turned TLS off, and this node's settings were never edited.
-
-    Beyond loopback, it could not start without `turn_off()`. Raises SettingsError.
-    """
-    is_off = any(is_tls_off(Path(node.data_path)) for node in file.nodes) and not tls_data_dirs(file)
-    return is_off and read_file(data_dir / data_files.SETTINGS, missing_ok=True) in (None, template().encode())
+    write_settings(data_dir, settings_text({"tls.mode": "off"}))
 
 
 def save_context(ctx: CommandContext, file: ClusterFile, pki: "Pki") -> None:

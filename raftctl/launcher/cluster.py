@@ -23,6 +23,7 @@ from raftnode.client.errors import WrongCluster
 from raftnode.client.variables import TOKEN_FILE, read_path
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.storage.data_dir import IF_REPLACED, MOUNT
+from raftnode.wire.details import NodeDetails
 
 
 class LocalCluster:
@@ -120,10 +121,13 @@ class LocalCluster:
     def used_directories(self) -> list[str]:
         """Return the directories of the unlisted nodes that run here, and each member's last reported directory."""
         running = [node.data_path for node in unlisted_nodes(self.file)]
+        return [*running, *known_directories(self.details()).values()]
+
+    def details(self) -> dict[int, NodeDetails]:
+        """Ask the members that answered the last `look()` for their details, and return these by id."""
         routes = {m.id: m.route for m in self.view.members if m.status is not None} if self.view else {}
         found, *_ = ask_details(self.cluster, routes.values(), self.patience.capped(ROUND_S))
-        details = {member: found[route].details for member, route in routes.items() if route in found}
-        return [*running, *known_directories(details).values()]
+        return {member: found[route].details for member, route in routes.items() if route in found}
 
     def no_leader(self) -> CommandError:
         """Return the error after a `look()` that has found no leader."""

@@ -11,7 +11,7 @@ from typing import Final
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.revocations import survey
 from raftctl.cluster.view import Member, View
-from raftctl.launcher.certificates import needs_certificate, needs_tls_off
+from raftctl.launcher.certificates import needs_certificate
 from raftctl.launcher.cluster import LocalCluster
 from raftctl.launcher.file_advice import is_local
 from raftctl.launcher.leaver import Leaver, find_leaver
@@ -24,7 +24,8 @@ from raftctl.launcher.newcomer import (
     free_name,
 )
 from raftctl.launcher.processes import lock_held
-from raftctl.launcher.roster import leaders_roster, nodes_beside
+from raftctl.launcher.roster import Roster, leaders_roster, nodes_beside, own_directories
+from raftctl.launcher.settings import NO_COPY, SettingsCopy, plan_copy, read_members
 from raftctl.launcher.stopping import check_processes_seen
 from raftctl.local.atomic_write import check_target
 from raftctl.local.cluster_edit import text_with_node, text_without_node
@@ -40,14 +41,14 @@ from raftctl.output.text import with_article
 from raftctl.pki import pki_beside
 from raftnode.cli_common.advice import join
 from raftnode.cli_common.errors import ConflictError, NotFound, RefusedError
-from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterNode
-from raftnode.config.settings import NodeSettings
 from raftnode.provisioning.format import check_writable
+from raftnode.storage.data_dir import DataDirError, read_boots
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation
 
 STEPS: Final = {
     "certificate": "issue its certificate",
+    "settings": "copy the members' settings",
     "join": "join the cluster",
     "file": "update the cluster file",
     "start": "start it",
@@ -79,7 +80,7 @@ class Plan:
     """Its node has the kind that it is to have."""
     asked: str = "voter"
     """The kind that the options ask for."""
-    turns_tls_off: bool = False
+    settings: SettingsCopy = NO_COPY
     revoked: frozenset[str] = frozenset()
     """The members' list of revocations, if a node without data joins."""
     leaver: Leaver | None = None
@@ -203,11 +204,12 @@ def _plan_join(local: LocalCluster, view: View | None, name: str | None, asked: 
     if view is not None and view.has_certificates and not found.has_data:
         revocations = survey(local.cluster, view).shared
     is_stopped = not lock_held(node.data_path)
-    turns_tls_off = is_stopped and needs_tls_off(file, Path(node.data_path))
+    settings = _plan_settings(local, view, roster, node) if is_stopped and not _has_run(node) else NO_COPY
     # Without a leader, the kind may be out of date. A new table is still better than none.
     may_write = view is not None or file.node(node.name) is None
     needs = {
         "certificate": is_stopped and needs_certificate(file, node, revocations, is_new=not found.has_data),
+        "settings": bool(settings.copied),
         "join": not found.has_data,
         "file": may_write and text_with_node(file, local.id, node) is not None,
         "start": is_stopped,
@@ -224,7 +226,32 @@ def _plan_join(local: LocalCluster, view: View | None, name: str | None, asked: 
 
         change = MemberChange(local.ctx, local.cluster, "cluster.add", node.name, what, [joins], holds, waits=True)
     newcomer = found._replace(node=node)
-    return Plan(node.name, _in_order(needs), again, view, change, newcomer, asked, turns_tls_off, revocations)
+    return Plan(node.name, _in_order(needs), again, view, change, newcomer, asked, settings, revocations)
+
+
+def _has_run(node: ClusterNode) -> bool:
+    """Return whether a node was ever started. Its settings are its own from then on."""
+    try:
+        return read_boots(node.data_path) > 0
+    except DataDirError:
+        # Only a start writes the damaged file.
+        return True
+
+
+def _plan_settings(local: LocalCluster, view: View | None, roster: Roster | None, node: ClusterNode) -> SettingsCopy:
+    """Compare the settings of the other members, including one that `node` replaces, and warn of the differences."""
+    own = own_directories(local.nodes, local.id)
+    members = {}
+    for other in local.nodes:
+        identity = own.get(other.data_path)
+        if identity is not None and other.name != node.name and not (roster and roster.lacks(other, identity)):
+            members[other.name] = replace(other, id=identity.node_id)
+    if view is not None:
+        view = view._replace(members=tuple(member for member in view.members if member.name != node.name))
+    copy = plan_copy(node, read_members(view, local.details(), list(members.values())))
+    for warning in copy.warnings:
+        local.ctx.output.warn(f"warning: {warning}")
+    return copy
 
 
 def _operation(node: ClusterNode, *, is_member: bool) -> MemberOperation:
@@ -259,7 +286,6 @@ def _check_can_join(local: LocalCluster, view: View, node: ClusterNode, *, is_me
         why = "another program listens there"
         raise ConflictError(f"{node.name} cannot listen at {node.address}", why, advice, code="E_ADDRESS_IN_USE")
     check_writable(Path(node.data_path))
-    NodeSettings.load(Path(node.data_path, data_files.SETTINGS))
 
 
 def _unfinished(local: LocalCluster, view: View | None) -> list[ClusterNode]:

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from raftctl.cluster.view import Member, View
-from raftctl.launcher.certificates import give_access_file, give_certificate, turn_off
+from raftctl.launcher.certificates import give_access_file, give_certificate
 from raftctl.launcher.cluster import LocalCluster
 from raftctl.launcher.endpoints import Endpoints
 from raftctl.launcher.file_advice import file_word
@@ -18,6 +18,7 @@ from raftctl.launcher.processes import (
     lock_held,
     start_node,
 )
+from raftctl.launcher.settings import write_settings
 from raftctl.launcher.stopping import stop_nodes
 from raftctl.local.atomic_write import locked, rename
 from raftctl.local.cluster_edit import text_with_node, write_ids, write_text
@@ -97,6 +98,10 @@ class Steps:
         if "certificate" in steps:
             give_certificate(self._ctx, local.file, self.node, self._plan.revoked, is_new="join" in steps)
             self.done.append("certificate")
+        if "settings" in steps:
+            # Before the join, after which `cluster up` may start the node.
+            write_settings(Path(self.node.data_path), self._plan.settings.text)
+            self.done.append("settings")
         if "join" in steps:
             self.node = self._join(self.node)
         if "file" in steps or "join" in steps:
@@ -208,8 +213,6 @@ class Steps:
         local = self._local
         children = []
         if not lock_held(node.data_path):
-            if self._plan.turns_tls_off:
-                turn_off(Path(node.data_path))
             give_access_file(local.file, node)
             children.append(start_node(node))
         try:

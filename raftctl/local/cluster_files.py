@@ -89,9 +89,21 @@ def local_credentials(file: ClusterFile) -> str:
 
 
 def tls_data_dirs(file: ClusterFile) -> list[Path]:
-    """Return the data directories whose nodes speak TLS."""
-    directories = [n.data_dir for n in file.nodes if n.data_dir is not None]
-    return [d for d in directories if exists(tls_dir_of(d)) and not is_tls_off(d)]
+    """Return the data directories whose nodes speak TLS.
+
+    If a directory or its settings cannot be read, the other nodes decide. Without any, this raises that error.
+    """
+    readable, found, problem = [], [], None
+    for directory in (node.data_dir for node in file.nodes if node.data_dir is not None):
+        try:
+            if exists(tls_dir_of(directory)) and not is_tls_off(directory):
+                found.append(directory)
+            readable.append(directory)
+        except (PermissionError, SettingsError) as error:
+            problem = problem or error
+    if problem is not None and not any(map(readable_identity, readable)):
+        raise problem
+    return found
 
 
 def is_tls_off(data_dir: Path) -> bool:

@@ -469,6 +469,7 @@ def check_unused(fs: Filesystem, path: str) -> None:
             data_files.SNAPSHOTS,
             data_files.EVENTS,
             data_files.SETTINGS,
+            data_files.SETTINGS + PART_SUFFIX,
             data_files.TLS,
             "lost+found",
         ):

@@ -13,6 +13,7 @@ from raftctl.launcher.cluster import LocalCluster
 from raftctl.launcher.file_advice import FileAdvice, file_word
 from raftctl.launcher.gateways import FIRST_PORT, first_port_of, without_gateway
 from raftctl.launcher.plan import Plan, plan_addition, plan_removal, plan_replacement
+from raftctl.launcher.settings import assignments
 from raftctl.launcher.steps import Steps
 from raftctl.local.atomic_write import locked
 from raftctl.local.cluster_files import load_cluster_file
@@ -47,7 +48,11 @@ def add(
     """Add a node to a cluster on this machine: join it, write it into the cluster file, start it, and make it a voter.
 
     The node gets the next free port, and the directory data/NAME next to the cluster file. With TLS, its certificate
-    comes from pki. It has the default settings, except that TLS is off if the other nodes have turned it off.
+    comes from pki.
+
+    It gets the settings in the members' files, except node.listen, http.listen and raft.priority. If the members
+    differ, the command warns, and takes the leader's value. To choose other values, first write them into
+    data/NAME/node.toml. A node that has run before keeps its settings.
 
     Without NAME, each run adds a node. With NAME, repeating the command continues where it stopped. NAME may also be a
     node that you have written into the file, or a member that was joined by hand in data/NAME. The options decide the
@@ -65,8 +70,9 @@ def add(
 
     If it fails after a change, the exit code is 7.
 
-    In JSON, `steps` lists what was done, or would be: certificate, join, file, start and promote, and with --replace
-    the steps of `cluster remove`. `contexts` lists the updated contexts, and `replaced` describes NODE, or is null.
+    In JSON, `steps` lists what was done, or would be: certificate, settings, join, file, start and promote, and with
+    --replace the steps of `cluster remove`. `settings` has the copied values, as they are written in node.toml.
+    `contexts` lists the updated contexts, and `replaced` describes NODE, or is null.
 
     Example: raftctl cluster add demo
     """
@@ -173,6 +179,8 @@ def _emit_plan(local: LocalCluster, plan: Plan, steps: Steps) -> None:
     text += ": " + ", ".join(filter(None, actions))
     if not any(actions):
         text = _outcome(plan, node) + (" already" if node else "")
+    if plan.settings.copied:
+        text += f"\n  settings: {assignments(plan.settings.copied)}"
     if effect is not None:
         text += f"\n  {effect_text(effect)}"
     _emit(local, plan, steps, text, dry_run=True, **({} if effect is None else effect_record(effect)))
@@ -190,6 +198,7 @@ def _emit(local: LocalCluster, plan: Plan, steps: Steps, text: str, *, dry_run: 
             "kind": node.kind,
             "address": node.address,
             "data_dir": node.data_path,
+            "settings": dict(plan.settings.copied),
             "replaced": fields and {"name": old.name, **fields},
         }
     assert fields is not None, "a node joins or leaves"
@@ -200,6 +209,8 @@ def _emit(local: LocalCluster, plan: Plan, steps: Steps, text: str, *, dry_run: 
 
 def _closing_lines(local: LocalCluster, plan: Plan, steps: Steps, first_file: ClusterFile) -> Iterator[str]:
     """Yield what the user may have to do next. `first_file` still has a leaver, whose place may decide a port."""
+    if plan.settings.copied:
+        yield f"{plan.name} has the members' settings: {assignments(plan.settings.copied)}"
     if plan.leaver is not None:
         old, new, place = plan.leaver.node, steps.node, plan.leaver.find_data(local.file)
         yield f"the data of {old.name} is in {place}" if place else f"{old.name} has no data on this machine"
