@@ -19,6 +19,7 @@ _FAILURES: Final = {
     "machine": "its program could not apply an entry",
     "invariant": "a safety property was violated",
     "open-files": "it could not open more files",
+    "listen": "it could not listen at its address",
     "bug": "it hit a bug",
 }
 

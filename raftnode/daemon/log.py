@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from traceback import format_exception
 from typing import Final, TextIO, cast
 
+from raftnode.cli_common.errors import ConflictError
 from raftnode.cli_common.journal import PRIORITIES, at_level
 from raftnode.cli_common.streams import write_all
 from raftnode.cli_common.text import quote
@@ -139,6 +140,8 @@ def failure_cause(error: Exception) -> str:
             return "storage"
         case InvariantError():
             return "invariant"
+        case ConflictError(code="E_ADDRESS_IN_USE" | "E_LISTEN"):
+            return "listen"
         case _:
             return "bug"
 
@@ -163,6 +166,7 @@ def log_failure(log: LogWriter, error: Exception, *, started: bool) -> None:
         "storage": "nothing was acknowledged since; check the disk, then start the node again",
         "machine": "the disk is fine, and nothing is lost; remove the cause, then start the program again",
         "full": "nothing was acknowledged since; free some space, then start the node again",
+        "listen": "the node did not start, and acknowledged nothing; free its port, then start it again",
         "invariant": "the node stopped to protect its data; keep the data directory and report this",
     }
     reason, step = str(error), advice[cause]

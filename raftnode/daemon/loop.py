@@ -29,7 +29,7 @@ from raftnode.daemon.network.connections import FramedConnection
 from raftnode.daemon.network.duplicate_nodes import DuplicateNodes
 from raftnode.daemon.network.inbound import InboundConnection
 from raftnode.daemon.network.links import PeerLink
-from raftnode.daemon.network.listener import Listener
+from raftnode.daemon.network.listener import Listener, listen_problem
 from raftnode.daemon.network.outbound import OutboundConnection
 from raftnode.daemon.refusal_counter import RefusalCounter
 from raftnode.daemon.tls.handshakes import Handshakes
@@ -205,7 +205,7 @@ class Runtime:
             try:
                 await self._listener.serve()
             except OSError as error:
-                self.on_fatal(error)
+                self.on_fatal(listen_problem(self._listener.address, error))
             else:
                 self.serving.set()
                 self.log.line("info", "node.listening", address=self._listener.address, port=port, bound=bound)

@@ -17,6 +17,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from raftnode.cli_common.errors import ConflictError
 from raftnode.config.settings import NodeSettings
 from raftnode.core.clock import BOOT_CLOCK
 from raftnode.core.errors import StorageError
@@ -197,7 +198,10 @@ class Server(Process):
         )
 
     async def run(self) -> Exception | None:
-        """Load the data and serve. Return why the node failed; None: it was stopped. Raises DataDirLost."""
+        """Load the data and serve. Return why the node failed; None: it was stopped.
+
+        Raises DataDirLost, and ConflictError if another program has taken the port during the loading.
+        """
         runtime, replica = self._runtime, self._replica
         self._host.before_loading()
         data_dir_check = DataDirCheck(self._data_dir, self._wal)
@@ -221,7 +225,7 @@ class Server(Process):
             replica.events.keep(
                 "node.failed", replica.node.current_term, cause=failure_cause(error), error=str(error) or repr(error)
             )
-            if isinstance(error, DataDirLost):
+            if isinstance(error, DataDirLost | ConflictError):
                 raise
             return error
         finally:
