@@ -19,6 +19,7 @@ The cluster:
     roster.py            finds the members, and the nodes that the file lacks
     removed_nodes.py     finds the nodes that are no longer members
     file_advice.py       tells a local file from a deployment's, and advises how its nodes join and leave
+    disks.py             judges a data directory whose disk may have failed
     certificates.py      sets up TLS
     endpoints.py         lets the contexts follow the members
 

@@ -11,12 +11,12 @@ from itertools import count, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
+from raftctl.launcher.disks import Obstacle, is_running, rename_obstacle, why_unreadable
 from raftctl.launcher.file_advice import FileAdvice, file_word, is_local
 from raftctl.launcher.gateways import gateway_of
 from raftctl.launcher.newcomer import check_case, check_owner, copy_error, directory_of, is_owner
-from raftctl.launcher.processes import lock_held
 from raftctl.launcher.removed_nodes import former_member
-from raftctl.launcher.roster import Roster, directories_beside
+from raftctl.launcher.roster import Roster, directories_beside, without_other_copies
 from raftctl.local.cluster_files import cluster_id_here
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConflictError, NotFound
@@ -34,13 +34,15 @@ class Leaver(NamedTuple):
 
     def running(self, file: ClusterFile) -> list[ClusterNode]:
         """Return its gateway and its nodes, as far as they run."""
-        return [each for each in (gateway_of(file, self.node), self.node, *self.elsewhere) if lock_held(each.data_path)]
+        return list(filter(is_running, (gateway_of(file, self.node), self.node, *self.elsewhere)))
+
+    def obstacle(self, file: ClusterFile) -> Obstacle | None:
+        """Return why its directory keeps its name; None if it can be renamed, or has no data."""
+        return rename_obstacle(file, self.node) if _may_have_data(Path(self.node.data_path)) else None
 
     def new_place(self, file: ClusterFile) -> str:
-        """Return the name that its directory gets; "" if it has no data, is a mount point, or has others' files too."""
-        path = Path(self.node.data_path)
-        others = [file.path.absolute(), *(Path(node.data_path) for node in file.nodes if node.name != self.node.name)]
-        if is_without_data(path) or os.path.ismount(path) or any(other.is_relative_to(path) for other in others):
+        """Return the name that its directory gets; "" if it has no data, or there is an `obstacle()`."""
+        if not _may_have_data(Path(self.node.data_path)) or self.obstacle(file):
             return ""
         return next(name for name in self._new_names() if not os.path.lexists(name))
 
@@ -52,14 +54,17 @@ class Leaver(NamedTuple):
         """Return the directory that has its data, also after the removal; None if there is none on this machine."""
         node, own = self.node, Path(self.node.data_path)
         renamed = list(takewhile(os.path.lexists, self._new_names()))
-        for path in (own, *map(Path, reversed(renamed))):
-            if not is_without_data(path):
-                return str(path)
-        for path in (*directories_beside(file), *(Path(other.data_path) for other in self.elsewhere)):
+        named = [own, *map(Path, reversed(renamed))]
+        for path in (*named, *directories_beside(file), *(Path(other.data_path) for other in self.elsewhere)):
             identity = readable_identity(path)
             if identity is not None and (identity.cluster_id, identity.node_id) == (cluster_id_here(file), node.id):
                 return os.path.abspath(path)
-        return None
+        # A damaged directory is known only by its name.
+        return next((str(path) for path in named if readable_identity(path) is None and _may_have_data(path)), None)
+
+
+def _may_have_data(path: Path) -> bool:
+    return bool(why_unreadable(str(path))) or not is_without_data(path)
 
 
 def find_leaver(file: ClusterFile, name: str, roster: Roster, used: Iterable[str]) -> Leaver:
@@ -88,7 +93,7 @@ def find_leaver(file: ClusterFile, name: str, roster: Roster, used: Iterable[str
         check_owner(file, node, identity)
         if member is not None and (original := next((n for n in elsewhere if n.id == identity.node_id), None)):
             raise copy_error(node, original.data_path)
-    return Leaver(node, elsewhere)
+    return Leaver(node, without_other_copies(file, elsewhere))
 
 
 def _never_a_member(file: ClusterFile, name: str, roster: Roster) -> NotFound:

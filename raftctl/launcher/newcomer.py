@@ -11,11 +11,12 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftctl.cluster.view import View
+from raftctl.launcher.disks import is_running, rename_obstacle
 from raftctl.launcher.file_advice import FileAdvice, file_word, is_local
 from raftctl.launcher.removed_nodes import non_members
 from raftctl.launcher.roster import Roster, directories_beside, own_directories
 from raftctl.local.cluster_files import cluster_id_here, is_taken
-from raftnode.cli_common.advice import advise, advise_shell
+from raftnode.cli_common.advice import advise, advise_shell, join
 from raftnode.cli_common.errors import ConflictError, RefusedError
 from raftnode.cli_common.text import quote_path
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
@@ -128,16 +129,23 @@ def check_owner(file: ClusterFile, node: ClusterNode, identity: NodeIdentity) ->
 
 
 def _check_not_removed(file: ClusterFile, node: ClusterNode, roster: Roster | None) -> None:
-    if non_members(file, [node], roster):
-        raise RefusedError(
-            f"{node.name} was removed from the cluster, and {node.data_dir} holds its old data",
-            f"node {node.id} cannot rejoin",
-            advise("add a node with a new name", "cluster add", file_word(file))
-            + f"; or clean up after {node.name}: "
-            + FileAdvice(file).remove(node.name)
-            + "; then repeat this command",
-            code="E_MEMBER_REMOVED",
-        )
+    if not non_members(file, [node], roster):
+        return
+    why, obstacle = f"node {node.id} cannot rejoin", rename_obstacle(file, node)
+    steps: list[str] = []
+    if obstacle is None or file.node(node.name) is not None or is_running(node):
+        steps.append(f"clean up after {node.name}: " + FileAdvice(file).remove(node.name))
+    if obstacle is not None:
+        why += f", and its directory cannot be renamed, because {obstacle.why}"
+        steps.append(obstacle.way_out)
+    raise RefusedError(
+        f"{node.name} was removed from the cluster, and {node.data_dir} holds its old data",
+        why,
+        advise("add a node with a new name", "cluster add", file_word(file))
+        + "; or "
+        + join("; then ", [*steps, "repeat this command"]),
+        code="E_MEMBER_REMOVED",
+    )
 
 
 def check_no_other_directory(file: ClusterFile, newcomer: Newcomer, directories: Iterable[str], again: str) -> None:

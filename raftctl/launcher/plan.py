@@ -13,6 +13,7 @@ from raftctl.cluster.revocations import survey
 from raftctl.cluster.view import Member, View
 from raftctl.launcher.certificates import needs_certificate
 from raftctl.launcher.cluster import LocalCluster
+from raftctl.launcher.disks import is_running
 from raftctl.launcher.file_advice import is_local
 from raftctl.launcher.leaver import Leaver, find_leaver
 from raftctl.launcher.newcomer import (
@@ -169,7 +170,7 @@ def _in_order(needs: Mapping[str, bool]) -> list[str]:
 def _check_no_copy(local: LocalCluster, node: ClusterNode) -> None:
     """Raise ConflictError if this node, or another one of the file, runs on another directory."""
     others = [replace(n, address=listening_address(n)) for n in local.file.nodes if n.name != node.name]
-    stopped = [each for each in (node, *others) if each.address and not lock_held(each.data_path)]
+    stopped = [each for each in (node, *others) if each.address and not is_running(each)]
     for each in answering_for(stopped, local.patience, local.ctx.trust):
         # Another command may have started it on this directory since the first look.
         if not lock_held(each.data_path):
@@ -305,7 +306,7 @@ def _find_leaver(local: LocalCluster, view: View, name: str) -> tuple[Leaver, Me
     assert view.leader is not None, "the view is the leader's"
     leaver = find_leaver(local.file, name, leaders_roster(view.leader), local.used_directories())
     _check_no_copy(local, leaver.node)
-    if not any(lock_held(node.data_path) for node in local.nodes):
+    if not any(map(is_running, local.nodes)):
         # The nodes that answer have no directory here, so their identities could not be compared.
         raise ConflictError(
             f"{local.file.path} may be a copy: cluster {view.name} runs, but not on its data directories",
@@ -326,8 +327,6 @@ def cleanup_steps(local: LocalCluster, view: View, leaver: Leaver) -> tuple[list
         "table": file.node(leaver.node.name) is not None,
     }
     check_processes_seen(running, "then repeat the command")
-    if needs["rename"]:
-        check_target(leaver.new_place(file), replace=False)
     pki = pki_beside(str(file.path))
     revocation = Revocation(local.ctx, local.cluster, view, leaver.node, pki=pki, is_thorough=any(needs.values()))
     return _in_order(needs | {"revoke": revocation.is_needed}), revocation

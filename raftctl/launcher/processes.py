@@ -69,7 +69,7 @@ def lock_held(data_dir: str) -> bool:
     """Return whether a process holds the data directory's lock, here or in a container. Raises UsageError."""
     path = os.path.join(data_dir, data_files.LOCK)
     try:
-        descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
+        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
         return False
     except OSError as error:
@@ -80,7 +80,7 @@ def lock_held(data_dir: str) -> bool:
     try:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
-        return True
+        return not _is_locked_through_link(data_dir, os.fstat(descriptor))
     finally:
         os.close(descriptor)
     return False
@@ -95,6 +95,22 @@ def locked_by(data_dir: str) -> int | None:
         lock = os.stat(os.path.join(data_dir, data_files.LOCK))
     except OSError:
         return None
+    return None if _is_locked_through_link(data_dir, lock) else _holder_of(lock)
+
+
+def _is_locked_through_link(data_dir: str, lock: os.stat_result) -> bool:
+    """Return whether the lock's holder runs in another directory. A copy by `cp -al` shares the original's file."""
+    if lock.st_nlink == 1 or (pid := _holder_of(lock)) is None:
+        return False
+    for path in _open_files(pid):
+        # An open file may be a socket, or in a container.
+        with suppress(OSError):
+            if os.path.samestat(os.stat(path), lock):
+                return not os.path.samefile(os.path.dirname(path), data_dir)
+    return False
+
+
+def _holder_of(lock: os.stat_result) -> int | None:
     holders = _lock_holders()
     place = f"{os.major(lock.st_dev):02x}:{os.minor(lock.st_dev):02x}:{lock.st_ino}"
     if place in holders:
@@ -196,10 +212,14 @@ class Child:
 
     def log_tail(self) -> list[str]:
         """Return the last lines that this process logged."""
-        with open(self.log_path, "rb") as file:
-            end = file.seek(0, os.SEEK_END)
-            file.seek(max(self.log_offset, end - LOG_TAIL_BYTES))
-            text = file.read().decode("utf-8", "replace")
+        try:
+            with open(self.log_path, "rb") as file:
+                end = file.seek(0, os.SEEK_END)
+                file.seek(max(self.log_offset, end - LOG_TAIL_BYTES))
+                text = file.read().decode("utf-8", "replace")
+        except OSError as error:
+            # `cluster remove` may have renamed the directory.
+            return [f"its log cannot be read: {error.strerror}"]
         return text.splitlines()[-LOG_TAIL_LINES:]
 
 
@@ -265,6 +285,9 @@ def launch(name: str, data_dir: str, command: Sequence[str]) -> Child:
         except NotImplementedError:
             # Python was built for a C library before 2.26, as conda-forge's is.
             pid = _spawn([sys.executable, "-ISc", _BEGIN_SESSION, *command], files, setsid=False)
+    except OSError as error:
+        # `cluster remove` may have renamed the directory.
+        raise UsageError(f"cannot start {name}", str(error), "check the path and its permissions") from error
     finally:
         os.chdir(here)
         os.close(here)

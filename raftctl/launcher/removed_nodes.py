@@ -25,9 +25,13 @@ def non_members(file: ClusterFile, nodes: Sequence[ClusterNode], roster: Roster 
             return True
         return (roster is None or not roster.is_current) and has_recorded_removal(node.data_path)
 
-    # Starting a node whose directory is damaged, or of another cluster, reports that.
-    judged = [n for n in nodes if n.data_path in own or not os.path.exists(Path(n.data_path, data_files.IDENTITY))]
-    return list(filter(is_removed, judged))
+    return list(filter(is_removed, identifiable(file, nodes)))
+
+
+def identifiable(file: ClusterFile, nodes: Sequence[ClusterNode]) -> list[ClusterNode]:
+    """Return these nodes, except those whose directory is damaged or of another cluster. Their start reports that."""
+    own = own_directories(nodes, cluster_id_here(file))
+    return [n for n in nodes if n.data_path in own or not os.path.exists(Path(n.data_path, data_files.IDENTITY))]
 
 
 def former_member(file: ClusterFile, name: str) -> ClusterNode | None:

@@ -4,12 +4,13 @@ A leader knows the members best. Without one, the newest committed list in the d
 """
 
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftctl.launcher.processes import locked_directories, other_start
+from raftctl.launcher.processes import locked_by, locked_directories, other_start
 from raftctl.local.cluster_files import cluster_id_here, listening_address
+from raftctl.local.deployment import local_cluster_of
 from raftctl.offline.data_dir import committed_to, members_record
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.dispatch.leader_search import ask_up_to_leader, settled_leader
@@ -51,7 +52,15 @@ def find_roster(file: ClusterFile, others: Sequence[ClusterNode], trust: TlsConf
     nodes, cluster_id = [*file.nodes, *others], cluster_id_here(file)
     statuses = ask_up_to_leader(list(dict.fromkeys(node.address for node in nodes)), PEER_QUERY_TIMEOUT_S, trust)
     leader = settled_leader(statuses.values(), cluster_id)
-    return stored_roster(nodes, cluster_id) if leader is None else leaders_roster(leader)
+    if leader is None or (file.is_on_one_machine and _runs_elsewhere(leader, own_directories(nodes, cluster_id))):
+        return stored_roster(nodes, cluster_id)
+    return leaders_roster(leader)
+
+
+def _runs_elsewhere(node: NodeStatus, directories: Mapping[str, NodeIdentity]) -> bool:
+    """Return whether a node that answers has an unused directory among these, which is then a copy."""
+    paths = [path for path, identity in directories.items() if identity.node_id == node.node_id]
+    return bool(paths) and not any(map(locked_by, paths))
 
 
 def leaders_roster(leader: NodeStatus) -> Roster:
@@ -94,7 +103,22 @@ def _committed_roster(data_dir: str) -> Roster | None:
 
 def unlisted_nodes(file: ClusterFile) -> list[ClusterNode]:
     """Return the daemons of the file's cluster that run on this machine, in directories that the file does not have."""
-    return _unlisted(file, map(Path, locked_directories()))
+    return without_other_copies(file, _unlisted(file, map(Path, locked_directories())))
+
+
+def without_other_copies(file: ClusterFile, nodes: Sequence[ClusterNode]) -> list[ClusterNode]:
+    """Return these nodes without those of another copy of the cluster, which has the same id.
+
+    A directory outside the file and its data/ is another copy's if another cluster file has it. If one such directory
+    has the same node as a directory inside, there are two copies, and no directory outside counts.
+    """
+    inside = [*(Path(node.data_path) for node in file.nodes if node.data_dir is not None), *directories_beside(file)]
+    places, cluster_id = set(map(os.path.realpath, inside)), cluster_id_here(file)
+    ids = {each.node_id for each in map(readable_identity, inside) if each and each.cluster_id == cluster_id}
+    outside = [node for node in nodes if os.path.realpath(node.data_path) not in places]
+    has_twin = any(node.id in ids for node in outside)
+    others = [node for node in outside if has_twin or local_cluster_of([node.data_path])]
+    return [node for node in nodes if node not in others]
 
 
 def launched_at(addresses: Sequence[str]) -> list[str]:

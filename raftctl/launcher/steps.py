@@ -1,5 +1,6 @@
 """Takes the steps of a plan from plan.py. The command may be killed after any of them, and then continues."""
 
+import os
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -9,6 +10,7 @@ from typing import Final
 from raftctl.cluster.view import Member, View
 from raftctl.launcher.certificates import give_access_file, give_certificate
 from raftctl.launcher.cluster import LocalCluster
+from raftctl.launcher.disks import Obstacle
 from raftctl.launcher.endpoints import Endpoints
 from raftctl.launcher.file_advice import file_word
 from raftctl.launcher.leaver import Leaver
@@ -22,6 +24,7 @@ from raftctl.launcher.settings import write_settings
 from raftctl.launcher.stopping import stop_nodes
 from raftctl.local.atomic_write import locked, rename
 from raftctl.local.cluster_edit import text_with_node, write_ids, write_text
+from raftctl.local.cluster_files import local_credentials
 from raftctl.members.advance import Advance
 from raftctl.members.catch_up import change_when_caught_up, progress_text
 from raftctl.members.change import MemberChange, say_if_access_differs, wait_everywhere
@@ -130,10 +133,17 @@ class Steps:
         endpoints = Endpoints(local.id, list(dict.fromkeys(filter(None, members))), [node.address for node in nodes])
         try:
             self.contexts = endpoints.update_contexts(dry_run=dry_run)
-            self.advice = endpoints.advice(self._ctx.target.credentials)
+            self.advice = endpoints.advice(self._lasting_credentials())
         except CommandError as error:
             what = f"warning: the contexts were not updated: {error.what}: {error.why}; after a repair, repeat: "
             self._ctx.output.warn(what + self._plan.again)
+
+    def _lasting_credentials(self) -> str:
+        """Return the command's credentials, or those of the file if it revokes its own."""
+        file, revocation = self._local.file, self._plan.revocation
+        if revocation is None or not revocation.revokes_caller:
+            return self._ctx.target.credentials
+        return local_credentials(replace(file, nodes=tuple(n for n in file.nodes if n.name != revocation.name)))
 
     # The node that joins.
 
@@ -167,7 +177,15 @@ class Steps:
     def _bring_in(self, node: ClusterNode) -> View | None:
         """Start the node, and give it its vote. Without a leader, a member that needs no vote only gets a warning."""
         local, plan = self._local, self._plan
-        self._start(node)
+        try:
+            self._start(node)
+        except Interrupted:
+            raise
+        except CommandError:
+            # Another command may have removed the node, and stopped it.
+            if (view := local.look()) is not None:
+                self._member_in(view, node)
+            raise
         view = local.look()
         if view is None:
             error = local.no_leader()
@@ -280,12 +298,37 @@ class Steps:
         elif steps or self.done:
             revocation.warn()
         if "rename" in steps:
-            rename(node.data_path, leaver.new_place(file))
-            self.done.append("rename")
+            self._rename(leaver)
+        else:
+            self.warn_if_directory_stays()
         if "table" in steps:
             write_text(file, text_without(local, view, node.name))
             self.done.append("table")
             local.read_file()
+
+    def _rename(self, leaver: Leaver) -> None:
+        path = leaver.node.data_path
+        try:
+            rename(path, leaver.new_place(self._local.file))
+        except Interrupted:
+            raise
+        except CommandError as error:
+            if not os.path.lexists(path):
+                raise
+            self._warn_of(leaver, Obstacle(error.why, f"move {path} away"))
+        else:
+            self.done.append("rename")
+
+    def warn_if_directory_stays(self) -> None:
+        """Warn if it is known in advance that the leaver's directory cannot be renamed."""
+        leaver = self._plan.leaver
+        if leaver is not None and (obstacle := leaver.obstacle(self._local.file)):
+            self._warn_of(leaver, obstacle)
+
+    def _warn_of(self, leaver: Leaver, obstacle: Obstacle) -> None:
+        node = leaver.node
+        what = f"warning: {node.data_path} is not renamed: {obstacle.why}; before a new node can use that path, "
+        self._ctx.output.warn(what + obstacle.way_out)
 
     def _stop(self, leaver: Leaver) -> None:
         file = self._local.file

@@ -47,8 +47,12 @@ def has_recorded_removal(data_dir: str) -> bool:
 
 
 def recorded_events(data_dir: str, event_type: str) -> list[StoredEvent]:
-    """Return the events of one type in a data directory, the newest first."""
-    events = EventFiles(os.path.join(data_dir, data_files.EVENTS), RealFilesystem())
+    """Return the events of one type in a data directory, the newest first; none if they cannot be read."""
+    try:
+        events = EventFiles(os.path.join(data_dir, data_files.EVENTS), RealFilesystem())
+    except StorageError:
+        # Like a lost directory, it proves nothing. Commands for that directory say why.
+        return []
     return [kept.event for kept in events.newest_first() if kept.type == event_type]
 
 

@@ -230,6 +230,7 @@ NO_READERS = {
     "raftctl.pki.directory:Pki.read": "reads what the authority's owner has written",
     "raftctl.local.toml_edit:change_toml": "reads text again that load_contexts has read",
     "raftctl.diagnosis.node_directory:is_stopped": "reads what the kernel says of a process",
+    "raftctl.launcher.disks:_mount_id": "reads what the kernel says of this process",
     "raftctl.launcher.processes:_has_locked": "reads what the kernel says of a process",
     "raftctl.launcher.removed_nodes:outlives_removal": "reads what the kernel says of a process",
     "raftctl.local.process_tree:_read": "reads what the kernel says of processes",

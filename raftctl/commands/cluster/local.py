@@ -7,13 +7,11 @@ from typing import Annotated, Final
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, ONLY_NODES
+from raftctl.launcher.disks import is_running
 from raftctl.launcher.file_advice import FileAdvice
 from raftctl.launcher.gateways import gateway_of
-from raftctl.launcher.processes import (
-    lock_held,
-    locked_by,
-)
-from raftctl.launcher.removed_nodes import former_member, non_members
+from raftctl.launcher.processes import locked_by
+from raftctl.launcher.removed_nodes import former_member, identifiable, non_members
 from raftctl.launcher.roster import find_roster, nodes_beside, own_directories, unlisted_nodes
 from raftctl.launcher.stopping import ask_to_stop, check_processes_seen, stop_nodes
 from raftctl.local.cluster_files import (
@@ -43,7 +41,8 @@ def down(
 ) -> None:
     """Stop the nodes of a cluster file that run on this machine and their gateways, and wait until they have exited.
 
-    It also stops a removed node of the cluster that is no longer in the file.
+    It also stops a removed node of the cluster that is no longer in the file, but no node of another copy of the
+    cluster.
 
     It sends SIGTERM. If a running node's process is not visible, for example in another container, it stops no node.
 
@@ -52,7 +51,7 @@ def down(
     file = load_cluster_file(path or cluster_file, warn=ctx.note)
     chosen = _to_stop(ctx, file, node)
     gateways = {n.name: gateway_of(file, n) for n in chosen}
-    running = [n for n in (*gateways.values(), *chosen) if lock_held(n.data_path)]
+    running = list(filter(is_running, (*gateways.values(), *chosen)))
     names = [n.name for n in running]
     check_processes_seen(running, "choose the nodes to stop here with --node")
     if dry_run:
@@ -103,13 +102,13 @@ def list_nodes(
     """List the nodes of a cluster file and the processes that run for them on this machine.
 
     RUNS is "-" for a node of another machine. A node of this machine is marked if it was removed from the cluster. In
-    JSON, `removed` is null for the other nodes.
+    JSON, `removed` is false only if a leader confirms that. It is null if the command cannot know.
 
     Example: raftctl cluster list demo
     """
     file = load_cluster_file(path or cluster_file, data_dirs=False, warn=ctx.note)
     here = nodes_here(file, [n for n in file.nodes if n.data_dir])
-    running = {n.name for n in here if lock_held(n.data_path)}
+    running = {n.name for n in here if is_running(n)}
     pids = {n.name: locked_by(n.data_path) if n.name in running else None for n in file.nodes}
     removed = _removed(file, here)
     nodes = [
@@ -122,20 +121,24 @@ def list_nodes(
             "pid": pids[n.name],
             "running": n.name in running,
             "here": n in here or is_surely_here(n.address),
-            "removed": n in removed if n in here else None,
+            "removed": removed.get(n),
         }
         for n in file.nodes
     ]
     data = {"cluster": {"id": file.given_id, "name": file.name, "effective_id": file.id}, "nodes": nodes}
     ctx.output.emit(list_report("cluster.list", data, "nodes", "cluster.node", COLUMNS, name="name"))
-    for node in removed:
+    for node in filter(removed.get, here):
         ctx.note(FileAdvice(file).for_non_member(node))
 
 
-def _removed(file: ClusterFile, here: Sequence[ClusterNode]) -> list[ClusterNode]:
-    """Return those of these nodes that have been members, and no longer are."""
+def _removed(file: ClusterFile, here: Sequence[ClusterNode]) -> dict[ClusterNode, bool]:
+    """Return whether each of these nodes has been a member, and no longer is. A node is left out if that is unknown."""
     local = replace(file, nodes=tuple(here))
     if not own_directories(here, cluster_id_here(local)):
-        return []
+        return {}
     roster = find_roster(local, nodes_beside(file), usable_credentials(local))
-    return [node for node in non_members(local, here, roster) if former_member(local, node.name)]
+    removed = {node: True for node in non_members(local, here, roster) if former_member(local, node.name)}
+    if roster is None or not roster.is_current:
+        # The directories may lack the last removal.
+        return removed
+    return dict.fromkeys(identifiable(local, here), False) | removed

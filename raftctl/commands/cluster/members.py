@@ -106,8 +106,9 @@ def remove(
     does. It finds the nodes, and updates the contexts, as `raftctl cluster add` does.
 
     It also stops the node's gateway, and revokes the certificates of both. No data is deleted: the directory is renamed
-    to NAME.removed-ID, unless it is a mount point, or the file does not know it. With `raftctl cluster add`, the name
-    can return as a new member, with new certificates.
+    to NAME.removed-ID, if the file knows it. A directory that cannot be read or renamed stays, with a warning, for
+    example a mount point or one on a read-only disk. With `raftctl cluster add`, the name can return as a new member,
+    with new certificates.
 
     Repeating the command continues where it stopped. If the member is already gone, the command only cleans up, and
     does not ask. If no directory or event on this machine shows that NAME ever was a member, the exit code is 3. If it
@@ -169,6 +170,7 @@ def _emit_plan(local: LocalCluster, plan: Plan, steps: Steps) -> None:
     effect, node = None if plan.change is None else plan.change.evaluate(), steps.node
     if plan.revocation is not None and plan.steps:
         plan.revocation.warn()
+    steps.warn_if_directory_stays()
     if plan.view is not None:
         members = [member.address for member in plan.view.members if member != plan.outgoing]
         steps.follow([*members, *([node.address] if node else [])], dry_run=True)
@@ -213,7 +215,7 @@ def _closing_lines(local: LocalCluster, plan: Plan, steps: Steps, first_file: Cl
         yield f"{plan.name} has the members' settings: {assignments(plan.settings.copied)}"
     if plan.leaver is not None:
         old, new, place = plan.leaver.node, steps.node, plan.leaver.find_data(local.file)
-        yield f"the data of {old.name} is in {place}" if place else f"{old.name} has no data on this machine"
+        yield f"the data of {old.name} is in {place}" if place else f"no data of {old.name} was found"
         if (roster := local.roster()) is not None:
             # `cluster apply` finds the nodes by the file, and needs no options.
             yield from map(completed, local.advice.for_promoted(roster.members))

@@ -2,10 +2,12 @@
 
 import errno
 import shutil
+import signal
 from unittest.mock import Mock
 
 import pytest
 
+from raftctl.launcher.processes import Child
 from raftnode.storage.data_dir import read_identity
 from raftnode.wire import client as wire
 from tests.raftctl.launcher.scripted_demo import FILE, ScriptedDemo
@@ -191,3 +193,14 @@ def test_up_waits_for_one_leader_of_all_members_if_there_can_be_one(cli, demo, c
     demo.delete_table("n4")
     cause(demo.nodes)
     assert cli(f"cluster up demo {options} --timeout 1s").code == code
+
+
+def test_a_node_that_is_removed_while_it_starts_is_reported_as_removed(cli, demo):
+    def start(name, directory, _command):
+        demo.remove_by_hand(4)
+        shutil.move(directory, f"{directory}.removed-4")
+        return Child(name, 0, f"{directory}/raftnode.log", 0, exit_code=-signal.SIGTERM)
+
+    demo.patch("raftctl.launcher.processes.launch", start)
+    got = cli("cluster add demo n4")
+    assert (got.code, got.error) == (7, "E_MEMBER_REMOVED"), got.err

@@ -171,6 +171,8 @@ def test_a_mount_point_stays_where_it_is(cli, demo, monkeypatch):
     done = take(cli, "cluster remove demo n4 --yes")
     assert (done["steps"], done["data_dir"]) == (["remove", "stop", "table"], os.path.abspath("demo/data/n4"))
     assert take(cli, "cluster remove demo n4")["changed"] is False
+    refused = cli("cluster add demo n4")
+    assert (refused.error, refused.advice, "umount" in refused.err) == ("E_MEMBER_REMOVED", ["cluster add demo"], True)
 
 
 def copied(_):
@@ -300,10 +302,9 @@ def test_a_learner_in_the_file_does_not_stand_in_for_its_last_voter(cli, start):
     check_refusal(cli, demo, "cluster remove demo n3", "E_REFUSED", "cluster add demo n1")
 
 
-@pytest.mark.parametrize("directory", ["demo", "demo/data"])
 @pytest.mark.parametrize("line", ["remove demo n2", "add demo n4 --replace n2"])
-def test_no_member_is_removed_if_it_cannot_be_cleaned_up_after(cli, demo, line, directory):
-    demo.make_read_only(directory)
+def test_no_member_is_removed_if_it_cannot_be_cleaned_up_after(cli, demo, line):
+    demo.make_read_only("demo")
     check_refusal(cli, demo, f"cluster {line}", "E_PERMISSION")
 
 
@@ -350,11 +351,11 @@ def test_the_time_at_the_question_does_not_count(cli, start, monkeypatch):
 
 def test_a_failure_after_the_removal_is_exit_7_and_says_how_to_continue(cli, demo, monkeypatch):
     with monkeypatch.context() as patch:
-        patch.setattr("os.rename", Mock(side_effect=PermissionError(13, "Permission denied")))
+        patch.setattr("os.replace", Mock(side_effect=PermissionError(13, "Permission denied")))
         failed = cli("cluster remove demo n4 --yes")
     assert (failed.code, failed.advice[-1], demo.tables()[-1]) == (7, "cluster remove demo n4 --yes", "n4")
-    assert "done for n4: remove n4 from the members, stop n4; continue" in failed.err
-    assert take(cli, failed.advice[-1])["steps"] == ["rename", "table"]
+    assert "done for n4: remove n4 from the members, stop n4, rename its data directory; continue" in failed.err
+    assert take(cli, failed.advice[-1])["steps"] == ["table"]
 
 
 def test_the_directory_of_a_node_that_does_not_end_is_not_renamed(cli, demo, monkeypatch):

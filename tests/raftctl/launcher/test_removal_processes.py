@@ -107,6 +107,8 @@ def test_it_continues_after_a_kill_at_each_step(demo, line, members, killed):
     demo.add()
     demo.run(f"cluster up demo --node n1 --gateway --gateway-port {demo.port + 12}")
     FILE.write_text(FILE.read_text().replace('id = "', '# id = "'))
+    for name in ("n1", "n2"):
+        Path(f"demo/data/{name}/node.toml").write_text('[snapshot]\nretain = "30d"\n')
 
     def left():
         planned = demo.run(f"cluster {line} --dry-run -o json").json
@@ -123,6 +125,7 @@ def test_it_continues_after_a_kill_at_each_step(demo, line, members, killed):
     assert {"remove", "context", "stop", "revoke", "rename", "table"} < set(seen[0])
     assert ["rename", "table"] in seen
     assert ["table"] in seen
+    assert all('\nretain = "30d"' in Path(f"demo/data/{name}/node.toml").read_text() for name in members)
     assert demo.run(f"cluster {line} -o json").json["changed"] is False
     assert read_identity("demo/data/n1.removed-1").node_id == 1
 
@@ -205,3 +208,19 @@ def test_of_two_replacements_of_one_node_at_once_only_one_adds_a_voter(demo):
     codes = [command.wait() for command in commands]
     assert (codes.count(0), 7 in codes) == (1, False)
     check(demo, "n1", "n2", "ab"[codes.index(0)])
+
+
+@pytest.mark.parametrize("mode", ["rw", "ro"])
+def test_a_node_on_a_bind_mount_is_replaced(demo, mode):
+    mount = f"mount --bind -o {mode} demo/data/n3 demo/data/n3"
+    demo.start()
+    if not shutil.which("unshare") or subprocess.call(["unshare", "--mount", "sh", "-c", mount]):
+        pytest.skip("this user cannot mount in a namespace")
+    demo.run("cluster down demo --node n3")
+    demo.add("n4 --learner")
+    line = shlex.join(python_module("raftctl", "cluster", "add", "demo", "n4", "--replace", "n3", "--yes"))
+    command = ["unshare", "--mount", "sh", "-c", f"{mount} && {line}"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, "it is a mount point" in done.stderr) == (0, True), done.stderr
+    assert list(demo.members()) == ["n1", "n2", "n4"]
+    demo.check_fits()
