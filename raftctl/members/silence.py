@@ -48,7 +48,7 @@ def refusal_unless_dead(view: View, member: Member, step: Step, dead_after: floa
 
 
 def _silent_seconds(leader: NodeStatus, member: Member) -> float:
-    """Return how long the leader has led without hearing from a member.
+    """Return how long the leader has run and led without hearing from a member.
 
     `seen_ms` is wrong for that, because followers do not talk to each other: for a new leader, it may be hours.
     """

@@ -20,6 +20,9 @@ PAUSE_SECONDS: Final = 1.0
 PAUSE_BLAME_SECONDS: Final = 5.0
 """For how long after a pause it counts as the cause if the node loses the leadership."""
 
+STALL_SECONDS_MIN: Final = 0.1
+"""This much of each delay is no stall. Otherwise no time would pass for a node that is always late."""
+
 DELAYS_EXCUSED: Final = 3
 """After this many delays in a row, the silence of other nodes counts again."""
 
@@ -40,6 +43,8 @@ class StallDetector(Component):
         """When this turn began, or its latest pause ended."""
         self.turn_at = self._begun
         """When this turn began. Messages that have arrived since then are unread."""
+        self.stalled_seconds = 0.0
+        """For how long this node could neither send nor read between the starts of the previous turn and this one."""
         self._took = 0.0
         """How long the previous turn took."""
         self._ran_until = self._begun
@@ -61,6 +66,7 @@ class StallDetector(Component):
         late = max(0.0, self._begun - self._due)
         if late >= PAUSE_SECONDS:
             self._record(late)
+        self.stalled_seconds = max(0.0, self._took + late - STALL_SECONDS_MIN)
         if (excess := self._took + late - self._patience) > 0:
             self._node.report_delay(excess)
         if late >= self._patience or self._took >= self._patience:

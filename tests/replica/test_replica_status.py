@@ -11,6 +11,7 @@ from raftnode.wire.client import (
     MemberState,
     MemberStatus,
     NodeStatus,
+    OpenSession,
     StatusResult,
 )
 from tests.support.replicas import Cluster, add_learner, address_of, change, promote, put, remove
@@ -122,6 +123,61 @@ def test_a_members_silence_counts_from_the_election(is_restarted: bool) -> None:
     dead = member(status(cluster, leader), 3)
     assert dead.silent_ms == pytest.approx(2000, abs=150)
     assert not 0 <= dead.last_contact_ms < 5000
+
+
+def frozen(cluster: Cluster, seconds: float) -> None:
+    cluster.nodes[1].paused = True
+    cluster.run_for(seconds)
+    cluster.nodes[1].paused = False
+    cluster.nodes[1].turn()
+
+
+def suspended(cluster: Cluster, seconds: float) -> None:
+    cluster.nodes[1].set_clock(jump=seconds)
+    cluster.nodes[1].turn()
+
+
+def stalled_by_its_disk(cluster: Cluster, seconds: float) -> None:
+    client = cluster.client()
+    cluster.nodes[1].sync_seconds = seconds
+    client.ask(1, OpenSession(client.next_id()), timeout=2 * seconds)
+    cluster.nodes[1].sync_seconds = 0.0
+
+
+def with_learner() -> Cluster:
+    """The only voter stays the leader after any pause."""
+    cluster = Cluster(1)
+    cluster.take_in(cluster.client(), cluster.leader(), 2)
+    return cluster
+
+
+@pytest.mark.parametrize("stall", [frozen, suspended, stalled_by_its_disk])
+def test_the_stalls_of_the_leader_are_no_silence_of_a_member(stall) -> None:
+    """`cluster apply --dead-after 5s` removed a member that had been down for a second."""
+    cluster = with_learner()
+    stall(cluster, 60.0)
+    cluster.run_for(1.0)
+    cluster.kill(2)
+    cluster.run_for(0.05)
+    for count in range(1, 4):
+        stall(cluster, 60.0)
+        assert member(status(cluster, 1), 2).silent_ms == pytest.approx((count - 1) * 2000, abs=count * 300)
+        cluster.run_for(2.0)
+    assert member(status(cluster, 1), 2).last_contact_ms > 180_000
+
+    cluster.restart(2)
+    cluster.run_for(3.0)
+    cluster.kill(2)
+    cluster.run_for(5.0)
+    assert member(status(cluster, 1), 2).silent_ms == pytest.approx(5000, abs=250), "earlier stalls do not count"
+
+
+def test_a_members_silence_grows_while_the_leader_always_stalls() -> None:
+    cluster = with_learner()
+    cluster.kill(2)
+    for _ in range(30):
+        stalled_by_its_disk(cluster, 1.0)
+    assert 2500 < member(status(cluster, 1), 2).silent_ms < 6000
 
 
 def test_a_new_members_silence_counts_from_its_addition() -> None:

@@ -268,8 +268,8 @@ def apply(
 
     Use --dead-after if a program writes the file, and its list may be stale. Each member to remove, demote or move must
     then be down or rejected, and the present leader must have led for that long without hearing from it. So an election
-    restarts the count. The command checks all steps first, and each again before it takes it. It also waits for a new
-    node whose boot line is about to join.
+    restarts the count, and the count pauses while the leader is frozen or waits for its disk. The command checks all
+    steps first, and each again before it takes it. It also waits for a new node whose boot line is about to join.
 
     If it stops early, the steps already taken are not undone. The exit codes are then:
 

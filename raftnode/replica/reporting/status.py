@@ -6,7 +6,7 @@ from functools import cache
 from msgspec.structs import replace
 
 from raftnode.config.values import rfc3339
-from raftnode.core.types import NodeId, NodeRole
+from raftnode.core.types import NodeId
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.replica.committed_log import CommittedLog
@@ -15,6 +15,7 @@ from raftnode.replica.durability import Durability
 from raftnode.replica.freshness import Freshness
 from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.leadership.failure_detector import HealthByMember, MemberHealth
+from raftnode.replica.leadership.silences import Silences
 from raftnode.replica.membership.conf_change import NEVER_MS, member_statuses
 from raftnode.replica.membership.write_gate import WriteGate
 from raftnode.replica.process import Process
@@ -49,6 +50,7 @@ class StatusReport(Component):
         write_gate: WriteGate,
         connectivity: Connectivity,
         freshness: Freshness,
+        silences: Silences,
         heard: Mapping[NodeId, float],
         instances: Mapping[NodeId, str],
         started_wall: float,
@@ -65,6 +67,7 @@ class StatusReport(Component):
         self._write_gate = write_gate
         self._connectivity = connectivity
         self._freshness = freshness
+        self._silences = silences
         self._heard = heard
         self._instances = instances
         self._started = context.clock()
@@ -166,12 +169,8 @@ class StatusReport(Component):
         return replace(member, last_contact_ms=heard_ms)
 
     def _with_silence(self, member: MemberStatus) -> MemberStatus:
-        """Let any message end a member's silence. The core counts only answers."""
-        unanswered = self._node.silence_of(member.id) if self._node.role is NodeRole.LEADER else None
-        if unanswered is None:
-            return member
-        silent_ms, heard_ms = round(unanswered * 1000), self._heard_ms(member.id)
-        return replace(member, silent_ms=silent_ms if heard_ms is None else min(silent_ms, heard_ms))
+        seconds = self._silences.seconds_of(member.id)
+        return member if seconds is None else replace(member, silent_ms=round(seconds * 1000))
 
     def _with_calls(self, member: MemberStatus) -> MemberStatus:
         """Count a vote request as a contact: a member that no other node can connect to sends nothing else."""
