@@ -136,18 +136,21 @@ class Runner:
             case DeployStep(Do.PROMOTE, [place]):
                 site.ask("member add", place.name, "--address", place.address)
             case DeployStep(Do.REPLACE, [place], [old]):
-                result = site.ask("member replace", old, place.name, "--address", place.address, *REMOVAL)
-                for warning in result.get("warnings", ()):
-                    self.say(f"warning: {warning}")
+                self._ask_and_warn("member replace", old, place.name, "--address", place.address, *REMOVAL)
             case DeployStep(Do.TRANSFER, [place]):
                 site.ask("member transfer", place.name)
             case DeployStep(Do.REMOVE, [place]):
                 site.ask("member remove", place.name, *REMOVAL)
             case DeployStep(Do.RESTART, [place], []):
-                site.ask("member can-stop", place.name)
+                self._ask_and_warn("member can-stop", place.name)
                 self._on_machines(step)
             case _:
                 self._on_machines(step)
+
+    def _ask_and_warn(self, path: str, *words: str) -> None:
+        """Run a command of raftctl, and pass on its warnings."""
+        for warning in self.site.ask(path, *words).get("warnings", ()):
+            self.say(f"warning: {warning}")
 
     def _stop(self, step: DeployStep) -> None:
         """Stop the services, and record which old nodes a reboot would start."""

@@ -1,11 +1,12 @@
 """Decides whether a cluster still takes writes while one member is stopped."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, fetch_view, view_with_leader
 from raftctl.cluster.view import DOWN, Member, View, find_one_member
+from raftctl.members.links import Links, probe_links
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.dev_advice import REPLACE_DEV
@@ -37,6 +38,10 @@ class Stop(NamedTuple):
     """The other members that wait for their votes."""
     unlinked: int = 0
     """How many more voters would count if they could connect to each other."""
+    is_unasked: bool = False
+    """Whether none of the other voters could be asked to test its links."""
+    warning: str = ""
+    """Set if the quorum relies on links that could not be tested."""
 
     @property
     def votes(self) -> bool:
@@ -85,6 +90,8 @@ class Stop(NamedTuple):
             return advise("correct its files, reload the node, and repeat this; for details, see", "doctor")
         if self.member.is_damaged:
             return advise("repeat this when it has healed itself; if that does not happen, see", "doctor")
+        if self.lacks_links and self.is_unasked:
+            return advise("repeat this when you can reach the other voters; check them", "status")
         if self.lacks_links:
             return advise("repeat this when the other voters can connect to each other; for the cause, see", "status")
         if self.joining:
@@ -116,9 +123,11 @@ class Stop(NamedTuple):
 def check_stop(cluster: Cluster, member: str, warn: Callable[[str], object] = lambda text: None) -> Stop:
     """Ask the nodes whether a member can stop. Wait for a leader, and for a link that is being dialed again.
 
+    The remaining voters test the links between them. `warn` is called if they are unable to: see `Stop.warning`.
+
     A member without a vote needs no leader. `warn` is then called, because it may have been promoted since.
     """
-    # Half of the time remains for the last round. A voter that it cuts short would count as connected.
+    # Half of the time remains for the last round. A voter that it cuts short would not count.
     wait_limit = cluster.deadline.for_one_try(REDIAL_S)
     while True:
         view = fetch_view(cluster, ROUND_S)
@@ -126,7 +135,11 @@ def check_stop(cluster: Cluster, member: str, warn: Callable[[str], object] = la
         if stop.votes and not stop.obstacles and view.leader is None:
             view = view_with_leader(cluster)
             stop = evaluate_stop(view, find_one_member(view, member, suggest=False))
+        if stop.votes and stop.left >= stop.quorum:
+            stop = evaluate_stop(view, stop.member, probe_links(cluster, view, _able_voters(view, stop.member)))
         if not stop.lacks_links or not wait_limit.pause(POLL_S):
+            if stop.warning:
+                warn(stop.warning)
             if not stop.votes:
                 view.warn_if_stale(warn)
             return stop
@@ -146,30 +159,69 @@ def refused_files(cluster: Cluster, member: Member) -> tuple[tuple[str, ...], li
     return tuple(filter(None, found)), [unchecked + printable(reason) for reason in failures.values()]
 
 
-def evaluate_stop(view: View, member: Member) -> Stop:
+def evaluate_stop(view: View, member: Member, probed: Mapping[int, Links] | None = None) -> Stop:
     """Return the state of the quorum while `member` is stopped. `view` must come from a leader.
 
     Drained voters do not count: they may be stopped at the same time. One of the others must lead, and it replicates
     only over the connections that it has dialed. So the best-connected voter counts, and the voters that it reaches.
+
+    `probed` is the result of `probe_links()`. Without it, each open connection counts, even if it drops all packets.
     """
     others = [m for m in view.members if m.kind == "voter" and m.id != member.id]
     reasons = [reason for m in others if (reason := _missing(view, m))]
-    able = [m for m in others if not _missing(view, m)]
-    unreached = {voter.name: _unreached(voter, able) for voter in able}
-    unlinked = min(map(len, unreached.values()), default=0)
-    if unlinked:
-        reasons += [f"{name} cannot connect to {name_list(peers)}" for name, peers in unreached.items()]
-    joining = tuple(m.name for m in view.members if m.awaits_vote and m.id != member.id)
-    left = len(able) - unlinked
-    return Stop(member, view.voters, view.quorum, left, tuple(reasons), view.joint, joining=joining, unlinked=unlinked)
+    able = _able_voters(view, member)
+    links = {voter.id: _known_links(voter, able, probed) for voter in able}
+    left = max((1 + len(each.reached | each.untested) for each in links.values()), default=0)
+    proved = max((1 + len(each.reached) for each in links.values()), default=0)
+    if left < len(able):
+        reasons += [_unlinked_reason(voter, able, links[voter.id]) for voter in able]
+    warning = ""
+    if probed is not None and proved < view.quorum <= left:
+        warning = (
+            f"warning: the links between {name_list(voter.name for voter in able)} were not tested, because that needs "
+            "running nodes of 0.14.0 or later; a link that broke in the last 15 seconds may be missed"
+        )
+    return Stop(
+        member,
+        view.voters,
+        view.quorum,
+        left,
+        tuple(reasons),
+        view.joint,
+        joining=tuple(m.name for m in view.members if m.awaits_vote and m.id != member.id),
+        unlinked=len(able) - left,
+        is_unasked=all(each.failure for each in links.values()),
+        warning=warning,
+    )
 
 
-def _unreached(voter: Member, peers: list[Member]) -> list[str]:
-    """Return the names of the peers to which a voter has no connection."""
+def _able_voters(view: View, member: Member) -> list[Member]:
+    """Return the other voters that count if they are connected."""
+    return [m for m in view.members if m.kind == "voter" and m.id != member.id and not _missing(view, m)]
+
+
+def _known_links(voter: Member, able: list[Member], probed: Mapping[int, Links] | None) -> Links:
+    """Return the result of a voter's probe. An untested link counts only if its status shows a connection."""
+    peers = [peer for peer in able if peer.id != voter.id]
+    ids = frozenset(peer.id for peer in peers)
+    links = Links(untested=ids) if probed is None else probed.get(voter.id, Links())
+    connected = ids.difference(_unreached(voter, peers))
+    return Links(links.reached & ids, links.untested & connected, links.failure)
+
+
+def _unlinked_reason(voter: Member, able: list[Member], links: Links) -> str:
+    if links.failure:
+        return f"{voter.name} cannot be asked to test its links: {links.failure}"
+    counted_ids = links.reached | links.untested | {voter.id}
+    return f"{voter.name} cannot connect to {name_list(peer.name for peer in able if peer.id not in counted_ids)}"
+
+
+def _unreached(voter: Member, peers: list[Member]) -> list[int]:
+    """Return the ids of the peers to which a voter has no connection."""
     if voter.status is None:
         # A node that is too old cannot be asked, but the peers that refuse it say so.
-        return [peer.name for peer in peers if peer.status and dial_refusal(peer.status, voter.id) == REJECT_VERSION]
-    return [peer.name for peer in peers if peer.id in voter.status.dialing or peer.id in voter.status.cannot_dial]
+        return [peer.id for peer in peers if peer.status and dial_refusal(peer.status, voter.id) == REJECT_VERSION]
+    return [peer.id for peer in peers if peer.id in voter.status.dialing or peer.id in voter.status.cannot_dial]
 
 
 def _missing(view: View, other: Member) -> str:

@@ -21,12 +21,15 @@ from raftnode.replica.leadership.connectivity import Connectivity
 from raftnode.replica.levels import Levels
 from raftnode.replica.readiness import Readiness
 from raftnode.replica.reporting.audit import Refusals
+from raftnode.replica.requests.link_probes import LinkProbes
 from raftnode.replica.revocations.spreading import Spreading
 from raftnode.replica.snapshots.catch_up import CatchUp
 from raftnode.replica.snapshots.scheduler import Snapshots
 from raftnode.wire.peer import (
     PeerFrame,
     PeerResponse,
+    Ping,
+    Pong,
     ReadIndexRequest,
     ReadIndexResponse,
     ShareRevocations,
@@ -56,6 +59,7 @@ class Peers(Component):
         levels: Levels,
         readiness: Readiness,
         freshness: Freshness,
+        link_probes: LinkProbes,
         spreading: Spreading,
         refusals: Refusals,
         heard: MutableMapping[NodeId, float],
@@ -68,6 +72,7 @@ class Peers(Component):
         self._levels = levels
         self._readiness = readiness
         self._freshness = freshness
+        self._link_probes = link_probes
         self._spreading = spreading
         self._refusals = refusals
         self._heard = heard
@@ -114,6 +119,12 @@ class Peers(Component):
                 return None
             case ReadIndexResponse():
                 self._freshness.handle_response(message)
+                return None
+            case Ping():
+                self._transport.send_response(peer, Pong(message.nonce))
+                return None
+            case Pong():
+                self._link_probes.handle_pong(peer, message)
                 return None
             case ShareRevocations():
                 self._spreading.handle_request(peer, message)

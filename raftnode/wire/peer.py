@@ -59,6 +59,18 @@ class ReadIndexResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, 
     index: Number
 
 
+class Ping(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=50):
+    """Tests a connection. Only a node whose Welcome has `answers_ping` accepts it."""
+
+    nonce: Number
+
+
+class Pong(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=51):
+    """The answer to the Ping with this nonce."""
+
+    nonce: Number
+
+
 class ShareRevocations(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=5):
     """Some or all of the sender's shared revocations, and the digest of all."""
 
@@ -78,10 +90,10 @@ class ShareRevocationsResponse(msgspec.Struct, frozen=True, array_like=True, gc=
     """After a request that had all: those that the sender lacks."""
 
 
-SentRequest: TypeAlias = PeerRequest | ReadIndexRequest | ShareRevocations
-SentResponse: TypeAlias = PeerResponse | ReadIndexResponse | ShareRevocationsResponse
+SentRequest: TypeAlias = PeerRequest | ReadIndexRequest | Ping | ShareRevocations
+SentResponse: TypeAlias = PeerResponse | ReadIndexResponse | Pong | ShareRevocationsResponse
 PeerFrame: TypeAlias = SentRequest | SentResponse
-"""The core's messages, and those of `replica/freshness.py` and `replica/revocations/`, which never reach the core."""
+"""The core's messages, and those that the replica handles itself: read indexes, pings and revocations."""
 
 SNAPSHOT_INDEX_MAX: Final = 2**62
 

@@ -44,7 +44,7 @@ from raftnode.wire.client import (
 )
 from raftnode.wire.frame import HELLO_BYTES_MAX, FrameDecoder, FrameError, beginning_of, encode_frame
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello, Welcome, decode_hello, decode_hello_answer
-from raftnode.wire.peer import ReadIndexRequest, ReadIndexResponse, decode_peer_frame
+from raftnode.wire.peer import Ping, Pong, ReadIndexRequest, ReadIndexResponse, decode_peer_frame
 from tests.fuzz.corpus import body_of, corpus
 from tests.fuzz.mutation import mutate
 from tests.fuzz.run import GROWTH_BYTES_MAX, WARM_UP, Fed, FuzzFailure, resident_bytes
@@ -295,7 +295,7 @@ def refuses_message(body: bytes) -> bool:
     match decode_peer_frame(body):
         case AppendEntriesRequest(leader_id=3) | InstallSnapshotRequest(leader_id=3) | TimeoutNowRequest(leader_id=3):
             return False
-        case RequestVoteRequest(candidate_id=3) | PreVoteRequest(candidate_id=3) | ReadIndexRequest():
+        case RequestVoteRequest(candidate_id=3) | PreVoteRequest(candidate_id=3) | ReadIndexRequest() | Ping():
             return False
         case _:
             return True
@@ -324,7 +324,7 @@ def is_harmless_message(body: bytes) -> bool:
     message = decode_peer_frame(body)
     if isinstance(message, AppendEntriesRequest | InstallSnapshotRequest):
         return message.term == 0
-    return isinstance(message, ReadIndexRequest) or message.term <= TERM_MAX
+    return isinstance(message, ReadIndexRequest | Ping) or message.term <= TERM_MAX
 
 
 def is_harmless_response(body: bytes) -> bool:
@@ -333,7 +333,7 @@ def is_harmless_response(body: bytes) -> bool:
         return True
     message = decode_peer_frame(body)
     match message:
-        case ReadIndexRequest() | ReadIndexResponse():
+        case ReadIndexRequest() | ReadIndexResponse() | Ping() | Pong():
             return True
         case AppendEntriesResponse(success=True):
             return False

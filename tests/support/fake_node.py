@@ -441,6 +441,8 @@ class FakeCluster:
                 return self._revoke(request)
             case wire.GetDetails():
                 return wire.DetailsResult(0, encode_details(self._details(node_id)))
+            case wire.ProbeLinks():
+                return wire.LinksProbed(0, [peer for peer in request.peers if peer != node_id], [])
             case wire.GetClients():
                 page = self.traffic[node_id].page(self.cluster_id, node_id, request.after, Traffic())
                 return wire.ClientsResult(0, encode_page(page))

@@ -66,6 +66,8 @@ from raftnode.wire.identity import NODE, Caller, Identity
 from raftnode.wire.kv import Get, GetResult, Increment, Put, decode_result, encode
 from raftnode.wire.peer import (
     PeerFrame,
+    Ping,
+    Pong,
     ReadIndexRequest,
     ReadIndexResponse,
     SentRequest,
@@ -479,6 +481,8 @@ class _Transport:
         assert wal is not None
         match message:
             case ReadIndexRequest() | ReadIndexResponse() | ShareRevocations() | ShareRevocationsResponse():
+                return
+            case Ping() | Pong():
                 return
             case AppendEntriesRequest() | InstallSnapshotRequest() | TimeoutNowRequest():
                 durable = True

@@ -17,6 +17,7 @@ from raftnode.wire.frame import FRAME_BYTES_MAX, HELLO_BYTES_MAX, FrameError
 from raftnode.wire.hello import RECEIVING, Hello, Rejected, Welcome, decode_hello_answer
 from raftnode.wire.peer import (
     PeerFrame,
+    Pong,
     ReadIndexResponse,
     SentRequest,
     ShareRevocationsResponse,
@@ -63,7 +64,7 @@ PEER_OUTGOING_BYTES_MAX: Final = 16 * 1024 * 1024
 """If more bytes wait, requests to a peer are dropped. Raft sends important messages again."""
 
 _FROM_FOLLOWER: Final = frozenset(
-    {AppendEntriesResponse, RequestVoteResponse, PreVoteResponse, InstallSnapshotResponse, ReadIndexResponse}
+    {AppendEntriesResponse, RequestVoteResponse, PreVoteResponse, InstallSnapshotResponse, ReadIndexResponse, Pong}
 )
 
 

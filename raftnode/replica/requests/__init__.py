@@ -14,6 +14,7 @@ members.py       membership changes; leadership.py has leadership transfer
 statuses.py      the node's status; digests.py and snapshots.py serve the operator's other requests
 revocations.py   who may add to the shared revocations, and what the gateways have confirmed
 searches.py      status requests that wait for a leader
+link_probes.py   tests the connections to other members
 pending.py       the base class of requests that wait; queued.py has those that cannot begin yet
 replies.py       sends the answers
 """

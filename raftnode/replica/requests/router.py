@@ -3,6 +3,7 @@
 Every request is answered exactly once, unless its client disconnects.
 """
 
+import random
 from collections.abc import Callable, Hashable, Mapping, Sized
 from typing import Any, Final
 
@@ -25,6 +26,7 @@ from raftnode.replica.reporting.status import StatusReport
 from raftnode.replica.requests.digests import Digests
 from raftnode.replica.requests.expiry import Expiry
 from raftnode.replica.requests.leadership import LeadershipRequests
+from raftnode.replica.requests.link_probes import LinkProbes
 from raftnode.replica.requests.lock_queues import LockQueues
 from raftnode.replica.requests.members import MemberRequests
 from raftnode.replica.requests.polls import Polls
@@ -81,6 +83,7 @@ class Router(Component):
         revocations: SharedList,
         spreading: Spreading,
         heard: Mapping[NodeId, float],
+        rng: random.Random,
     ) -> None:
         super().__init__(context)
         self.replies = replies = Replies(context, healer.read_failed, process.traffic_of)
@@ -99,6 +102,7 @@ class Router(Component):
         )
         self.statuses = Statuses(context, failure_detector=failure_detector, status=status, replies=replies)
         self.searches = Searches(context, statuses=self.statuses, heard=heard, replies=replies)
+        self.link_probes = LinkProbes(context, rng=rng, replies=replies)
         self.writes = Writes(
             context,
             machine=machine,
@@ -153,6 +157,7 @@ class Router(Component):
             self.locks,
             self.statuses,
             self.searches,
+            self.link_probes,
             self.snapshots,
             self._admin_requests,
             self.digests,
@@ -182,6 +187,7 @@ class Router(Component):
             wire.Watch: self.polls.watch,
             wire.AwaitLock: self.locks.wait,
             wire.GetStatus: self.searches.get,
+            wire.ProbeLinks: self.link_probes.probe,
             wire.GetLog: self.polls.log,
             wire.GetEvents: self.polls.events,
             wire.GetCaller: self._get_caller,
@@ -209,7 +215,7 @@ class Router(Component):
             "commit": len(self.writes),
             "read_barrier": len(self.reads),
             "change": len(self.polls) + len(self.locks) + len(self.digests),
-            "members": len(self._admin_requests) + len(self.members) + len(self._revocations),
+            "members": len(self._admin_requests) + len(self.members) + len(self._revocations) + len(self.link_probes),
             "leader": len(self._awaiting_leader) + len(self.searches),
             "restart": len(self._early) + len(self._postponed),
             "client": len(self.replies),

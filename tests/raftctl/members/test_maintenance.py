@@ -144,6 +144,74 @@ def test_can_stop_waits_for_a_link_that_is_being_dialed_again(cluster, cli):
     assert cli("member can-stop n1").code == 0
 
 
+def drop_packets(cluster, *links, old=(), refusing=()):
+    """Let these links fail from the first node to the second, although no status shows it. `old` nodes run 0.13.0."""
+
+    def answer(node, request):
+        if not isinstance(request, wire.ProbeLinks):
+            return None
+        if node in old:
+            return wire.unknown_request(0, f"n{node}", "0.13.0")
+        if node in refusing:
+            return wire.Failed(0, wire.ErrorCode.BUSY, "too many probes")
+        reached = [peer for peer in request.peers if peer not in (node, *old) and (node, peer) not in links]
+        return wire.LinksProbed(0, reached, [peer for peer in request.peers if peer in old])
+
+    cluster.interfere = answer
+
+
+def apart(ones, others):
+    return [link for one in ones for other in others for link in ((one, other), (other, one))]
+
+
+@pytest.mark.parametrize(
+    ("voters", "links", "old", "left", "warns"),
+    [
+        (3, apart([2], [3]), (), 1, False),
+        (3, [(2, 3)], (), 2, False),
+        (4, apart([2], [3]), (), 3, False),
+        (4, apart([2], [3, 4]), (), 2, False),
+        (5, apart([2], [3, 4, 5]), (), 3, False),
+        (5, apart([2, 3], [4, 5]), (), 2, False),
+        (3, [], (2, 3), 2, True),
+        (3, [], (3,), 2, True),
+        (3, [], (1,), 2, False),
+        (5, [], (5,), 4, False),
+        (5, apart([2], [3, 4]) + apart([3], [4]), (5,), 4, True),
+    ],
+)
+def test_the_leader_can_stop_only_if_a_voter_reaches_a_quorum_now(cli, voters, links, old, left, warns):
+    """can-stop agreed five seconds after the link between the followers had begun to drop all packets."""
+    with FakeCluster(voters) as cluster:
+        drop_packets(cluster, *links, old=old)
+        is_allowed = left > voters // 2
+        got = cli("member can-stop n1 -o json --timeout 2s -e", cluster.endpoints)
+        assert (got.code, got.json["voters_left"]) == (0 if is_allowed else 6, left)
+        assert bool(got.json.get("warnings")) == warns
+        got = cli("member drain n1 --dry-run --timeout 2s -e", cluster.endpoints)
+        assert (got.code, "not tested" in got.err) == (0 if is_allowed else 6, warns)
+
+
+def test_voters_that_cannot_be_asked_prove_no_link(cluster, cli):
+    drop_packets(cluster, refusing=(2,))
+    assert cli("member can-stop n1").code == 0
+    drop_packets(cluster, refusing=(2, 3))
+    got = cli("member can-stop n1 --timeout 2s")
+    assert (got.code, "n2 cannot be asked to test its links: too many probes" in got.err) == (6, True)
+
+
+def test_the_probe_of_a_leader_that_stays_is_enough(cluster, cli):
+    def answer(node, request):
+        if node != 1 or not isinstance(request, wire.GetStatus):
+            return None
+        status = cluster.status(1)
+        members = [msgspec.structs.replace(member, state="up") for member in status.members]
+        return wire.StatusResult(0, msgspec.structs.replace(status, members=members))
+
+    cluster.interfere = answer
+    assert (cli("member can-stop n2").code, cluster.count(wire.ProbeLinks)) == (0, 0)
+
+
 def test_a_learner_can_always_stop(cluster: FakeCluster, cli: Cli) -> None:
     """Also where nobody leads."""
     assert cli("member demote n3").code == 0

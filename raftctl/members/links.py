@@ -1,0 +1,70 @@
+"""Gets fresh evidence of the links between voters. A status shows a link that drops all packets only much later."""
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from raftctl.cluster.connection import Cluster, command_error
+from raftctl.cluster.view import Member, View
+from raftnode.cli_common.text import printable
+from raftnode.client.connections.member_address import forwarding_advice
+from raftnode.client.dispatch.fanout import Answers
+from raftnode.client.errors import failed_error
+from raftnode.wire.client import ErrorCode, LinksProbed, MemberState, ProbeLinks
+
+PROBE_S: Final = 60.0
+"""The limit for one probe. A node ends it earlier, after its longest election timeout."""
+
+NODE_SHARE: Final = 0.75
+"""The part of a probe's time for which the node may wait. The rest is for the way to the node and back."""
+
+
+class Links(NamedTuple):
+    """The links from one voter to the others, by their ids. A link that is in neither set does not count."""
+
+    reached: frozenset[int] = frozenset()
+    """They have answered it since the probe began."""
+    untested: frozenset[int] = frozenset()
+    """These links cannot be tested, because one end runs an earlier release, or because the nodes are a bundle."""
+    failure: str = ""
+    """Why the voter could not be asked; empty if it could."""
+
+
+def probe_links(cluster: Cluster, view: View, voters: Sequence[Member]) -> dict[int, Links]:
+    """Return the links among `voters` by each voter's id. Stop as soon as one of them has reached all others.
+
+    `view` must be fresh. Its leader has just probed its own links, so no request is sent if these are enough.
+    Raises NotAllowedError if the nodes deny the request.
+    """
+    ids = frozenset(voter.id for voter in voters)
+    leader = view.leader
+    if leader is not None and leader.node_id in ids:
+        up = frozenset(member.id for member in leader.members if member.state == MemberState.UP)
+        if ids <= up:
+            return {leader.node_id: Links(reached=ids - {leader.node_id})}
+    if cluster.is_recorded:
+        return {voter.id: Links(untested=ids - {voter.id}) for voter in voters}
+
+    def is_proved(asked: Answers[LinksProbed]) -> bool:
+        return any(len(answer.reached) == len(ids) - 1 for answer in asked.answers.values())
+
+    deadline = cluster.deadline.for_one_try(PROBE_S)
+    request = ProbeLinks(0, sorted(ids), wait_ms=int(deadline.remaining() * NODE_SHARE * 1000))
+    routes = [voter.route for voter in voters if voter.status is not None]
+    asked = cluster.ask(routes, request, deadline, enough=is_proved)
+    if not asked.answers and asked.not_allowed is not None:
+        raise command_error(failed_error(asked.not_allowed))
+    return {voter.id: _links_of(voter, ids - {voter.id}, asked) for voter in voters}
+
+
+def _links_of(voter: Member, others: frozenset[int], asked: Answers[LinksProbed]) -> Links:
+    if voter.status is None:
+        advice = f" ({forwarding_advice(voter.address)})" if voter.is_unforwarded else ""
+        return Links(failure=f"it does not answer from here{advice}")
+    if (answer := asked.answers.get(voter.route)) is not None:
+        return Links(frozenset(answer.reached), frozenset(answer.untested))
+    refusal = asked.failed.get(voter.route)
+    if refusal is None:
+        return Links(failure=printable(asked.reasons.get(voter.route, "no answer in time")))
+    if refusal.code is ErrorCode.BAD_REQUEST:
+        return Links(untested=others)
+    return Links(failure=printable(refusal.message))
