@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
+from typing import Final
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, fetch_view
@@ -10,6 +11,9 @@ from raftctl.events.fields import text_of
 from raftctl.events.stream import GRACE_S, PAGE
 from raftctl.members.replacement import Removals, RemovedNode
 from raftnode.wire.client import EventRecord, GetEvents
+
+_LOSSES: Final = (("member.removed", "voter"), ("member.changed", "outgoing"), ("member.changed", "learner"))
+"""The type and the kind of each event with which a node loses its vote."""
 
 
 @dataclass
@@ -27,12 +31,15 @@ def read_removals(cluster: Cluster, view: View, successor: Member) -> Removals:
     assert view.leader is not None, "the view is the leader's"
     histories = _read_histories(cluster)
     found = removals_in([event for history in histories for event in history.events if event is not None])
+    found.replaced = {member.id: member.replaces for member in view.leader.members if member.replaces}
+    found.untraced = {node.id for node in found.nodes}
     for history in histories:
         member = history.member
         if history.failure:
             found.unread.append(f"cannot read the events of {member.name}: {history.failure}")
         elif member.status is not None and member.status.applied_index >= view.leader.configuration_index:
             found.is_complete |= _is_unbroken_since_vote(history, successor)
+            found.untraced -= _removed_since_last_gap(history)
     return found
 
 
@@ -55,6 +62,8 @@ def removals_in(events: Sequence[EventRecord]) -> Removals:
         if not isinstance(node, int) or not isinstance(index, int):
             continue
         name, kind = text_of(event, "member"), text_of(event, "kind")
+        if index and (event.type, kind) in _LOSSES:
+            found.unseated.setdefault(index, set()).add(node)
         if event.type == "member.removed":
             removed[node] = RemovedNode(node, name, text_of(event, "address"), kind, index)
         elif event.type == "member.changed" and kind == "outgoing":
@@ -95,6 +104,17 @@ def _read_histories(cluster: Cluster) -> list[_History]:
             if not page.events:
                 del reading[route]
     return histories
+
+
+def _removed_since_last_gap(history: _History) -> set[int]:
+    """Return the ids of the nodes since whose removal a member has recorded each change of the members."""
+    events: list[EventRecord] = []
+    for event in history.events:
+        if event is None or event.type == "snapshot.installed":
+            events.clear()
+        else:
+            events.append(event)
+    return {node.id for node in removals_in(events).nodes}
 
 
 def _is_unbroken_since_vote(history: _History, voter: Member) -> bool:

@@ -3,6 +3,8 @@
 import enum
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import require_yes
@@ -96,6 +98,8 @@ def swap_of(
         joined = any(m.name == new and m.kind == "voter" for m in view.members)
         return not view.joint and joined and (leaver is None or all(m.id != leaver.id for m in view.members))
 
+    if leaver is not None and leaver.kind in ("voter", "outgoing"):
+        joins = replace(joins, replaces=leaver.id)
     leaves = [] if leaver is None else [MemberOperation(MemberAction.REMOVE, node_id=leaver.id)]
     what = f"the replacement of {old} with {new}"
     return MemberChange(ctx, cluster, "member.replace", new, what, [joins, *leaves], holds, waits=True)

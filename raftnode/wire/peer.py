@@ -177,10 +177,12 @@ class MemberContext(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """An operator has once taken its vote away, so it asks for none, even if it has missed that entry."""
     awaited_voters: tuple[str, ...] = ()
     """The nodes that must get a vote before the cluster's first write. It is the same for all members."""
+    replaces: int = 0
+    """The id of the voter whose place it has taken, or 0."""
 
     def encode(self) -> bytes:
-        """Return the context of a ConfChange. Without the last two fields, it has the bytes of earlier releases."""
-        if self.demoted or self.awaited_voters:
+        """Return the context of a ConfChange. Without the last three fields, it has the bytes of earlier releases."""
+        if self.demoted or self.awaited_voters or self.replaces:
             return msgspec.msgpack.encode(self)
         return msgspec.msgpack.encode((self.name, self.address, self.drained))
 

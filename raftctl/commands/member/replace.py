@@ -39,7 +39,7 @@ from raftctl.members.change import (
     say_if_access_differs,
 )
 from raftctl.members.operations import is_swap_wanted, swap_of, swap_question
-from raftctl.members.replacement import absence_warning, check_swap, excuse_absence
+from raftctl.members.replacement import absence_warning, check_swap, excuse_absence, removed_node
 from raftctl.members.revocation import KEEP, KEEP_REASON, Revocation, check_not_revoked, unfinished
 from raftnode.cli_common.advice import advise, keep_option, raftctl
 from raftnode.cli_common.errors import NoLeaderError, UsageError
@@ -81,7 +81,9 @@ def replace(
     as OLD never names NEW.
 
     The exit code is still 3 if another node has replaced OLD, if OLD was an observer, or if it was a learner that left
-    before NEW got its vote. `member remove OLD` records no successor, so it rules out no NEW.
+    before NEW got its vote. After `member remove OLD`, it is 3 if that vote was given again before NEW got one, for
+    example by `member add`. If NEW has no vote yet, it is also 3 if the events since the removal are incomplete, or if
+    a later vote may have been another removed voter's and the number of voters is odd.
 
     In JSON, `done` says whether the swap was made; if it was not, `next` is the command that continues.
     `replaced` is the member that this command removed or would remove, or null.
@@ -98,7 +100,7 @@ def replace(
         again = raftctl("member replace", old, new, "--address", address, "--yes", *keep_option(keep_certificate))
         view = _settled(cluster, view, old, new, address)
         member = existing(view, new, address)
-        leaver = _leaver(ctx, cluster, view, old, member)
+        leaver, vacant = _leaver(ctx, cluster, view, old, member)
         replaced = None if leaver is None else {"id": leaver.id, "name": leaver.name}
         if member is None:
             check_newcomer(view, new, address, ctx.trust)
@@ -107,7 +109,7 @@ def replace(
         exchange = partial(swap_of, ctx, cluster, old, leaver, new)
 
         def swap(learner: Member) -> MemberChange:
-            return exchange(MemberOperation(MemberAction.PROMOTE, node_id=learner.id))
+            return exchange(MemberOperation(MemberAction.PROMOTE, node_id=learner.id, replaces=vacant))
 
         addition = MemberOperation(MemberAction.ADD_VOTER, name=new, address=address)
         asked = exchange(addition) if member is None else swap(member)
@@ -198,20 +200,26 @@ def _settled(cluster: Cluster, view: View, old: str, new: str, address: str) -> 
         view = as_leader_sees(cluster)
 
 
-def _leaver(ctx: CommandContext, cluster: Cluster, view: View, old: str, present: Member | None) -> Member | None:
-    """Return the voter to remove, or the learner that waits for its vote. If it is gone, warn and return None."""
+def _leaver(
+    ctx: CommandContext, cluster: Cluster, view: View, old: str, present: Member | None
+) -> tuple[Member | None, int]:
+    """Return the voter to remove, or the learner that waits for its vote, and 0.
+
+    If it is gone, warn and return None, and its id if NEW has yet to get its vote.
+    """
     if present is None:
         leaver = find_one_member(view, old, suggest=False)
     elif (found := only_member(_candidates(view, old, present), old)) is not None:
         leaver = found
     else:
-        reasons = excuse_absence(old, present, view.members, read_removals(cluster, view, present))
-        ctx.output.warn(absence_warning(reasons))
-        return None
+        removals = read_removals(cluster, view, present)
+        ctx.output.warn(absence_warning(excuse_absence(old, present, view.members, removals)))
+        gone = removed_node(old, present, removals)
+        return None, 0 if gone is None or present.kind == "voter" else gone.id
     is_joining = leaver.kind not in ("voter", "outgoing") and _awaits_vote(cluster, leaver)
     remove = partial(raftctl, "member remove")
     check_swap(view, leaver, present, remove, partial(removal_to_return, view), is_joining=is_joining)
-    return leaver
+    return leaver, 0
 
 
 def _awaits_vote(cluster: Cluster, member: Member) -> bool:

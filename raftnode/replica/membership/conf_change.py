@@ -196,11 +196,7 @@ def _change(
         case _ if not is_member:
             raise MemberUnknown(f"node {node} is not a member of this cluster")
         case MemberAction.PROMOTE:
-            if node in configuration.voters or (operation.unless_demoted and known.demoted):
-                return None
-            if not force and node in configuration.learners:
-                _require_caught_up(node, configuration, status, up)
-            return ConfChange.promote(node)
+            return _promotion(operation, configuration, status, up, force=force)
         case MemberAction.UPDATE:
             return _update(operation, configuration, roll)
         case MemberAction.DRAIN | MemberAction.UNDRAIN:
@@ -210,6 +206,23 @@ def _change(
         case _:
             context = replace(known, demoted=True).encode()
             return None if node in configuration.learners else ConfChange.demote(node, context)
+
+
+def _promotion(
+    operation: MemberOperation, configuration: Configuration, status: RaftStatus, up: Set[NodeId], *, force: bool
+) -> ConfChange | None:
+    """Return the change that gives a member a vote, and records whose it was; None if both are done."""
+    node, known = operation.node_id, member_context(configuration, operation.node_id)
+    if operation.unless_demoted and known.demoted:
+        return None
+    context = None
+    if operation.replaces not in (0, known.replaces):
+        context = replace(known, replaces=operation.replaces).encode()
+    if node in configuration.voters:
+        return None if context is None else ConfChange.update(node, context)
+    if not force and node in configuration.learners:
+        _require_caught_up(node, configuration, status, up)
+    return ConfChange.promote(node, context)
 
 
 def _update(operation: MemberOperation, configuration: Configuration, roll: _Roster) -> ConfChange | None:
@@ -301,7 +314,8 @@ def _tolerance(configuration: Configuration, up: Set[NodeId]) -> Tolerance:
 
 def _member_status(configuration: Configuration, node: NodeId, progress: PeerStatus | None) -> MemberStatus:
     known = member_context(configuration, node)
-    base = MemberStatus(node, known.name, known.address, kind_of(configuration, node), drained=known.drained)
+    kind = kind_of(configuration, node)
+    base = MemberStatus(node, known.name, known.address, kind, drained=known.drained, replaces=known.replaces)
     if progress is None:
         return base
     return replace(

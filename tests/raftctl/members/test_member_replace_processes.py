@@ -92,3 +92,41 @@ def test_the_line_of_an_earlier_replacement_gives_no_further_node_a_vote(tmp_pat
         assert [member("replace n3 n5"), member("replace n6 n5"), member("replace n3 n2")] == [3, 3, 3]
         members = cli("member list -o json -e", endpoints).json["members"]
         assert [m["name"] for m in members if m["kind"] == "voter"] == ["n1", "n2", "n4"]
+
+
+@pytest.mark.parametrize(
+    "steps",
+    [
+        "remove n3 --yes; replace n3 n4 --yes",
+        "remove n3 --yes; promote n4",
+        "promote n4; replace n3 n4 --yes",
+        "remove n2 --yes; remove n3 --yes; replace n3 n4 --yes",
+    ],
+)
+def test_the_vote_of_a_removed_voter_is_given_only_once(tmp_path: Path, cli: Cli, steps: str) -> None:
+    """The second `replace n3` promoted n5, and the voter that was meant kept its vote."""
+    with running_cluster(tmp_path) as cluster:
+        cluster.wait_started()
+        for name in ("n4", "n5"):
+            cluster.join(name)
+        cluster.start("n4", "n5")
+        endpoints = ",".join(cluster.addresses[name] for name in ("n1", "n4", "n5"))
+
+        def member(words: str) -> Outcome:
+            return cli(f"member {words} -o json -e", endpoints)
+
+        cluster.raftctl("wait", "--up", "n4", "--up", "n5", "--lag", "0", "--timeout", "30s")
+        assert member("transfer n1").code == 0
+        for step in steps.split("; "):
+            assert member(step).code == 0, step
+        assert member("replace n3 n5 --yes").error == "E_NOT_FOUND"
+
+        assert member("transfer n4").code == 0
+        cluster.stop("n1")
+        cluster.start("n1")
+        cluster.raftctl("wait", "--up", "n1", "--timeout", "30s")
+        assert member("replace n3 n5 --yes").error == "E_NOT_FOUND"
+        assert member("replace n2 n5 --yes").code == 0
+        for repeated in ("n3 n4", "n2 n5"):
+            assert member(f"replace {repeated} --yes").json["changed"] is False
+        assert [m["name"] for m in member("list").json["members"] if m["kind"] == "voter"] == ["n1", "n4", "n5"]

@@ -21,7 +21,7 @@ UNCHECKED = "cannot check"
 FIRST_START = ("node.started", {"after": "first", "snapshot_index": 0})
 RESTORED = ("node.started", {"after": "first", "snapshot_index": 9})
 PROMOTED = ("member.promoted", {"member": "n4", "id": 4, "kind": "voter"})
-REMOVED = ("member.removed", {"member": "n3", "id": 3, "kind": "outgoing", "address": "127.0.0.3:8"})
+REMOVED = ("member.removed", {"member": "n3", "id": 3, "kind": "voter", "address": "127.0.0.3:8", "index": 5})
 INSTALLED = ("snapshot.installed", {"index": 9})
 
 
@@ -73,12 +73,21 @@ def test_a_recorded_removal_counts_under_each_name(cluster, cli: Cli, old):
 def test_a_member_that_another_has_replaced_changes_nothing(cluster, cli: Cli, options):
     """One member has missed the start of the swap, and another its end."""
     before = join(cluster, "learner", without_n3=True)
-    record(cluster, 1, ("member.removed", REMOVED[1] | {"index": 8}))
-    record(cluster, 2, ("member.changed", REMOVED[1] | {"index": 7}))
+    record(cluster, 1, ("member.removed", REMOVED[1] | {"kind": "outgoing", "index": 8}))
+    record(cluster, 2, ("member.changed", REMOVED[1] | {"kind": "outgoing", "index": 7}))
     record(cluster, 2, ("member.promoted", {"member": "n2", "id": 2, "kind": "voter", "index": 7}))
     got = cli(f"member replace n3 {NEW} {options}")
     assert (got.code, got.advice) == (3, ["member list", f"member add {NEW}"])
     assert (cluster.members, cluster.count(wire.ChangeMembers)) == (before, 0)
+
+
+def test_no_vote_is_given_unless_a_member_has_all_events_since_the_removal(cluster, cli: Cli):
+    """The snapshot may contain a promotion."""
+    before = join(cluster, "learner", without_n3=True)
+    record(cluster, 1, FIRST_START, REMOVED, INSTALLED)
+    record(cluster, 2, FIRST_START, INSTALLED)
+    got = cli(f"member replace n3 {NEW} --yes")
+    assert (got.code, "cannot tell" in got.err, cluster.members) == (3, True, before)
 
 
 def test_the_address_is_optional_once_new_has_joined(cluster, cli: Cli):
@@ -110,7 +119,7 @@ def test_an_ip_address_never_names_the_new_member_or_its_earlier_join(cluster, c
 @pytest.mark.parametrize("old", ["3", "127.0.0.3"])
 def test_the_new_member_may_have_the_name_and_address_of_the_removed_voter(cluster, cli: Cli, old):
     join(cluster, "learner", without_n3=True)
-    record(cluster, 1, ("member.removed", {"member": "n4", "id": 3, "kind": "voter", "address": "127.0.0.3:9"}))
+    record(cluster, 1, ("member.removed", REMOVED[1] | {"member": "n4", "address": "127.0.0.3:9"}))
     assert cli(f"member replace n4 {NEW} --yes").code == 2
     assert NOBODY in cli(f"member replace {old} {NEW} --yes").err
 
