@@ -3,7 +3,7 @@
 change.py           evaluates, confirms and makes a change, and waits until every member has it
 operations.py       the operations on one member, such as removing it
 stop.py             decides whether a member can be stopped
-links.py            asks the voters to test the links between them
+links.py            tests the links between the voters, and counts those that can work together
 kinds.py            the options that choose a new member's kind
 catch_up.py         adds a member, and waits until it has caught up
 advance.py          decides whether that member still advances

@@ -1,6 +1,9 @@
-"""Gets fresh evidence of the links between voters. A status shows a link that drops all packets only much later."""
+"""Gets fresh evidence of the links between voters, and counts the voters that can work together over them.
 
-from collections.abc import Sequence
+A status is no such evidence, because it shows a link that drops all packets only much later.
+"""
+
+from collections.abc import Mapping, Sequence, Set
 from typing import Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster, command_error
@@ -24,13 +27,13 @@ class Links(NamedTuple):
     reached: frozenset[int] = frozenset()
     """They have answered it since the probe began."""
     untested: frozenset[int] = frozenset()
-    """These links cannot be tested, because one end runs an earlier release, or because the nodes are a bundle."""
+    """These links cannot be tested, because one end runs an earlier release."""
     failure: str = ""
     """Why the voter could not be asked; empty if it could."""
 
 
 def probe_links(cluster: Cluster, view: View, voters: Sequence[Member]) -> dict[int, Links]:
-    """Return the links among `voters` by each voter's id. Stop as soon as one of them has reached all others.
+    """Return the links among `voters` by each voter's id.
 
     `view` must be fresh. Its leader has just probed its own links, so no request is sent if these are enough.
     Raises NotAllowedError if the nodes deny the request.
@@ -41,19 +44,28 @@ def probe_links(cluster: Cluster, view: View, voters: Sequence[Member]) -> dict[
         up = frozenset(member.id for member in leader.members if member.state == MemberState.UP)
         if ids <= up:
             return {leader.node_id: Links(reached=ids - {leader.node_id})}
-    if cluster.is_recorded:
-        return {voter.id: Links(untested=ids - {voter.id}) for voter in voters}
-
-    def is_proved(asked: Answers[LinksProbed]) -> bool:
-        return any(len(answer.reached) == len(ids) - 1 for answer in asked.answers.values())
-
     deadline = cluster.deadline.for_one_try(PROBE_S)
     request = ProbeLinks(0, sorted(ids), wait_ms=int(deadline.remaining() * NODE_SHARE * 1000))
     routes = [voter.route for voter in voters if voter.status is not None]
-    asked = cluster.ask(routes, request, deadline, enough=is_proved)
+    asked = cluster.ask(routes, request, deadline)
     if not asked.answers and asked.not_allowed is not None:
         raise command_error(failed_error(asked.not_allowed))
     return {voter.id: _links_of(voter, ids - {voter.id}, asked) for voter in voters}
+
+
+def linked_voters(reach: Mapping[int, Set[int]], quorum: int, leader: int | None) -> int:
+    """Return how many voters can work together. `reach` has the others that each can send its requests to.
+
+    A `leader` among them needs only its own links. Otherwise there is an election, and one well-connected voter is not
+    enough: the others refuse it their votes if their logs are longer (§5.4.1). So only a group counts in which each
+    voter reaches a quorum. Its voter with the longest log can win.
+    """
+    group = set(reach)
+    while weak := {voter for voter in group if 1 + len(reach[voter] & group) < quorum}:
+        group -= weak
+    with_leader = 1 + len(reach[leader]) if leader in reach else 0
+    best = max((1 + len(others) for others in reach.values()), default=0)
+    return max(len(group), with_leader, min(best, quorum - 1))
 
 
 def _links_of(voter: Member, others: frozenset[int], asked: Answers[LinksProbed]) -> Links:

@@ -6,7 +6,7 @@ from typing import Any, Final, NamedTuple
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, fetch_view, view_with_leader
 from raftctl.cluster.view import DOWN, Member, View, find_one_member
-from raftctl.members.links import Links, probe_links
+from raftctl.members.links import Links, linked_voters, probe_links
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.dev_advice import REPLACE_DEV
@@ -39,7 +39,7 @@ class Stop(NamedTuple):
     unlinked: int = 0
     """How many more voters would count if they could connect to each other."""
     is_unasked: bool = False
-    """Whether none of the other voters could be asked to test its links."""
+    """Whether one of the other voters could not be asked to test its links."""
     warning: str = ""
     """Set if the quorum relies on links that could not be tested."""
 
@@ -55,7 +55,7 @@ class Stop(NamedTuple):
 
     @property
     def lacks_links(self) -> bool:
-        """Whether enough voters remain, but none of them reaches a quorum."""
+        """Whether enough voters remain, but too few of them are connected."""
         return self.votes and self.left < self.quorum <= self.left + self.unlinked
 
     @property
@@ -162,8 +162,8 @@ def refused_files(cluster: Cluster, member: Member) -> tuple[tuple[str, ...], li
 def evaluate_stop(view: View, member: Member, probed: Mapping[int, Links] | None = None) -> Stop:
     """Return the state of the quorum while `member` is stopped. `view` must come from a leader.
 
-    Drained voters do not count: they may be stopped at the same time. One of the others must lead, and it replicates
-    only over the connections that it has dialed. So the best-connected voter counts, and the voters that it reaches.
+    Drained voters do not count: they may be stopped at the same time. The others count only if they are connected:
+    see `linked_voters()`.
 
     `probed` is the result of `probe_links()`. Without it, each open connection counts, even if it drops all packets.
     """
@@ -171,15 +171,16 @@ def evaluate_stop(view: View, member: Member, probed: Mapping[int, Links] | None
     reasons = [reason for m in others if (reason := _missing(view, m))]
     able = _able_voters(view, member)
     links = {voter.id: _known_links(voter, able, probed) for voter in able}
-    left = max((1 + len(each.reached | each.untested) for each in links.values()), default=0)
-    proved = max((1 + len(each.reached) for each in links.values()), default=0)
+    leader = None if view.leader is None else view.leader.node_id
+    left = linked_voters({voter: each.reached | each.untested for voter, each in links.items()}, view.quorum, leader)
+    proved = linked_voters({voter: each.reached for voter, each in links.items()}, view.quorum, leader)
     if left < len(able):
-        reasons += [_unlinked_reason(voter, able, links[voter.id]) for voter in able]
+        reasons += [reason for voter in able if (reason := _unlinked_reason(voter, able, links[voter.id]))]
     warning = ""
     if probed is not None and proved < view.quorum <= left:
         warning = (
             f"warning: the links between {name_list(voter.name for voter in able)} were not tested, because that needs "
-            "running nodes of 0.14.0 or later; a link that broke in the last 15 seconds may be missed"
+            "raftnode 0.14.0 or later; a link that broke in the last 15 seconds may be missed"
         )
     return Stop(
         member,
@@ -190,7 +191,7 @@ def evaluate_stop(view: View, member: Member, probed: Mapping[int, Links] | None
         view.joint,
         joining=tuple(m.name for m in view.members if m.awaits_vote and m.id != member.id),
         unlinked=len(able) - left,
-        is_unasked=all(each.failure for each in links.values()),
+        is_unasked=any(each.failure for each in links.values()),
         warning=warning,
     )
 
@@ -210,10 +211,12 @@ def _known_links(voter: Member, able: list[Member], probed: Mapping[int, Links] 
 
 
 def _unlinked_reason(voter: Member, able: list[Member], links: Links) -> str:
+    """Return which links of a voter do not count; empty if all do."""
     if links.failure:
         return f"{voter.name} cannot be asked to test its links: {links.failure}"
     counted_ids = links.reached | links.untested | {voter.id}
-    return f"{voter.name} cannot connect to {name_list(peer.name for peer in able if peer.id not in counted_ids)}"
+    names = [peer.name for peer in able if peer.id not in counted_ids]
+    return f"{voter.name} cannot connect to {name_list(names)}" if names else ""
 
 
 def _unreached(voter: Member, peers: list[Member]) -> list[int]:

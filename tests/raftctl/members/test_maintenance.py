@@ -133,9 +133,16 @@ def test_the_leader_cannot_stop_if_the_followers_cannot_connect_to_each_other(cl
     assert cli("member can-stop n2").code == 0
 
 
-def test_one_follower_that_reaches_the_other_is_enough(cluster, cli):
+def test_one_follower_that_reaches_the_other_is_not_enough(cluster, cli):
+    """n1 handed over to n2, whose log was then longer than that of n3. Neither could win the next election."""
     report_links(cluster, {2: (3,), 3: (1,)})
-    got = cli("member can-stop n1 -o json")
+    got = cli("member can-stop n1 -o json --timeout 2s")
+    assert (got.code, got.json["voters_left"], got.json["reasons"]) == (6, 1, ["n2 cannot connect to n3"])
+
+
+def test_a_leader_that_stays_needs_only_its_own_links(cluster, cli):
+    report_links(cluster, {3: (1, 2)})
+    got = cli("member can-stop n2 -o json")
     assert (got.code, got.json["voters_left"], got.json["reasons"]) == (0, 2, [])
 
 
@@ -168,19 +175,22 @@ def apart(ones, others):
     ("voters", "links", "old", "left", "warns"),
     [
         (3, apart([2], [3]), (), 1, False),
-        (3, [(2, 3)], (), 2, False),
-        (4, apart([2], [3]), (), 3, False),
+        (3, [], (), 2, False),
+        (3, [(2, 3)], (), 1, False),
+        (4, apart([2], [3]), (), 2, False),
         (4, apart([2], [3, 4]), (), 2, False),
+        (5, apart([2], [3]) + apart([4], [5]), (), 4, False),
+        (5, apart([2], [3, 4]) + apart([3], [4]), (), 2, False),
         (5, apart([2], [3, 4, 5]), (), 3, False),
         (5, apart([2, 3], [4, 5]), (), 2, False),
         (3, [], (2, 3), 2, True),
         (3, [], (3,), 2, True),
         (3, [], (1,), 2, False),
         (5, [], (5,), 4, False),
-        (5, apart([2], [3, 4]) + apart([3], [4]), (5,), 4, True),
+        (5, apart([2], [3, 4]), (5,), 3, True),
     ],
 )
-def test_the_leader_can_stop_only_if_a_voter_reaches_a_quorum_now(cli, voters, links, old, left, warns):
+def test_the_leader_can_stop_only_if_the_others_reach_a_quorum_now(cli, voters, links, old, left, warns):
     """can-stop agreed five seconds after the link between the followers had begun to drop all packets."""
     with FakeCluster(voters) as cluster:
         drop_packets(cluster, *links, old=old)
@@ -194,8 +204,6 @@ def test_the_leader_can_stop_only_if_a_voter_reaches_a_quorum_now(cli, voters, l
 
 def test_voters_that_cannot_be_asked_prove_no_link(cluster, cli):
     drop_packets(cluster, refusing=(2,))
-    assert cli("member can-stop n1").code == 0
-    drop_packets(cluster, refusing=(2, 3))
     got = cli("member can-stop n1 --timeout 2s")
     assert (got.code, "n2 cannot be asked to test its links: too many probes" in got.err) == (6, True)
 
