@@ -15,7 +15,7 @@ The planner does no I/O:
     clocks.py           refuses wrong clocks
     read_only.py        refuses a new node on a read-only disk, and warns of an old one
     founding.py         plans a new cluster, empty or restored
-    revisions.py        chooses where the revisions of a restored cluster begin
+    revisions.py        gathers the revisions that a restored cluster must exceed
     upkeep.py           plans the joins, removals and certificates of a cluster that exists
     rollout.py          plans its starts, reloads, restarts and upgrades
     quota.py            predicts the quota after a plan

@@ -21,7 +21,7 @@ from raftctl.local.scratch import scratch_directory
 from raftctl.offline.data_dir import chunks_of, members_record, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import read_ttls
 from raftctl.output.text import human_duration
-from raftctl.recovery.dated_id import index_of
+from raftctl.recovery.new_id import indexes_to_reach
 from raftctl.recovery.survivors import DAMAGED, Survivor, count_voters, mark_reformatted, rank, read_survivor, remarks
 from raftctl.snapshots.files import level_of, machine_of, opened, sha256_of
 from raftnode.cli_common.advice import advise
@@ -113,7 +113,7 @@ def examine(site: Site, facts: Facts, backup: Backup) -> tuple[Evidence, int]:
 def restore_options(cluster_id: str, backup: Path) -> list[str]:
     """Return the options of `snapshot restore`. Without them, a machine would refuse an id ahead of its clock."""
     with opened(str(backup)) as (stored, _):
-        return [f"--skip-indexes={(index_of(cluster_id) or 0) - stored.index}"]
+        return [f"--skip-indexes={indexes_to_reach(cluster_id, stored)}"]
 
 
 @contextmanager

@@ -1,24 +1,16 @@
-"""Chooses where a restored cluster's revisions begin, without I/O. See `raftctl.recovery.dated_id`.
+"""Gathers what a deployment knows of earlier clusters' revisions, for `raftctl.recovery.revisions`. It does no I/O.
 
-Clients in Lua need SHORT. But after a cluster on LONG, it would lower the revisions and lock tokens, and a backup does
-not show what came after it. So SHORT needs evidence: the deployment knows the backup's cluster and all later ones, and
-a machine confirms the last of them. --short-revisions replaces missing evidence, but never overrides any.
+Short revisions need evidence: the deployment knows the backup's cluster and all later ones, and a machine confirms the
+last of them.
 """
 
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from raftctl.deploy.catalog import is_backup_of
 from raftctl.deploy.facts import Facts, Wishes
-from raftctl.recovery.dated_id import AHEAD_S_MAX, LONG, SHORT, Scale, dated_id, index_of, scale_of
+from raftctl.recovery import revisions
+from raftctl.recovery.dated_id import AHEAD_S_MAX, LONG, SHORT, index_of, scale_of
 from raftctl.recovery.rescue import SKIP_TOKENS
-from raftnode.cli_common.errors import RefusedError
-from raftnode.config.values import rfc3339
-
-MARGIN_S: Final = 600
-"""A cluster that is ahead of the clock may have written more than any record shows. This is 600 million entries."""
-JSON_INTEGER_MAX: Final = 2**53
-
-_WARNING: Final = "warning: revisions will have 16 digits, which clients in Lua such as APISIX cannot send, because "
 
 
 class Evidence(NamedTuple):
@@ -32,22 +24,7 @@ class Evidence(NamedTuple):
 
 def choose_id(facts: Facts, wishes: Wishes, evidence: Evidence, now: float) -> tuple[str, list[str]]:
     """Return the id for a restore at this time, and any warnings. Raises RefusedError if no id is high enough."""
-    scale, warnings = choose_scale(facts, wishes, evidence, now)
-    highest = _highest_known(facts, evidence)
-    if highest < scale.index_at(now):
-        return dated_id(now, scale), warnings
-    later = highest // LONG.indexes_per_s + MARGIN_S
-    if LONG.index_at(later) >= JSON_INTEGER_MAX:
-        raise RefusedError(
-            "the old log is too far ahead of the clock",
-            f"it reaches index {highest}, and an id's time cannot give revisions above that",
-            "see RESTORE A BACKUP BY HAND in raft-operations(7)",
-        )
-    warnings.append(
-        f"warning: an earlier cluster is ahead of the clock, with revision {highest}, so the new id has the time "
-        f"{rfc3339(later)}. Until then, restore only from a current copy of this directory"
-    )
-    return dated_id(later, LONG), warnings
+    return revisions.choose_id(earlier_clusters(facts, wishes, evidence), now, "a current copy of this directory")
 
 
 def is_refused(cluster_id: str, now: float) -> bool:
@@ -59,13 +36,10 @@ def is_refused(cluster_id: str, now: float) -> bool:
     return scale is None or (scale is SHORT and _start_of(cluster_id) > SHORT.index_at(now + AHEAD_S_MAX))
 
 
-def choose_scale(facts: Facts, wishes: Wishes, evidence: Evidence, now: float) -> tuple[Scale, list[str]]:
-    """Return the scale for a restore at this time, and any warning."""
-    if _highest_known(facts, evidence) >= SHORT.index_at(now):
-        return LONG, [f"{_WARNING}they must stay above those of an earlier cluster"]
-    if not wishes.short_revisions and (doubt := _doubt(facts, evidence)):
-        return LONG, [f"{_WARNING}{doubt}. If no earlier cluster had 16 digits, --short-revisions avoids that"]
-    return SHORT, []
+def earlier_clusters(facts: Facts, wishes: Wishes, evidence: Evidence) -> revisions.EarlierClusters:
+    """Return what is known of the revisions that a restored cluster must exceed."""
+    doubt = "" if wishes.short_revisions else _doubt(facts, evidence)
+    return revisions.EarlierClusters(_highest_known(facts, evidence), doubt)
 
 
 def _highest_known(facts: Facts, evidence: Evidence) -> int:

@@ -6,7 +6,7 @@ Every way to restore ends here. The result depends only on the id and the snapsh
 import time
 from typing import Final
 
-from raftctl.recovery.dated_id import AHEAD_S_MAX, LONG, SHORT, dated_id, scale_of, time_of
+from raftctl.recovery.dated_id import AHEAD_S_MAX, LONG, SHORT, dated_id, index_of, scale_of, time_of
 from raftctl.recovery.rescue import SKIP_TOKENS
 from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.config.cluster_file import ClusterFile
@@ -59,6 +59,11 @@ def indexes_to_skip(cluster: ClusterFile, stored: StoredSnapshot, given: int) ->
     if not given and rfc3339(dated + AHEAD_S_MAX) < stored.created_at <= rfc3339(now):
         raise RefusedError(too_early, f"the old cluster still ran at {stored.created_at}, {_REPEATS}", advice)
     return max(given, start - stored.index)
+
+
+def indexes_to_reach(cluster_id: str, stored: StoredSnapshot) -> int:
+    """Return the same for an id from `choose_id()`, which is above the snapshot, but may be ahead of the clock."""
+    return (index_of(cluster_id) or 0) - stored.index
 
 
 def _advice(cluster: ClusterFile, stored: StoredSnapshot, now: float, *, doubts_clock: bool = False) -> str:

@@ -8,8 +8,9 @@ from msgspec.structs import replace
 
 from raftctl.deploy.backups import restore_options
 from raftctl.deploy.facts import BackupFile, DataOwner, Inheritance, Wishes
-from raftctl.deploy.revisions import Evidence, choose_id, choose_scale
+from raftctl.deploy.revisions import Evidence, choose_id, earlier_clusters
 from raftctl.recovery.dated_id import LONG, SHORT, Scale, dated_id, index_of
+from raftctl.recovery.revisions import choose_scale
 from raftnode.cli_common.errors import RefusedError
 from tests.deployment.world import EMPTY, World
 from tests.raftctl.data_dirs import log_entries, make_snapshot
@@ -29,7 +30,10 @@ def formed(cluster_id: str, *old_ids: str) -> World:
 
 
 def scales(world: World, evidence: Evidence, now: float = NOW) -> list[Scale]:
-    found = [choose_scale(world.facts(), Wishes(short_revisions=given), evidence, now) for given in (False, True)]
+    found = [
+        choose_scale(earlier_clusters(world.facts(), Wishes(short_revisions=given), evidence), now)
+        for given in (False, True)
+    ]
     assert all(bool(warnings) == (scale is LONG) for scale, warnings in found)
     return [scale for scale, _ in found]
 
