@@ -6,12 +6,13 @@ Processes:
     stopping.py          stops nodes and gateways
     gateways.py          starts the gateways of `cluster up --gateway`, and chooses their ports
     started_gateways.py  finds those gateways, for the advice of `doctor`
+    taken_ports.py       finds free ports, and advises a new cluster if those of an unused one are taken
 
 `cluster up`:
 
     startup.py           starts the nodes and gateways, and waits for a leader
     startable.py         decides which nodes can start here
-    start_advice.py      explains a failed start; taken_ports.py advises a new cluster in place of an unused one
+    start_advice.py      explains a failed start
 
 The cluster:
 
@@ -22,6 +23,11 @@ The cluster:
     disks.py             judges a data directory whose disk may have failed
     certificates.py      sets up TLS
     endpoints.py         lets the contexts follow the members
+
+`cluster init`:
+
+    new_directory.py     makes the directory, so that it is complete or has no cluster
+    backup.py            checks and restores the backup of --restore
 
 `cluster restart`:
 

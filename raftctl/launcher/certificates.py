@@ -1,16 +1,16 @@
 """TLS for a cluster on this machine: certificates and a context that uses them, or a setting that turns TLS off."""
 
 import os
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Collection, Mapping, Sequence, Set
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from raftctl.cli.context import CommandContext
 from raftctl.launcher.settings import settings_text, write_settings
-from raftctl.local.admin import ADMIN
-from raftctl.local.cluster_files import tls_data_dirs
+from raftctl.local.cluster_files import local_credentials, tls_data_dirs
 from raftctl.local.contexts import EndpointSource, changing_contexts, config_path
 from raftctl.pki import open_pki_beside
+from raftctl.pki.admins import admin_name
 from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError
@@ -30,24 +30,15 @@ if TYPE_CHECKING:
     from raftnode.wire.tls import Certificate
 
 
-def new_pki(plan: ClusterFile) -> "Pki":
-    """Return the new cluster's authority, without creating it yet. Raises CommandError if it cannot be created."""
-    pki = open_pki_beside(str(plan.path))
-    if exists(pki.directory):
-        raise RefusedError(
-            f"{pki.directory} exists already",
-            "it may be the CA of a cluster whose cluster.toml is missing",
-            "move it away, or choose another directory",
-            code="E_EXISTS",
-        )
-    return pki
+def issue_all(pki: "Pki", plan: ClusterFile, revocations: Collection[str] = ()) -> None:
+    """Make the authority, an admin's certificate, and a certificate in each node's data directory.
 
-
-def issue_all(pki: "Pki", plan: ClusterFile) -> None:
-    """Make the authority, an admin's certificate, and a certificate in each node's data directory."""
+    `revocations` are those of a backup, which may have the name admin.
+    """
+    pki.add_revocations(revocations)
     with pki.changing():
         pki.create(plan.name)
-        pki.issue(Identity(plan.name, CLIENT, ADMIN, ("admin",)), CLIENT_DAYS, pki.signer)
+        pki.issue(Identity(plan.name, CLIENT, admin_name(pki), ("admin",)), CLIENT_DAYS, pki.signer)
         for node in plan.nodes:
             assert node.data_dir is not None, "each node of the plan has one"
             _issue_node(pki, node)
@@ -159,18 +150,22 @@ def turn_off(data_dir: Path) -> None:
     write_settings(data_dir, settings_text({"tls.mode": "off"}))
 
 
-def save_context(ctx: CommandContext, file: ClusterFile, pki: "Pki") -> None:
+def save_context(ctx: CommandContext, file: ClusterFile, *, is_copy: bool) -> None:
     """Save a context with the cluster's name and the admin's credentials, unless that name is taken.
 
+    It becomes current if no context is, unless the cluster `is_copy` of one that commands may reach without a context.
     Errors are only reported, because the cluster already exists.
     """
-    credentials = os.path.abspath(pki.directory / ADMIN)
+    credentials = os.path.abspath(local_credentials(file))
     found = EndpointSource(tuple(node.address for node in file.nodes), file.id, credentials)
     reason = "another cluster's context has that name"
     try:
         with changing_contexts(config_path(), dry_run=False) as contexts:
             if file.name not in contexts.saved or contexts.saved[file.name].cluster_id == file.id:
                 contexts.saved[file.name] = found
+                if is_copy:
+                    ctx.note(advise("ask it through its context", "status --context", file.name))
+                    return
                 contexts.current = contexts.current or file.name
                 if contexts.current != file.name:
                     ctx.note(advise("use its context", "context use", file.name))

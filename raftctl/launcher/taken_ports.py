@@ -1,6 +1,7 @@
-"""The advice of `cluster up` if other programs have the ports of a cluster without data."""
+"""Finds free ports for a new cluster. `cluster up` advises one if other programs have the ports of an unused one."""
 
 import os
+from collections.abc import Set
 from itertools import count
 
 from raftctl.local.cluster_files import is_taken, local_credentials
@@ -38,14 +39,14 @@ def init_command(file: ClusterFile) -> str:
         options.append("--tls")
     elif not is_loopback(host):
         options.append("--no-tls")
-    return raftctl("cluster init", path_word(directory), *options, "--base-port", _free_base_port(file))
+    return raftctl("cluster init", path_word(directory), *options, "--base-port", free_base_port(file) or "PORT")
 
 
-def _free_base_port(file: ClusterFile) -> str:
-    """Return the first of enough free ports, or a placeholder. The gap leaves room for nodes that join later."""
-    host, _, port = file.nodes[0].address.rpartition(":")
+def free_base_port(file: ClusterFile, reserved: Set[int] = frozenset()) -> int | None:
+    """Return the first of enough free ports above the file's, if any. The gap leaves room for nodes that join later."""
+    host, _, first = file.nodes[0].address.rpartition(":")
     size = len(file.nodes)
-    for base in range(int(port) + 100, 65536 - size, 100):
-        if not any(is_taken(f"{host}:{base + offset}") for offset in range(size)):
-            return str(base)
-    return "PORT"
+    for base in range(int(first) + 100, 65536 - size, 100):
+        if not any(port in reserved or is_taken(f"{host}:{port}") for port in range(base, base + size)):
+            return base
+    return None

@@ -114,7 +114,7 @@ def check_target(path: str, *, replace: bool) -> None:
     """Raise CommandError if it is already clear that `path` cannot be written."""
     if is_standard_output(path):
         return
-    with _errors_of(path):
+    with errors_of(path):
         if os.path.isdir(path) or not os.path.basename(path):
             raise IsADirectoryError(errno.EISDIR, "this is a directory")
         if os.path.lexists(path) and not replace:
@@ -174,7 +174,7 @@ def whole_file(
                 if exact_mode is not None:
                     os.chmod(part, exact_mode)
             _check_written(path, part, write.sha256)
-            with _errors_of(path):
+            with errors_of(path):
                 if keep_access:
                     _copy_access(target, part)
                 if shared:
@@ -199,12 +199,12 @@ def whole_directory(path: str, *, replace: bool = False) -> Iterator[str]:
     old = f"{part}.old"
     with interruptible():
         try:
-            with _errors_of(path):
+            with errors_of(path):
                 if os.path.lexists(path) and not replace:
                     raise FileExistsError
                 os.mkdir(part, 0o700)
             yield part
-            with _errors_of(path):
+            with errors_of(path):
                 pass_to_owner(part)
                 for file in os.listdir(part):
                     pass_to_owner(os.path.join(part, file))
@@ -224,16 +224,16 @@ def whole_directory(path: str, *, replace: bool = False) -> Iterator[str]:
 
 def rename(path: str, new: str) -> None:
     """Give a file or a directory another name in the same directory, durably. Raises CommandError."""
-    with _errors_of(new):
+    with errors_of(new):
         os.rename(path, new)
-        _sync_directory(os.path.dirname(new))
+        _sync_directory(os.path.dirname(new) or os.curdir)
 
 
 @contextmanager
 def locked(path: str, wait_s: float | None = None) -> Iterator[None]:
     """Lock the file `path` against other commands that use this block. Its directory is created if it is missing."""
     directory = os.path.dirname(os.path.realpath(path))
-    with _errors_of(path):
+    with errors_of(path):
         os.makedirs(directory, exist_ok=True)
         with locked_directory(directory, wait_s):
             yield
@@ -286,24 +286,25 @@ def is_special(path: str) -> bool:
 @contextmanager
 def _opened(path: str, opened: str, flags: int, mode: int = 0) -> Iterator[Writer]:
     """Open the file `opened` for writing; at the end, wait until it is on the disk. Errors name `path`."""
-    with _errors_of(path):
+    with errors_of(path):
         descriptor = os.open(opened, os.O_WRONLY | os.O_CLOEXEC | flags, mode)
 
     def write(data: bytes) -> None:
-        with _errors_of(path):
+        with errors_of(path):
             write_all(descriptor, data)
 
     try:
         yield Writer(write)
         if stat.S_ISREG(kind := os.fstat(descriptor).st_mode) or stat.S_ISBLK(kind):
-            with _errors_of(path):
+            with errors_of(path):
                 sync_file(descriptor)
     finally:
         os.close(descriptor)
 
 
 @contextmanager
-def _errors_of(path: str) -> Iterator[None]:
+def errors_of(path: str) -> Iterator[None]:
+    """Turn an OSError of the block into the CommandError for a `path` that cannot be written."""
     try:
         yield
     except OSError as error:

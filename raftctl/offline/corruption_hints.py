@@ -1,16 +1,18 @@
-"""Finds out whether a file that seems damaged was compressed, copied as text, or written by etcd."""
+"""Finds out whether a file that seems damaged was compressed, copied as text, written by etcd, or is an export."""
 
 import os
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Final, NamedTuple
 
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConditionFalse
 from raftnode.cli_common.text import quote_path
 
 READ_BYTES: Final = 1024 * 1024
 BBOLT_HEAD: Final = bytes.fromhex("0000000000000000 0400 0000 00000000 edda0ced")
 """How etcd's database and its snapshots begin: the header of bbolt's first meta page, and its magic number."""
+EXPORT_HEAD: Final = b'{"schema":"raftctl.kv.export'
 
 
 class Packing(NamedTuple):
@@ -49,7 +51,7 @@ class ByteStats:
 
     def feed(self, data: bytes) -> None:
         """Take the next bytes."""
-        self.begin = self.begin or data[: len(BBOLT_HEAD)]
+        self.begin = self.begin or data[: max(len(BBOLT_HEAD), len(EXPORT_HEAD))]
         self.newlines += data.count(b"\n")
         self.pairs += data.count(b"\r\n") + (self._last == b"\r" and data.startswith(b"\n"))
         self._last = data[-1:]
@@ -95,6 +97,13 @@ def explained(
     """Return the error with the cause, if it is known. `path` is empty for standard input."""
     if found := other_format(path, passage.begin):
         return found
+    if passage.begin.startswith(EXPORT_HEAD):
+        return ConditionFalse(
+            f"{path or 'standard input'} is an export, not a snapshot",
+            "kv export wrote it, so it has only keys",
+            advise("import it into a running cluster", "kv import", path or "-"),
+            code="E_FORMAT",
+        )
     if passage.is_text:
         return copied_as_text(error, path)
     if passage.newlines and not passage.pairs and lacks_bytes():

@@ -99,7 +99,7 @@ def restore_data_dir(
             level=level,
             machine=machine,
             # A node that an earlier release restored from the same file has another revision, and must be refused.
-            origin=f"{index}-{source.term}-{source.checksum:08x}" + ("" if bumped is None else "+bumped"),
+            origin=f"{index}-{_mark_of(source)}" + ("" if bumped is None else "+bumped"),
         )
         store = SnapshotStore(posixpath.join(part, data_files.SNAPSHOTS), fs, cluster_id=cluster_id)
         writer = store.writer(index, source.term, configuration, is_exact=source.format_version == FORMAT_EXACT)
@@ -125,6 +125,15 @@ def restore_data_dir(
                 os.rmdir(path)
         raise
     return identity, msgspec.structs.replace(stored, path=path + stored.path.removeprefix(part))
+
+
+def is_origin(origin: str, source: StoredSnapshot) -> bool:
+    """Return whether a first member with this origin was restored from `source`, at any index."""
+    return origin.removesuffix("+bumped").partition("-")[2] == _mark_of(source)
+
+
+def _mark_of(source: StoredSnapshot) -> str:
+    return f"{source.term}-{source.checksum:08x}"
 
 
 def check_unused(path: StrPath) -> None:

@@ -26,7 +26,7 @@ from raftctl.cluster.comparison import KeyPage, KeysFound, first_surplus, item_t
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import view_with_leader
 from raftctl.cluster.view import View
-from raftctl.launcher.certificates import issue_all, new_pki
+from raftctl.launcher.certificates import issue_all
 from raftctl.launcher.processes import Child, loading_s, start_node, wait_for_answers, wait_for_leader
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import local_credentials
@@ -36,6 +36,7 @@ from raftctl.offline.snapshot_contents import keys_needed, read_expiring
 from raftctl.output.progress import reported
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_key, escape_text, shown_time
+from raftctl.pki import open_pki_beside
 from raftctl.snapshots.files import head_record, level_of, machine_of, opened, sha256_of
 from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.advice import advise
@@ -351,16 +352,14 @@ def _explain(error: CommandError, children: list[Child]) -> None:
         if isinstance(error, UnknownOutcomeError):
             error.why = "it was stopped, and its directory removed"
         error.details = error.details or children[0].log_tail()
-        error.next_step = advise(
-            "increase --timeout, or restore it permanently", "snapshot restore FILE -f FILE --name NODE"
-        )
+        error.next_step = advise("increase --timeout, or restore it permanently", "cluster init DIR --restore FILE")
     if error.exit_code == EXIT_REFUSED:
         error.next_step = "free some space, or set TMPDIR to a directory on another disk"
 
 
 def _secure(plan: ClusterFile) -> TlsConfig:
     """Give the node certificates, so that no other user of this machine can read the backup's keys from it."""
-    issue_all(new_pki(plan), plan)
+    issue_all(open_pki_beside(str(plan.path)), plan)
     return load_credentials(local_credentials(plan))
 
 

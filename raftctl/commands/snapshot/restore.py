@@ -45,6 +45,8 @@ def restore(
 ) -> None:
     """Create the data directory of one node of a new cluster from a snapshot file.
 
+    For a cluster on this machine, use raftctl cluster init DIR --restore SNAPSHOT instead.
+
     Follow RESTORE A BACKUP BY HAND in raft-operations(7). The nodes of the cluster file become the voters, and sessions
     are kept, so a write in the snapshot is not applied again. If the command fails, it leaves nothing in the directory.
     It refuses a node that lost its data after the new cluster's start, and stops if a node of the file refuses to

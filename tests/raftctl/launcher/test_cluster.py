@@ -148,7 +148,7 @@ def test_init_that_fails_leaves_nothing_behind(cli: Cli, tmp_path: Path, monkeyp
     got = cli("cluster init", str(tmp_path / "new"))
     assert got.code == 6
     assert "no space" in got.err
-    assert os.listdir(tmp_path / "new") == []
+    assert os.listdir(tmp_path) == []
 
 
 def test_up_starts_what_does_not_run_and_down_stops_it(cli: Cli, made: Path) -> None:
