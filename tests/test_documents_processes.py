@@ -15,7 +15,16 @@ from pathlib import Path
 import tomli_w
 
 from raftctl import main as raftctl_main
-from tests.support.documents import OPERATIONS, README, blocks, shell_environment, snippets_of, steps_of, with_ports
+from tests.support.documents import (
+    OPERATIONS,
+    README,
+    blocks,
+    shell_environment,
+    snippets_of,
+    steps_of,
+    with_ports,
+    with_ports_of_copy,
+)
 from tests.support.paths import ROOT
 from tests.support.processes import (
     ProcessCluster,
@@ -151,6 +160,21 @@ def test_a_terminal_shows_the_transcripts_of_tokens_certificates_and_authors(tmp
     follow(steps, tmp_path, nodes=3)
 
 
+def test_a_terminal_shows_the_transcript_of_a_local_restore(tmp_path: Path) -> None:
+    """The old cluster runs beside the new one."""
+    base = neighboring_ports(3)
+    shown = steps_of(with_ports_of_copy(section_of(OPERATIONS["backup"], "Restore on this machine"), base))
+    old = "-e 127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003"
+    steps = [
+        (f"raftctl cluster init demo && raftctl cluster up demo && raftctl kv put greeting hello {old}\n", ""),
+        (f"raftctl snapshot save backup.snap {old}\n", ""),
+        *shown,
+        (f"{shown[-1][1].splitlines()[-1]} && raftctl kv get greeting\n", "hello\n"),
+        ("raftctl cluster down copy && raftctl cluster down demo && rm -r demo\n", ""),
+    ]
+    follow(steps, tmp_path, nodes=3)
+
+
 def section_of(page: str, heading: str) -> str:
     return page.partition(f"# {heading}\n")[2].partition("\n##")[0]
 
@@ -190,7 +214,7 @@ def stop_session(shell: subprocess.Popen[bytes], folder: Path) -> None:
     with contextlib.suppress(ProcessLookupError):  # no background job is left
         os.killpg(shell.pid, signal.SIGKILL)
     shell.wait()
-    for file in folder.glob("**/demo/cluster.toml"):
+    for file in (*folder.glob("**/demo/cluster.toml"), *folder.glob("**/copy/cluster.toml")):
         assert raftctl_main.run(["cluster", "down", "-f", str(file), "--kill"]) == 0
 
 
@@ -203,6 +227,7 @@ def test_the_tutorial_can_be_typed_and_prints_what_it_shows(tmp_path: Path) -> N
     assert install == INSTALL
     base = neighboring_ports(4)
     session = with_ports("echo NEXT STEP\n".join(typed for typed, _ in steps), base, range(base, base + 4))
+    session = with_ports_of_copy(session, neighboring_ports(1))
     environment = shell_environment(tmp_path) | {"TMPDIR": str(tmp_path)}
     log = tmp_path / "output"
     with log.open("w") as output:

@@ -86,7 +86,7 @@ class Cluster:
     @contextmanager
     def program_shell(self) -> Iterator[Shell]:
         """Give a shell after the steps that issue the program's certificate and read the keys with it."""
-        certificate, _move, _restore, read = documented("Move from etcd")
+        certificate, _move, _restore, _restore_here, read = documented("Move from etcd")
         for number in range(3):
             read = read.replace(f"10.0.0.1{number + 1}:2379", f"127.0.0.1:{self.first_gateway + number}")
         with Shell(self.directory) as shell:
@@ -145,7 +145,7 @@ def put_leased(shell: Shell, etcdctl: str, key: str) -> str:
 
 def test_the_keys_without_a_lease_move_from_etcd(cluster: Cluster, tmp_path: Path) -> None:
     """The step that raises the revisions needs machines: see tests/deployment."""
-    _certificate, move, _restore, _read = documented("Move from etcd")
+    _certificate, move, _restore, _restore_here, _read = documented("Move from etcd")
     with running_etcd(tmp_path) as (address, etcdctl), Shell(cluster.directory) as shell:
         shell.type(f"{etcdctl} put /app/old/plan monthly")
         put_leased(shell, etcdctl, "/app/old/lock")

@@ -91,3 +91,10 @@ def with_ports(text: str, base: int, ports: Sequence[int]) -> str:
         text = text.replace(f"127.0.0.1:{7001 + number}", f"127.0.0.1:{base + number}")
         text = text.replace(f"10.0.0.1{number + 1}:7001", f"127.0.0.1:{port}")
     return text.replace("cluster init demo", f"cluster init demo --base-port {base}")
+
+
+def with_ports_of_copy(text: str, base: int) -> str:
+    """Return a text in which the cluster that is restored into the directory copy has the ports from `base` on."""
+    for number in range(3):
+        text = text.replace(f"127.0.0.1:{7101 + number}", f"127.0.0.1:{base + number}")
+    return text.replace("cluster init copy", f"cluster init copy --base-port {base}")

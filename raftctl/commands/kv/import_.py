@@ -19,7 +19,7 @@ from raftctl.recovery.dated_id import SHORT
 from raftctl.store.pipeline import Pipeline
 from raftctl.store.requests import DRY_RUN
 from raftctl.store.values import decode_text
-from raftnode.cli_common.advice import ShellCommand, advise, raftctl
+from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConflictError, UsageError
 from raftnode.wire.counted import counted
 
@@ -159,7 +159,11 @@ def import_(
 def _warn_of_lower_revisions(ctx: CommandContext, former: int, present: int) -> None:
     step = advise("once the keys are imported, raise them with a backup and a restore", "snapshot save moved.snap")
     if former < SHORT.index_at(time.time()):
-        step += ShellCommand(" && ") + raftctl("deploy cluster.toml --restore moved.snap")
+        tls = ["--tls"] if ctx.target.credentials else []
+        step += advise("; then, for a deployed cluster", "deploy cluster.toml --restore moved.snap")
+        step += advise(
+            "; or for a local one, create its successor", "cluster init from-etcd --restore moved.snap", *tls
+        )
     else:
         step += f", then restore it by hand with --skip-indexes {former}"
     ctx.output.warn(

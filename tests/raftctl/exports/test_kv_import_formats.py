@@ -89,7 +89,11 @@ def test_an_import_warns_if_etcds_revision_would_fall(cluster: FakeCluster, cli:
     command = f"kv import {file} --format etcd"
     file.write_text(text % 5_000_000)
     assert cli(f"{command} --dry-run -o json").json["revision_falls_from"] == 5_000_000
-    assert cli(command).advice == ["snapshot save moved.snap", "deploy cluster.toml --restore moved.snap"]
+    assert cli(command).advice == [
+        "snapshot save moved.snap",
+        "deploy cluster.toml --restore moved.snap",
+        "cluster init from-etcd --restore moved.snap",
+    ]
     file.write_text(text % 10**15)
     assert f"--skip-indexes {10**15}" in cli(command).err
     file.write_text(text % cli("kv put b 1 -o json").json["revision"])

@@ -43,6 +43,7 @@ def test_the_printed_steps_lead_to_the_copy_beside_the_running_cluster(demo, mon
         monkeypatch.setenv(*assignment.split("=", 1))
     assert [demo.run(f"kv get {key}").out for key in ("greeting", "lock")] == ["hello\n", "held\n"]
     assert demo.run("kv put greeting new -o json").json["revision"] > later
+    monkeypatch.delenv("RAFTCTL_CREDENTIALS")
     assert demo.ask("kv get greeting").out == "old\n"
     assert load_contexts(config_path()).current == current
 
@@ -55,7 +56,7 @@ def listing(directory):
 
 @pytest.mark.parametrize("exists", [False, True])
 def test_a_kill_at_any_step_leaves_a_complete_cluster_or_none(cli, tmp_path, monkeypatch, exists):
-    """Each attempt also meets the remains of the last one, so their deletion is killed too."""
+    """Each attempt also meets the remains of the last one."""
     backup = make_snapshot(tmp_path / "store", log_entries(12)).path
     port = neighboring_ports(2)
     line = f"cluster init new --restore {backup} --nodes 2 --tls --base-port {port}"
