@@ -63,7 +63,7 @@ def linked_voters(reach: Mapping[int, Set[int]], quorum: int, leader: int | None
     group = set(reach)
     while weak := {voter for voter in group if 1 + len(reach[voter] & group) < quorum}:
         group -= weak
-    with_leader = 1 + len(reach[leader]) if leader in reach else 0
+    with_leader = 1 + len(reach[leader]) if leader is not None and leader in reach else 0
     best = max((1 + len(others) for others in reach.values()), default=0)
     return max(len(group), with_leader, min(best, quorum - 1))
 
