@@ -133,10 +133,14 @@ def logged(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[LoggedCl
 def fake_raftnode(monkeypatch: pytest.MonkeyPatch) -> None:
     """`cluster up` starts scripted nodes."""
 
-    def command(*arguments: str) -> list[str]:
-        return [sys.executable, "-m", "tests.support.fake_raftnode", *arguments]
+    real = processes.raftnode_command
 
-    monkeypatch.setattr("raftctl.launcher.processes.raftnode_command", command)
+    def command(*arguments: str) -> list[str]:
+        # A module that is first imported during the test keeps this function, and may start a gateway with it later.
+        fake = [sys.executable, "-m", "tests.support.fake_raftnode", *arguments]
+        return fake if arguments[0] == "run" else real(*arguments)
+
+    monkeypatch.setattr(processes, "raftnode_command", command)
 
 
 @pytest.fixture
