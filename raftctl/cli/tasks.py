@@ -74,6 +74,15 @@ def scale_cluster(given: list[str], _literal: Sequence[str]) -> str:
     return join("; ", (add, create) if exists else (create, add))
 
 
+def _restore_cluster(_given: list[str], _literal: Sequence[str]) -> str:
+    """Return the advice for `cluster restore`. No command replaces the data of a cluster on this machine."""
+    steps = (
+        advise("to make a new cluster on this machine from a backup", "cluster init NEW_DIR --restore FILE"),
+        advise("for a deployment", "deploy FILE --restore SNAPSHOT"),
+    )
+    return join("; ", steps)
+
+
 def _file_and_nodes(given: list[str]) -> tuple[str, list[str]]:
     """Return the existing cluster file in a task's words, or "", and the words that may be nodes."""
     named, node = take_option(FILE_NAMES, given), take_option(NAME_NAMES, given)
@@ -122,6 +131,7 @@ TASKS: Final = {
     "member restart": _restart_member,
     "member step-down": _step_down,
     "cluster scale": scale_cluster,
+    "cluster restore": _restore_cluster,
     "cluster delete": delete_cluster,
     "cluster logs": _show_logs,
 }

@@ -138,6 +138,11 @@ def test_a_missing_cluster_and_a_number_of_nodes_lead_to_init_and_add(cli, line,
     assert (got.error, got.advice) == ("E_USAGE", [f"cluster {command}" for command in advice])
 
 
+def test_cluster_restore_leads_to_a_new_cluster(cli):
+    got = cli("cluster restore demo backup.snap")
+    assert (got.error, got.advice[0]) == ("E_USAGE", "cluster init NEW_DIR --restore FILE")
+
+
 def test_the_context_of_a_deleted_cluster_is_named_with_the_command_that_deletes_it(cli):
     port = neighboring_ports(1)
     assert cli(f"cluster init old --tls --nodes 1 --base-port {port}").code == 0
