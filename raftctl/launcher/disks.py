@@ -99,21 +99,26 @@ def without_failed_disks(
 
     The replacement of such a node needs a leader, so the rest must start. Raises ConflictError if none is left.
     """
-    problems = {node.name: _why_unusable(node.data_path) for node in file.nodes}
+    problems = {node.name: why_unusable(node.data_path) for node in file.nodes}
     if all(problems.values()):
         # The cause is not one disk, and the start reports it.
         return tuple(nodes)
     failed = [node for node in nodes if problems[node.name] and not is_running(node)]
     for node in failed:
         what, why = f"{node.name} cannot start on {node.data_path}", problems[node.name]
-        next_step = "repair its disk or its permissions, and repeat the command"
-        if way := advice.for_lost_data(node):
-            next_step += "; or " + way
+        next_step = repair_advice(node, advice)
         if len(failed) == len(nodes):
             raise ConflictError(what, why, next_step, code="E_DATA_DIR")
         warn(f"warning: {what}: {why}; " + next_step)
     return tuple(node for node in nodes if node not in failed)
 
 
-def _why_unusable(data_dir: str) -> str:
+def repair_advice(node: ClusterNode, advice: FileAdvice) -> str:
+    """Return what to do about a node that cannot use its directory."""
+    way = advice.for_lost_data(node)
+    return "repair its disk or its permissions, and repeat the command" + ("; or " + way if way else "")
+
+
+def why_unusable(data_dir: str) -> str:
+    """Return why a node cannot start on its directory; "" if it can, or the directory is missing."""
     return why_unreadable(data_dir) or (_why_unwritable(data_dir) if os.path.isdir(data_dir) else "")

@@ -14,7 +14,7 @@ from raftctl.launcher.file_advice import file_word
 from raftctl.launcher.gateways import first_port_of, gateway_of, start_gateways, wait_for_gateways, without_gateway
 from raftctl.launcher.processes import Child, check_alive, lock_held, start_node
 from raftctl.launcher.removed_nodes import non_members
-from raftctl.launcher.restart_checks import check_node, check_quotas, check_turn, must_pause
+from raftctl.launcher.restart_checks import check_disks, check_node, check_quotas, check_turn, must_pause
 from raftctl.launcher.startable import check_stopped, on_this_machine, pick, skip_removed, startable
 from raftctl.launcher.stopping import check_processes_seen, stop_nodes
 from raftctl.members.advance import Advance
@@ -34,18 +34,22 @@ class Restart:
         nodes: The nodes to restart, in the expected order.
         gateways: The nodes whose gateways are to be restarted afterward.
         is_checked: Whether the order was checked. Without a leader, that waits until the stopped nodes run.
+        warnings: What could not be checked in advance. `run()` warns of what it still cannot check at a node's turn.
         done: The nodes and gateways that are back.
     """
 
     def __init__(self, local: LocalCluster, names: Sequence[str], *, gateway: bool) -> None:
         self._local, self._ctx = local, local.ctx
         self.done: list[str] = []
+        self.warnings: list[str] = []
         self._has_changed = False
         file, advice = local.file, local.advice
         chosen = startable(on_this_machine(self._ctx, file, pick(file, names, advice), advice, is_named=bool(names)))
         view = local.look()
         removed = skip_removed(self._ctx, file, chosen, non_members(file, chosen, local.roster()), advice)
-        self.nodes = sorted((node for node in chosen if node.name not in removed), key=self._rank)
+        members = [node for node in chosen if node.name not in removed]
+        check_disks(members, advice)
+        self.nodes = sorted(members, key=self._rank)
         self.gateways = self._choose_gateways() if gateway else []
         self._check_processes()
         self.is_checked = view is not None
@@ -90,8 +94,7 @@ class Restart:
         for place, node in enumerate(nodes):
             if lock_held(node.data_path):
                 self._local.restart_timeout()
-                for warning in check_turn(self._local.cluster, view, node.name, names[:place]):
-                    self._ctx.output.warn(warning)
+                self.warnings += check_turn(self._local.cluster, view, node.name, names[:place])
 
     def _no_leader(self) -> CommandError:
         error = self._local.no_leader()
@@ -150,7 +153,8 @@ class Restart:
 
     def _restart(self, view: View, node: ClusterNode) -> None:
         if lock_held(node.data_path):
-            check_turn(self._local.cluster, view, node.name)
+            for warning in check_turn(self._local.cluster, view, node.name):
+                self._ctx.output.warn(warning)
             # The files may have changed while the earlier nodes restarted.
             check_node(node)
             self._stop(node, node)

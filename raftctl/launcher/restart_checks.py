@@ -5,6 +5,7 @@ from pathlib import Path
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.view import DOWN, View
+from raftctl.launcher.disks import repair_advice, why_unusable
 from raftctl.launcher.file_advice import FileAdvice
 from raftctl.launcher.processes import other_start
 from raftctl.launcher.roster import own_directories
@@ -13,7 +14,7 @@ from raftctl.local.cluster_files import cluster_id_here
 from raftctl.members.stop import Stop, check_stop, refused_files
 from raftctl.output.text import format_bytes
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import CommandError, RefusedError
+from raftnode.cli_common.errors import CommandError, ConflictError, RefusedError
 from raftnode.cli_common.text import name_list
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
@@ -35,6 +36,14 @@ def check_file(file: ClusterFile) -> None:
     identities = (readable_identity(Path(node.data_path)) for node in nodes)
     if any(identity and identity.machine for identity in identities):
         raise RefusedError(what, "its nodes are embedded in programs", "restart those programs, one at a time")
+
+
+def check_disks(nodes: Sequence[ClusterNode], advice: FileAdvice) -> None:
+    """Refuse a node that could not start on its directory. It may still run on the files that it has open."""
+    for node in nodes:
+        if why := why_unusable(node.data_path):
+            next_step = repair_advice(node, advice) + "; or choose the other nodes with --node"
+            raise ConflictError(f"{node.name} cannot start on {node.data_path}", why, next_step, code="E_DATA_DIR")
 
 
 def check_node(node: ClusterNode) -> None:
@@ -91,7 +100,7 @@ def check_turn(cluster: Cluster, view: View, name: str, earlier: Collection[str]
         if not stop.obstacles and (drained := [each.name for each in members if each.drained and each.name != name]):
             error.next_step = advise(f"when the work on {drained[0]} is done", "member undrain", drained[0])
         raise error
-    return unchecked
+    return [stop.warning, *unchecked] if stop.warning else unchecked
 
 
 def _is_acceptable(stop: Stop) -> bool:

@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
 from raftctl.launcher.certificates import gateway_credentials
+from raftctl.launcher.disks import without_failed_disks
 from raftctl.launcher.file_advice import FileAdvice
 from raftctl.launcher.gateways import gateway_of, start_gateways, wait_for_gateways, without_gateway
 from raftctl.launcher.processes import (
@@ -49,7 +50,7 @@ class Startup:
         needs_credentials: Whether unusable credentials are an error.
 
     Attributes:
-        picked: The nodes of this machine. `chosen` lacks those that have not joined, or were `removed`.
+        picked: The local nodes whose disks work. `chosen` lacks those that have not joined, or were `removed`.
         stopped: The chosen nodes that do not run.
         without_gateway: The chosen nodes whose gateways are to be started.
         addresses: The address of each node that is not removed, by its name.
@@ -68,7 +69,8 @@ class Startup:
         self._ctx, self._path = ctx, path
         self.file = file = load_cluster_file(path, warn=ctx.note)
         self.advice = advice = FileAdvice(file, credentials)
-        self.picked = on_this_machine(ctx, file, pick(file, names, advice), advice, is_named=bool(names))
+        here = on_this_machine(ctx, file, pick(file, names, advice), advice, is_named=bool(names))
+        self.picked = without_failed_disks(file, here, advice, ctx.output.warn)
         self._is_whole = not names and len(self.picked) == len(file.nodes)
         chosen = startable(self.picked)
         self._deadline, self._loading = ctx.patience(), ctx.patience()

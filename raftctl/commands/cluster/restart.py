@@ -71,6 +71,8 @@ def restart(
 
 
 def _emit_plan(local: LocalCluster, plan: Restart) -> None:
+    for warning in plan.warnings:
+        local.ctx.output.warn(warning)
     if not plan.is_checked:
         local.ctx.output.warn("warning: there is no leader, so the quorum and the quota were not checked")
     names = [each.name for each in (*plan.nodes, *(gateway_of(local.file, node) for node in plan.gateways))]

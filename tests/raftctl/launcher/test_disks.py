@@ -10,9 +10,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftctl.launcher.disks import without_failed_disks
-from raftctl.launcher.file_advice import FileAdvice
-from raftnode.cli_common.errors import ConflictError
 from tests.raftctl.launcher.scripted_demo import ScriptedDemo
 
 pytestmark = pytest.mark.usefixtures("no_pauses")
@@ -101,10 +98,11 @@ def test_the_export_line_lacks_the_certificate_that_was_just_revoked(cli, tmp_pa
     assert got.err.splitlines()[-1].endswith("RAFTCTL_CREDENTIALS=" + os.path.abspath("demo/pki/admin")), got.err
 
 
-def test_only_the_nodes_with_usable_directories_may_start(demo):
-    demo.make_read_only("demo/data/n3")
-    file, warnings = demo.file(), []
-    usable = without_failed_disks(file, file.nodes, FileAdvice(file), warnings.append)
-    assert ([node.name for node in usable], "--replace n3" in warnings[0]) == (["n1", "n2", "n4"], True)
-    with pytest.raises(ConflictError):
-        without_failed_disks(file, file.pick(["n3"]), FileAdvice(file), warnings.append)
+@pytest.mark.parametrize("fail", [DISKS["an I/O error"], lambda demo: demo.make_read_only("demo/data/n3")])
+def test_up_starts_the_nodes_whose_disks_work(cli, demo, fail):
+    demo.stop("demo/data/n4")
+    fail(demo)
+    done = cli("cluster up demo --dry-run -o json").json
+    assert (done["would_start"], "--replace n3" in done["warnings"][0]) == (["n4"], True)
+    got = cli("cluster up demo --node n3")
+    assert (got.code, got.error, "--replace n3" in got.err) == (8, "E_DATA_DIR", True)

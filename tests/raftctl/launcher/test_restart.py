@@ -101,6 +101,26 @@ def test_a_voters_quota_may_not_fall_to_the_data(cli, make, cluster_quota, own, 
         assert cli("cluster restart demo").code == 0
 
 
+@pytest.mark.parametrize("stopped", [False, True])
+def test_a_node_on_a_read_only_disk_is_refused(cli, make, stopped):
+    demo = make(3)
+    if stopped:
+        demo.stop("demo/data/n1")
+        demo.nodes.leader = 2
+    demo.make_read_only("demo/data/n1")
+    done = refused(cli, demo)
+    assert (done.code, done.error, "--replace n1" in done.err) == (8, "E_DATA_DIR", True)
+
+
+def test_links_that_cannot_be_tested_are_named_once(cli, make):
+    demo = make(3)
+    old = wire.unknown_request(0, "n2", "0.13.0")
+    demo.nodes.interfere = lambda _, request: old if isinstance(request, wire.ProbeLinks) else None
+    for words in ("--dry-run", ""):
+        [warning] = cli(f"cluster restart demo --node n1 {words} -o json").json["warnings"]
+        assert "n2 and n3 were not tested" in warning
+
+
 def test_a_node_that_was_started_by_hand_is_refused(cli, make):
     demo = make(3)
     demo.patch("raftctl.launcher.restart_checks.other_start", other_start)
