@@ -50,7 +50,8 @@ def probe_links(cluster: Cluster, view: View, voters: Sequence[Member]) -> dict[
     asked = cluster.ask(routes, request, deadline)
     if not asked.answers and asked.not_allowed is not None:
         raise command_error(failed_error(asked.not_allowed))
-    return {voter.id: _links_of(voter, ids - {voter.id}, asked) for voter in voters}
+    too_old = set() if cluster.asked is None else cluster.asked.too_old
+    return {voter.id: _links_of(voter, ids - {voter.id}, asked, too_old) for voter in voters}
 
 
 def linked_voters(reach: Mapping[int, Set[int]], quorum: int, leader: int | None) -> int:
@@ -68,7 +69,9 @@ def linked_voters(reach: Mapping[int, Set[int]], quorum: int, leader: int | None
     return max(len(group), with_leader, min(best, quorum - 1))
 
 
-def _links_of(voter: Member, others: frozenset[int], asked: Answers[LinksProbed]) -> Links:
+def _links_of(voter: Member, others: frozenset[int], asked: Answers[LinksProbed], too_old: Set[str]) -> Links:
+    if voter.route in too_old:
+        return Links(untested=others)
     if voter.status is None:
         advice = f" ({forwarding_advice(voter.address)})" if voter.is_unforwarded else ""
         return Links(failure=f"it does not answer from here{advice}")

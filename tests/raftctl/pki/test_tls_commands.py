@@ -653,7 +653,7 @@ def test_cluster_init_leaves_nothing_when_certificates_fail(
 
     monkeypatch.setattr(Pki, "install", fail)
     assert cli("cluster init --tls", str(tmp_path / "demo")).code == 6
-    assert list((tmp_path / "demo").iterdir()) == []
+    assert list(tmp_path.glob("demo*")) == []
     assert not (tmp_path / "contexts.toml").exists()
 
 
