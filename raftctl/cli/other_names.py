@@ -39,6 +39,7 @@ OTHER_NAMES: Final = {
     "cluster delete": ("cluster rm|del|destroy",),
     "cluster restart": ("restart cluster $", "cluster reboot"),
     "cluster restart *": ("restart cluster *",),
+    "cluster restore": ("restore cluster",),
     "cluster logs": ("cluster log",),
     "cluster list": ("cluster ls|ps",),
     "cluster plan": ("cluster diff",),
@@ -64,6 +65,7 @@ OTHER_NAMES: Final = {
     "member drain *": ("drain member|node *",),
     "member restart": ("member reboot",),
     "member restart *": ("restart * $", "restart member|node *"),
+    "cluster restart * --node *": ("restart * *",),
     "member drain": ("cordon", "member cordon"),
     "member undrain": ("uncordon", "member uncordon"),
     "member transfer": (

@@ -37,6 +37,8 @@ def _create_snapshot(given: list[str], literal: Sequence[str]) -> str:
 
 def _restart_member(given: list[str], literal: Sequence[str]) -> str:
     """Return the advice for `member restart`. The program that has started a node must restart it."""
+    if any(map(names_cluster_file, given[:1])) and (whole := valid_arguments("cluster restart", given, literal)):
+        return advise("did you mean", "cluster restart", *whole)
     file = take_option(FILE_NAMES, given)
     arguments = valid_arguments("member can-stop", [*given, *literal], ())
     if arguments is None:

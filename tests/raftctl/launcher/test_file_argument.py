@@ -62,7 +62,7 @@ def test_a_word_without_a_cluster_file_may_be_a_node(cli: Cli, line: str, meant:
 @pytest.mark.parametrize(
     ("line", "meant"),
     [
-        ("restart demo", "member --help"),
+        ("restart demo", "cluster restart demo"),
         ("logs demo", "events tail --help"),
         ("wait demo", "wait --help"),
     ],
@@ -85,9 +85,8 @@ DELETING = ["cluster remove demo NAME", "member remove NAME", "cluster down demo
         ("remove n1 demo", ["cluster remove demo n1"]),
         ("remove -f demo n1", ["cluster remove demo n1"]),
         ("delete demo --node n1", ["cluster remove demo n1"]),
-        ("restart", ["cluster down DIR", "cluster up DIR", "deploy FILE --restart"]),
-        ("restart demo", ["cluster down demo", "cluster up demo", "deploy FILE --restart"]),
-        ("restart demo n2", ["cluster down demo --node n2", "cluster up demo --node n2", "deploy FILE --restart"]),
+        ("reboot demo", ["cluster restart demo"]),
+        ("restart demo n2", ["cluster restart demo --node n2"]),
         ("ps demo", ["cluster list demo"]),
     ],
 )
