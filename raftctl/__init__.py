@@ -18,7 +18,8 @@ events/       the nodes' events, and the incidents that they show
 diagnosis/    the checks of `doctor`
 bundle/       saves the nodes' answers in a file, and reads them back
 offline/      reads data directories and snapshots without a node
-local/        the files and processes on this machine
+local/        the contexts, credentials and cluster files on this machine
+launcher/     makes, starts, restarts and changes the clusters of `cluster up`
 pki/          the CA and its certificates
 deploy/       sets up and changes machines over ssh
 """

@@ -181,12 +181,15 @@ RULES = (
         | {"raftctl"},
         forbidden=EVENT_LOOP | {"cryptography"},
     ),
-    # It says why a node would not start, in the node's own words.
-    Rule(
-        "raftctl.diagnosis.node_directory",
-        _own("wire", "cli_common", "config", "provisioning", "storage") | {"raftctl"},
-        lazily=_own("daemon"),
-        forbidden=EVENT_LOOP | {"cryptography"},
+    # They say why a node would not start, in the node's own words.
+    *(
+        Rule(
+            module,
+            _own("wire", "cli_common", "config", "provisioning", "storage") | {"raftctl"},
+            lazily=_own("daemon"),
+            forbidden=EVENT_LOOP | {"cryptography"},
+        )
+        for module in ("raftctl.diagnosis.node_directory", "raftctl.launcher.restart_checks")
     ),
     # It alone makes certificates, with a library that is slow to load.
     Rule("raftctl.pki.certificates", _own("wire")),

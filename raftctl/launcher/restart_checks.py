@@ -21,7 +21,6 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.memory_budget import memory_budget
 from raftnode.config.memory_limit import memory_limit
 from raftnode.config.settings import NodeSettings
-from raftnode.daemon.start_check import check_security
 from raftnode.provisioning.peer_records import readable_identity
 
 
@@ -48,6 +47,8 @@ def check_disks(nodes: Sequence[ClusterNode], advice: FileAdvice) -> None:
 
 def check_node(node: ClusterNode) -> None:
     """Refuse a node that would start in another way than it runs, or that would reject its settings or TLS files."""
+    from raftnode.daemon.start_check import check_security
+
     if difference := other_start(node.data_path):
         raise RefusedError(
             f"cannot start {node.name} in the same way as it runs",

@@ -17,6 +17,7 @@ MADE: Final = {
     wire.GetLog: wire.GetLog(0, 1, 1),
     wire.GetLogDigest: wire.GetLogDigest(0, 1, 1),
     wire.GetKeysDigest: wire.GetKeysDigest(0, 1),
+    wire.ProbeLinks: wire.ProbeLinks(0, [2], 0),
     wire.AddRevocations: wire.AddRevocations(0, []),
 }
 ACTIONS: Final = [wire.ChangeMembers(0, [MemberOperation(action, 1)]) for action in MemberAction]

@@ -2,6 +2,7 @@
 
 init.py     init: writes a cluster file, and formats data directories on this machine
 up.py       up: starts those nodes
+restart.py  restart: restarts them in turn
 members.py  add and remove: change the nodes of that cluster
 local.py    down and list: finds them by the locks on their data directories
 apply.py    plan and apply: changes the members to those of the file
