@@ -65,7 +65,6 @@ OTHER_NAMES: Final = {
     "member drain *": ("drain member|node *",),
     "member restart": ("member reboot",),
     "member restart *": ("restart * $", "restart member|node *"),
-    "cluster restart * --node *": ("restart * *",),
     "member drain": ("cordon", "member cordon"),
     "member undrain": ("uncordon", "member uncordon"),
     "member transfer": (

@@ -110,7 +110,6 @@ PATRONICTL = {
     "failover --candidate=n2": "member transfer n2",
     "switchover --scheduled now": "member transfer --help",
     "restart": "cluster restart",
-    "restart demo n1": "cluster restart --help",
     "reinit demo n2": "--help",
     "pause": "--help",
     "resume": "--help",

@@ -63,6 +63,7 @@ def test_a_word_without_a_cluster_file_may_be_a_node(cli: Cli, line: str, meant:
     ("line", "meant"),
     [
         ("restart demo", "cluster restart demo"),
+        ("restart demo n1", "cluster restart demo --node n1"),
         ("logs demo", "events tail --help"),
         ("wait demo", "wait --help"),
     ],
