@@ -2,7 +2,8 @@
 
 Processes:
 
-    processes.py         starts nodes, finds them by their locks, and waits until they answer
+    processes.py         starts nodes, and finds them by their locks
+    waiting.py           waits until they answer, and one of them leads
     stopping.py          stops nodes and gateways
     gateways.py          starts the gateways of `cluster up --gateway`, and chooses their ports
     started_gateways.py  finds those gateways, for the advice of `doctor`

@@ -9,8 +9,9 @@ from raftctl.cluster.fetch import POLL_S, ROUND_S, ask_details, fetch_view, know
 from raftctl.cluster.health import count_up
 from raftctl.cluster.view import View
 from raftctl.launcher.file_advice import FileAdvice, file_word
-from raftctl.launcher.processes import Child, loading_s, locked_by, wait_for_answers
+from raftctl.launcher.processes import Child, locked_by
 from raftctl.launcher.roster import Roster, leaders_roster, nodes_beside, own_directories, stored_roster, unlisted_nodes
+from raftctl.launcher.waiting import loading_s, wait_for_answers
 from raftctl.local.cluster_files import chosen_credentials, cluster_id_here, listening_address, load_cluster_file
 from raftctl.local.target import Target
 from raftctl.output.progress import reported

@@ -12,7 +12,8 @@ from itertools import chain, count
 from pathlib import Path
 from typing import Final
 
-from raftctl.launcher.processes import POLL_S, Child, check_alive, launch, lock_held, locked_by, raftnode_command
+from raftctl.launcher.processes import Child, launch, lock_held, locked_by, raftnode_command
+from raftctl.launcher.waiting import POLL_S, check_alive
 from raftctl.local.atomic_write import whole_file
 from raftnode.cli_common.errors import UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import quote

@@ -12,11 +12,12 @@ from raftctl.launcher.certificates import gateway_credentials
 from raftctl.launcher.cluster import LocalCluster
 from raftctl.launcher.file_advice import file_word
 from raftctl.launcher.gateways import first_port_of, gateway_of, start_gateways, wait_for_gateways, without_gateway
-from raftctl.launcher.processes import Child, check_alive, lock_held, start_node
+from raftctl.launcher.processes import Child, lock_held, start_node
 from raftctl.launcher.removed_nodes import non_members
 from raftctl.launcher.restart_checks import check_disks, check_node, check_quotas, check_turn, must_pause
 from raftctl.launcher.startable import check_stopped, on_this_machine, pick, skip_removed, startable
 from raftctl.launcher.stopping import check_processes_seen, stop_nodes
+from raftctl.launcher.waiting import check_alive
 from raftctl.members.advance import Advance
 from raftctl.members.change import wait_everywhere
 from raftctl.output.progress import reported

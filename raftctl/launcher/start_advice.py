@@ -3,12 +3,9 @@
 from collections.abc import Sequence
 from pathlib import Path
 
-from raftctl.launcher.processes import (
-    HOW_TO_MOVE,
-    Child,
-    lock_held,
-)
+from raftctl.launcher.processes import Child, lock_held
 from raftctl.launcher.taken_ports import init_command, is_unused
+from raftctl.launcher.waiting import HOW_TO_MOVE
 from raftctl.local.cluster_files import (
     is_taken,
     local_credentials,

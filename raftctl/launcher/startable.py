@@ -6,11 +6,9 @@ from pathlib import Path
 
 from raftctl.cli.context import CommandContext
 from raftctl.launcher.file_advice import FileAdvice, file_word
-from raftctl.launcher.processes import (
-    HOW_TO_MOVE,
-    lock_held,
-)
+from raftctl.launcher.processes import lock_held
 from raftctl.launcher.roster import find_roster, nodes_beside
+from raftctl.launcher.waiting import HOW_TO_MOVE
 from raftctl.local.cluster_files import (
     answering_for,
     cluster_id_here,

@@ -8,20 +8,12 @@ from raftctl.launcher.certificates import gateway_credentials
 from raftctl.launcher.disks import without_failed_disks
 from raftctl.launcher.file_advice import FileAdvice
 from raftctl.launcher.gateways import gateway_of, start_gateways, wait_for_gateways, without_gateway
-from raftctl.launcher.processes import (
-    Child,
-    loading_s,
-    lock_held,
-    start_node,
-    still_running,
-    wait_for_answers,
-    wait_for_leader,
-    wait_for_start,
-)
+from raftctl.launcher.processes import Child, lock_held, start_node
 from raftctl.launcher.removed_nodes import non_members
 from raftctl.launcher.roster import find_roster, nodes_beside, unlisted_nodes
 from raftctl.launcher.start_advice import left_running, offer_other_addresses, offer_other_credentials, say_what_runs
 from raftctl.launcher.startable import check_stopped, on_this_machine, pick, skip_removed, startable
+from raftctl.launcher.waiting import loading_s, still_running, wait_for_answers, wait_for_leader, wait_for_start
 from raftctl.local.cluster_files import (
     chosen_credentials,
     cluster_id_here,

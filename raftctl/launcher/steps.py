@@ -15,13 +15,10 @@ from raftctl.launcher.endpoints import Endpoints
 from raftctl.launcher.file_advice import file_word
 from raftctl.launcher.leaver import Leaver
 from raftctl.launcher.plan import Plan, cleanup_steps, text_without
-from raftctl.launcher.processes import (
-    POLL_S,
-    lock_held,
-    start_node,
-)
+from raftctl.launcher.processes import lock_held, start_node
 from raftctl.launcher.settings import write_settings
 from raftctl.launcher.stopping import stop_nodes
+from raftctl.launcher.waiting import POLL_S
 from raftctl.local.atomic_write import locked, rename
 from raftctl.local.cluster_edit import text_with_node, write_ids, write_text
 from raftctl.local.cluster_files import local_credentials

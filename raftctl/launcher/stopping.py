@@ -4,7 +4,8 @@ import signal
 from collections.abc import Sequence
 from typing import Final
 
-from raftctl.launcher.processes import POLL_S, lock_held, locked_by, send_signal
+from raftctl.launcher.processes import lock_held, locked_by, send_signal
+from raftctl.launcher.waiting import POLL_S
 from raftctl.output.output import note
 from raftnode.cli_common.errors import RefusedError, UnknownOutcomeError
 from raftnode.client.deadline import Deadline

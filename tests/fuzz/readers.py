@@ -233,6 +233,7 @@ NO_READERS = {
     "raftctl.launcher.disks:why_unreadable": "only tries to read, and ignores the content",
     "raftctl.launcher.settings:plan_copy": "hands node.toml to parse_toml and parse_values, as a start does",
     "raftctl.launcher.processes:_has_locked": "reads what the kernel says of a process",
+    "raftctl.launcher.processes:other_start": "reads what the kernel says of a process",
     "raftctl.launcher.removed_nodes:outlives_removal": "reads what the kernel says of a process",
     "raftctl.local.process_tree:_read": "reads what the kernel says of processes",
     "raftctl.locks.environment:environment_for": "reads what the kernel says of this process",

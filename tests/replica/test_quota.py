@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from raftnode.replica.membership.member_quotas import MemberQuotas
+from raftnode.replica.process import Process
 from raftnode.replica.requests.quota import RESERVE_BYTES_MIN
 from raftnode.wire import client as wire
 from raftnode.wire import kv
@@ -81,6 +82,14 @@ def test_the_write_that_crosses_the_quota_is_the_last(command: Callable[[int], k
     cluster = Limited(1)
     cluster.fill(command)
     assert QUOTA <= cluster.quota.data_bytes < QUOTA + len(VALUE) + 200
+
+
+def test_the_refusal_never_advises_restarting_a_node_with_dev(monkeypatch) -> None:
+    monkeypatch.setattr(Process, "is_temporary", lambda self: True)
+    cluster = Limited(voters=1)
+    cluster.fill()
+    refusal = failed(cluster.user.ask(cluster.leader(), cluster.request(kv.Put(b"more", VALUE))))
+    assert ("do not restart this node" in refusal.message, "or restart" in refusal.message) == (True, False)
 
 
 def test_the_refusal_names_every_member_whose_quota_is_too_low() -> None:

@@ -27,7 +27,8 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import view_with_leader
 from raftctl.cluster.view import View
 from raftctl.launcher.certificates import issue_all
-from raftctl.launcher.processes import Child, loading_s, start_node, wait_for_answers, wait_for_leader
+from raftctl.launcher.processes import Child, start_node
+from raftctl.launcher.waiting import loading_s, wait_for_answers, wait_for_leader
 from raftctl.local.atomic_write import whole_file
 from raftctl.local.cluster_files import local_credentials
 from raftctl.local.credentials import load_credentials

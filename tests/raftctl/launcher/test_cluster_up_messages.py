@@ -8,10 +8,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftctl.launcher import processes
+from raftctl.launcher import processes, waiting
 from raftctl.launcher.gateways import wait_for_gateways
-from raftctl.launcher.processes import Child, loading_s, still_running, wait_for_answers
+from raftctl.launcher.processes import Child
 from raftctl.launcher.taken_ports import init_command, is_unused
+from raftctl.launcher.waiting import loading_s, still_running, wait_for_answers
 from raftctl.local.cluster_files import load_cluster_file
 from raftnode.cli_common.errors import CommandError, UnknownOutcomeError
 from raftnode.client.deadline import Deadline
@@ -63,7 +64,7 @@ def test_a_denial_is_not_blamed_on_a_node_that_is_still_launching(made: Path, mo
     log.touch()
     denied = Mock(answers={}, failures={node.address: Mock(spec=ConnectionDenied)})
     monkeypatch.setattr(processes, "ask_all", Mock(return_value=denied))
-    monkeypatch.setattr(processes, "SETTLE_S", 0.0)
+    monkeypatch.setattr(waiting, "SETTLE_S", 0.0)
     Path(node.data_path, "LOCK").touch()
     monkeypatch.setattr("fcntl.flock", flock := Mock())
     children = [Child(node.name, 0, str(log), 0)]
@@ -91,10 +92,10 @@ def failing_child(directory, exit_codes):
 @pytest.mark.parametrize(("exit_code", "reported"), [(6, 6), (0, 1), (77, 1), (-9, 1)])
 def test_without_waiting_a_node_that_fails_after_a_slow_launch_is_an_error(made, clock, exit_code, reported):
     """The command takes over the node's exit code only if that means the same for both programs."""
-    file, ends_at = load_cluster_file(str(made)), clock.now() + processes.SETTLE_S + 1
+    file, ends_at = load_cluster_file(str(made)), clock.now() + waiting.SETTLE_S + 1
     child = failing_child(made.parent, (exit_code if clock.now() > ends_at else None for _ in repeat(None)))
     with pytest.raises(CommandError) as caught:
-        processes.wait_for_start(file.nodes[:1], file.id, [child], Deadline(60), None)
+        waiting.wait_for_start(file.nodes[:1], file.id, [child], Deadline(60), None)
     assert (caught.value.code, caught.value.exit_code) == ("E_NODE_EXITED", reported)
 
 
@@ -102,9 +103,9 @@ def test_a_node_that_ends_because_another_command_has_started_it_is_no_failure(t
     child = failing_child(tmp_path, repeat(8))
     with (tmp_path / "LOCK").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        processes.check_alive([child])
+        waiting.check_alive([child])
     with pytest.raises(CommandError):
-        processes.check_alive([child])
+        waiting.check_alive([child])
 
 
 def test_a_gateway_that_fails_later_than_another_is_awaited(tmp_path):
