@@ -20,17 +20,17 @@ from raftctl.launcher.newcomer import (
     Newcomer,
     check_never_had_data,
     check_no_other_directory,
-    copy_error,
     find_newcomer,
     free_name,
 )
 from raftctl.launcher.processes import lock_held
 from raftctl.launcher.roster import Roster, leaders_roster, nodes_beside, own_directories
 from raftctl.launcher.settings import NO_COPY, SettingsCopy, plan_copy, read_members
+from raftctl.launcher.startable import check_no_copy
 from raftctl.launcher.stopping import check_processes_seen
 from raftctl.local.atomic_write import check_target
 from raftctl.local.cluster_edit import text_with_node, text_without_node
-from raftctl.local.cluster_files import answering_for, is_taken, listening_address
+from raftctl.local.cluster_files import is_taken
 from raftctl.local.contexts import check_member_address
 from raftctl.members.catch_up import check_newcomer, existing
 from raftctl.members.change import MemberChange
@@ -167,16 +167,6 @@ def _in_order(needs: Mapping[str, bool]) -> list[str]:
     return [step for step in STEPS if needs.get(step)]
 
 
-def _check_no_copy(local: LocalCluster, node: ClusterNode) -> None:
-    """Raise ConflictError if this node, or another one of the file, runs on another directory."""
-    others = [replace(n, address=listening_address(n)) for n in local.file.nodes if n.name != node.name]
-    stopped = [each for each in (node, *others) if each.address and not is_running(each)]
-    for each in answering_for(stopped, local.patience, local.ctx.trust):
-        # Another command may have started it on this directory since the first look.
-        if not lock_held(each.data_path):
-            raise copy_error(each, "another directory")
-
-
 # The node that joins.
 
 
@@ -186,7 +176,7 @@ def _plan_join(local: LocalCluster, view: View | None, name: str | None, asked: 
     now = found.node
     kind = final_kind(now.name, now.kind, asked, advice.remove(now.name)) if found.is_member else asked
     node, again = replace(now, kind=kind), advice.add(replace(now, kind=asked))
-    _check_no_copy(local, node)
+    check_no_copy(local.file, [node], local.patience, local.ctx.trust)
     if found.is_member:
         check_no_other_directory(file, found, local.used_directories(), again)
     if found.has_data and view is not None and any(m.id == now.id and m.has_lost_data for m in view.members):
@@ -305,7 +295,7 @@ def _unfinished(local: LocalCluster, view: View | None) -> list[ClusterNode]:
 def _find_leaver(local: LocalCluster, view: View, name: str) -> tuple[Leaver, Member | None]:
     assert view.leader is not None, "the view is the leader's"
     leaver = find_leaver(local.file, name, leaders_roster(view.leader), local.used_directories())
-    _check_no_copy(local, leaver.node)
+    check_no_copy(local.file, [leaver.node], local.patience, local.ctx.trust)
     if not any(map(is_running, local.nodes)):
         # The nodes that answer have no directory here, so their identities could not be compared.
         raise ConflictError(

@@ -5,6 +5,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from raftctl.cli.context import CommandContext
+from raftctl.launcher.disks import is_running
 from raftctl.launcher.file_advice import FileAdvice, file_word
 from raftctl.launcher.processes import lock_held
 from raftctl.launcher.roster import find_roster, nodes_beside
@@ -154,7 +155,8 @@ def check_stopped(
     """Raise CommandError for a node that has no data or another cluster's, or runs elsewhere, before any is started."""
     check_ids(file, stopped)
     _check_data(file, stopped, advice)
-    _check_not_running(stopped, deadline, trust)
+    if stopped:
+        check_no_copy(file, stopped, deadline, trust)
 
 
 def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode], advice: FileAdvice) -> None:
@@ -180,14 +182,21 @@ def _check_data(file: ClusterFile, nodes: Sequence[ClusterNode], advice: FileAdv
     raise NotFound(what, reason, advise_shell(f"{way}format it", format_command(file, node)), code="E_NO_DATA_DIR")
 
 
-def _check_not_running(stopped: Sequence[ClusterNode], deadline: Deadline, trust: TlsConfig | None) -> None:
-    """Raise ConflictError for a node that runs on another data directory, before any is started."""
+def check_no_copy(file: ClusterFile, nodes: Sequence[ClusterNode], deadline: Deadline, trust: TlsConfig | None) -> None:
+    """Raise ConflictError if one of these nodes, or another one of this machine, runs on another data directory.
+
+    One such node shows that the others may be copies too, even if their originals are stopped.
+    """
+    names = {node.name for node in nodes}
+    others = [n for n in file.nodes if n.name not in names and n.data_dir and readable_identity(Path(n.data_path))]
+    here = [node for node in startable(others) if is_surely_here(node.address)]
+    stopped = [node for node in (*nodes, *here) if node.address and not is_running(node)]
     for node in answering_for(stopped, deadline, trust):
         # Another command may have started it on this directory since the first look.
         if not lock_held(node.data_path):
             raise ConflictError(
                 f"{node.name} is already running at {node.address}, on another data directory",
-                f"{node.data_path} has the same identity, and two processes of one node can lose writes",
-                "nothing was started; do not start a copy of a data directory; choose other nodes with --node",
+                f"{node.data_path} has the same identity, so it is a copy, and starting a copy can lose writes",
+                f"nothing was changed; work with the directory that {node.name} uses, and move the copy away",
                 code="E_ADDRESS_TAKEN",
             )

@@ -43,8 +43,8 @@ def up(
     """Start the nodes of a cluster file that are not running, wait for a leader, and show the status.
 
     The nodes run in the background, and log to raftnode.log in their data directories. Only nodes that were formatted
-    on this machine are started, and never a copy of a running node's directory. A removed node is skipped; if no other
-    node is left to start, the exit code is 6.
+    on this machine are started, and none if a directory is the copy of a running node's. A removed node is skipped; if
+    no other node is left to start, the exit code is 6.
 
     If no node leads in time, or one fails while others that were started keep running, the exit code is 7. Without
     --timeout, nodes with a lot of data get up to 15 minutes to load it.

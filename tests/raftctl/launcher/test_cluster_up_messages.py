@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from raftctl.launcher import processes, waiting
+from raftctl.launcher import waiting
 from raftctl.launcher.gateways import wait_for_gateways
 from raftctl.launcher.processes import Child
 from raftctl.launcher.taken_ports import init_command, is_unused
@@ -63,7 +63,7 @@ def test_a_denial_is_not_blamed_on_a_node_that_is_still_launching(made: Path, mo
     log = Path(node.data_path, "raftnode.log")
     log.touch()
     denied = Mock(answers={}, failures={node.address: Mock(spec=ConnectionDenied)})
-    monkeypatch.setattr(processes, "ask_all", Mock(return_value=denied))
+    monkeypatch.setattr(waiting, "ask_all", Mock(return_value=denied))
     monkeypatch.setattr(waiting, "SETTLE_S", 0.0)
     Path(node.data_path, "LOCK").touch()
     monkeypatch.setattr("fcntl.flock", flock := Mock())

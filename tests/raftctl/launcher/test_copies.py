@@ -53,6 +53,16 @@ def test_a_copy_at_the_same_addresses_does_not_run_and_has_no_leader(cli, demo, 
     assert (removed(cli, "copy"), removed(cli, "demo")) == ([None] * 4, [False, False, False, True])
 
 
+@pytest.mark.parametrize("command", ["up", "restart"])
+def test_the_copy_of_a_stopped_node_does_not_join_the_running_original(cli, demo, command):
+    """It acknowledged a write that the original's directory then lacked, so that write was lost."""
+    demo.stop("demo/data/n3")
+    shutil.copytree("demo", "copy")
+    got = cli(f"cluster {command} copy --node n3")
+    assert (got.code, got.error, "--node" in got.err) == (8, "E_ADDRESS_TAKEN", False), got.err
+    assert cli(f"cluster {command} demo --node n3 --dry-run").code == 0
+
+
 def test_only_a_leader_shows_that_a_node_was_not_removed(cli, demo):
     demo.nodes.leader = 0
     assert removed(cli, "demo") == [None] * 4
