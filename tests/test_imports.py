@@ -181,12 +181,12 @@ RULES = (
         | {"raftctl"},
         forbidden=EVENT_LOOP | {"cryptography"},
     ),
-    # They say why a node would not start, in the node's own words.
+    # They say why a node or a gateway would not start, in its own words.
     *(
         Rule(
             module,
             _own("wire", "cli_common", "config", "provisioning", "storage") | {"raftctl"},
-            lazily=_own("daemon"),
+            lazily=_own("daemon", "gateway"),
             forbidden=EVENT_LOOP | {"cryptography"},
         )
         for module in ("raftctl.diagnosis.node_directory", "raftctl.launcher.restart_checks")

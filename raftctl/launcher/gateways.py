@@ -15,7 +15,7 @@ from typing import Final
 from raftctl.launcher.processes import Child, launch, lock_held, locked_by, raftnode_command
 from raftctl.launcher.waiting import POLL_S, check_alive
 from raftctl.local.atomic_write import whole_file
-from raftnode.cli_common.errors import UnknownOutcomeError, UsageError
+from raftnode.cli_common.errors import CommandError, UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
@@ -138,8 +138,24 @@ def wait_for_gateways(children: Sequence[Child], deadline: Deadline) -> None:
         )
 
 
+def advise_free_port(error: CommandError) -> None:
+    """Replace the advice of a gateway whose port is taken, because that names an option of the gateway itself."""
+    error.details = error.details[:-1]
+    error.next_step = "stop that program"
+
+
 def _is_starting(gateway: Child) -> bool:
     return gateway.poll() is None and not any("gateway.serving" in line for line in gateway.log_tail())
+
+
+def has_served_grpc(gateway: ClusterNode) -> bool | None:
+    """Return whether a gateway served gRPC at its last start; None if its log does not show that."""
+    try:
+        with open(Path(gateway.data_path, data_files.LOG), "rb") as log:
+            starts = [line for line in log if b" event=gateway.serving " in line]
+    except OSError:
+        return None
+    return b"grpc=true" in starts[-1].split() if starts else None
 
 
 def url_of(gateway: ClusterNode) -> str:

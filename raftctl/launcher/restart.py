@@ -11,19 +11,25 @@ from raftctl.cluster.view import Member, View
 from raftctl.launcher.certificates import gateway_credentials
 from raftctl.launcher.cluster import LocalCluster
 from raftctl.launcher.file_advice import file_word
-from raftctl.launcher.gateways import first_port_of, gateway_of, start_gateways, wait_for_gateways, without_gateway
+from raftctl.launcher.gateways import (
+    advise_free_port,
+    first_port_of,
+    gateway_of,
+    start_gateways,
+    wait_for_gateways,
+    without_gateway,
+)
 from raftctl.launcher.processes import Child, lock_held, start_node
 from raftctl.launcher.removed_nodes import non_members
-from raftctl.launcher.restart_checks import check_disks, check_node, check_quotas, check_turn, must_pause
+from raftctl.launcher.restart_checks import check_disks, check_gateway, check_node, check_quotas, check_turn, must_pause
 from raftctl.launcher.startable import check_stopped, on_this_machine, pick, skip_removed, startable
 from raftctl.launcher.stopping import check_processes_seen, stop_nodes
 from raftctl.launcher.waiting import check_alive
 from raftctl.members.advance import Advance
 from raftctl.members.change import wait_everywhere
 from raftctl.output.progress import reported
-from raftctl.pki import open_pki_beside
 from raftnode.cli_common.advice import advise
-from raftnode.cli_common.errors import EXIT_UNKNOWN, CommandError, RefusedError
+from raftnode.cli_common.errors import EXIT_CONFLICT, EXIT_UNKNOWN, CommandError, RefusedError
 from raftnode.cli_common.interrupts import Interrupted, tell_if_interrupted
 from raftnode.config.cluster_file import ClusterNode
 
@@ -86,8 +92,9 @@ class Restart:
         check_stopped(local.file, self._stopped(), local.advice, local.patience, self._ctx.trust)
         for node in self.nodes:
             check_node(node)
-        if self.gateways and self._ctx.trust is not None:
-            open_pki_beside(str(local.file.path)).check_exists()
+        for node in self.gateways:
+            for warning in check_gateway(local.file, node, has_tls=self._ctx.trust is not None):
+                self._ctx.output.warn(warning)
 
     def _check_order(self, view: View, nodes: Sequence[ClusterNode]) -> None:
         check_quotas(nodes, view)
@@ -150,7 +157,7 @@ class Restart:
         file = self._local.file
         everything = [*self.nodes, *(gateway_of(file, node) for node in self.gateways)]
         stopped = [each.name for each in everything if not lock_held(each.data_path)]
-        return f"restarted: {', '.join(self.done) or 'nothing'}; not running: {', '.join(stopped) or 'nothing'}"
+        return f"finished: {', '.join(self.done) or 'nothing'}; not running: {', '.join(stopped) or 'nothing'}"
 
     def _restart(self, view: View, node: ClusterNode) -> None:
         if lock_held(node.data_path):
@@ -210,6 +217,11 @@ class Restart:
         certificates = {} if self._ctx.trust is None else gateway_credentials(file, [node])
         self._stop(gateway, node)
         local.restart_timeout()
-        with reported(f"waiting for {gateway.name} to start"):
-            wait_for_gateways(start_gateways(file, [node], first_port, certificates), local.patience)
+        try:
+            with reported(f"waiting for {gateway.name} to start"):
+                wait_for_gateways(start_gateways(file, [node], first_port, certificates), local.patience)
+        except CommandError as error:
+            if error.exit_code == EXIT_CONFLICT:
+                advise_free_port(error)
+            raise
         self.done.append(gateway.name)

@@ -7,12 +7,14 @@ from raftctl.cluster.connection import Cluster
 from raftctl.cluster.view import DOWN, View
 from raftctl.launcher.disks import repair_advice, why_unusable
 from raftctl.launcher.file_advice import FileAdvice
+from raftctl.launcher.gateways import gateway_of, has_served_grpc
 from raftctl.launcher.processes import other_start
 from raftctl.launcher.roster import own_directories
 from raftctl.launcher.startable import check_ids
 from raftctl.local.cluster_files import cluster_id_here
 from raftctl.members.stop import Stop, check_stop, refused_files
 from raftctl.output.text import format_bytes
+from raftctl.pki import open_pki_beside
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConflictError, RefusedError
 from raftnode.cli_common.text import name_list
@@ -65,6 +67,34 @@ def check_node(node: ClusterNode) -> None:
 
 def _settings_of(node: ClusterNode) -> NodeSettings:
     return NodeSettings.load(Path(node.data_path, data_files.SETTINGS))
+
+
+def check_gateway(file: ClusterFile, node: ClusterNode, *, has_tls: bool) -> list[str]:
+    """Refuse a node's gateway that would reject its TLS files, or lose gRPC. Return any warnings."""
+    from raftnode.gateway.no_grpc import install_advice
+    from raftnode.gateway.server import HAS_GRPC
+    from raftnode.gateway.tls import gateway_files
+
+    gateway = gateway_of(file, node)
+    if has_tls:
+        # Missing files are issued at the start.
+        pki = open_pki_beside(str(file.path))
+        pki.check_exists()
+        files = gateway_files(pki.directory / gateway.name)
+        try:
+            if gateway.name in pki.gateways:
+                files.load_credentials()
+                files.load_access()
+        except CommandError as error:
+            way = f"correct that, or move {files.directory} away, and issue its certificate again"
+            issue = advise(way, "tls gateway", node.name, "-f", file.path)
+            raise RefusedError(f"{gateway.name} would not start again", f"{error.what}: {error.why}", issue) from error
+    if HAS_GRPC or (has_served := has_served_grpc(gateway)) is False:
+        return []
+    why = "this installation lacks the extra etcd"
+    if has_served:
+        raise RefusedError(f"{gateway.name} would no longer serve gRPC, which etcdctl needs", why, install_advice())
+    return [f"warning: {gateway.name} will not serve gRPC, because {why}; its log does not show whether it did before"]
 
 
 def check_quotas(nodes: Sequence[ClusterNode], view: View) -> None:

@@ -7,7 +7,7 @@ from raftctl.cluster.connection import Cluster
 from raftctl.launcher.certificates import gateway_credentials
 from raftctl.launcher.disks import without_failed_disks
 from raftctl.launcher.file_advice import FileAdvice
-from raftctl.launcher.gateways import gateway_of, start_gateways, wait_for_gateways, without_gateway
+from raftctl.launcher.gateways import advise_free_port, gateway_of, start_gateways, wait_for_gateways, without_gateway
 from raftctl.launcher.processes import Child, lock_held, start_node
 from raftctl.launcher.removed_nodes import non_members
 from raftctl.launcher.roster import find_roster, nodes_beside, unlisted_nodes
@@ -136,9 +136,8 @@ class Startup:
         if isinstance(error, NotAllowedError):
             offer_other_credentials(error, self.file, self.credentials)
         elif error.exit_code == EXIT_CONFLICT and any(child.poll() == EXIT_CONFLICT for child in self._gateways):
-            # The gateway's own advice names an option that this command lacks.
-            error.details = error.details[:-1]
-            error.next_step = "stop that program, or repeat the command with another --gateway-port"
+            advise_free_port(error)
+            error.next_step += ", or repeat the command with another --gateway-port"
         elif error.exit_code == EXIT_CONFLICT:
             offer_other_addresses(error, self.file, self.stopped, self.removed)
         say_what_runs(error, running, self._path)

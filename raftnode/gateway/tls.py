@@ -26,7 +26,7 @@ class GatewayTls:
 
     def __init__(self, directory: Path, log: LogWriter) -> None:
         """Load the files. Raises UnusableFiles."""
-        files = _GatewayFiles(directory, "client.crt", "client.key")
+        files = gateway_files(directory)
         credentials = files.load_credentials()
         self.security = Security(credentials.certificate.identity.cluster)
         self.security.credentials, self.security.access = credentials, files.load_access()
@@ -81,6 +81,11 @@ class GatewayTls:
 
     def _log_failure(self, reason: str) -> None:
         self._log.line("error", "gateway.tls_not_reloaded", reason=reason)
+
+
+def gateway_files(directory: Path) -> CredentialFiles:
+    """Return the TLS files of a gateway, without loading them."""
+    return _GatewayFiles(directory, "client.crt", "client.key")
 
 
 class _GatewayFiles(CredentialFiles):

@@ -43,7 +43,7 @@ def restart(
     --timeout applies to each step.
 
     Gateways keep running. With --gateway, each node that has had a gateway gets it restarted at its port, after all
-    nodes.
+    nodes. It refuses a gateway that would lose gRPC, because this installation lacks the extra etcd.
 
     It finds the nodes and the credentials as `raftctl cluster up` does. In JSON, `restarted` has the order.
 

@@ -3,6 +3,7 @@
 import signal
 from contextlib import ExitStack
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
@@ -162,6 +163,47 @@ def test_the_gateways_keep_running_and_a_stopped_one_is_named(cli, make):
     assert terminated(demo) == ["n2", "n3", "n1"]
     order = cli("cluster restart demo --gateway --dry-run -o json").json["would_restart"]
     assert order[3:] == ["n2-gateway", "n1-gateway"]
+
+
+@pytest.mark.parametrize(
+    ("has_grpc", "logged", "verdict"),
+    [(False, "false true", "refused"), (False, "true false", "fine"), (False, "", "unknown"), (True, "true", "fine")],
+)
+def test_a_gateway_may_not_lose_grpc(cli, make, has_grpc, logged, verdict):
+    """An upgrade into an environment without the extra etcd locked etcdctl out."""
+    demo = make(3)
+    demo.start_gateway("n1", 4001, 0)
+    demo.patch("raftnode.gateway.server.HAS_GRPC", has_grpc)
+    lines = (f"node=gateway event=gateway.serving url=http://a:1 grpc={value}\nevent=x\n" for value in logged.split())
+    Path("demo/gateways/n1/raftnode.log").write_text("".join(lines))
+    if verdict == "refused":
+        assert "would no longer serve gRPC" in refused(cli, demo, "--gateway").err
+    else:
+        got = cli("cluster restart demo --gateway --dry-run")
+        assert (got.code, "gRPC" in got.err) == (0, verdict == "unknown")
+
+
+def test_the_files_of_a_gateway_are_checked_first(cli, make):
+    demo = make(3, tls=True)
+    demo.start_gateway("n1", 4001, 0)
+    assert cli("tls gateway n1 --pki demo/pki").code == 0
+    assert cli("cluster restart demo --gateway --dry-run").code == 0
+    Path("demo/pki/n1-gateway/client.key").write_text("")
+    [advice] = refused(cli, demo, "--gateway").advice
+    Path("demo/pki/n1-gateway").rename("old")
+    assert cli(advice).code == 0
+    got = cli("cluster restart demo --gateway --dry-run")
+    assert got.code == 0, got.err
+
+
+def test_a_gateway_whose_port_is_taken_gets_no_advice_with_its_own_options(cli, make):
+    demo = make(3)
+    demo.start_gateway("n1", 4001, 0)
+    ended = SimpleNamespace(name="n1-gateway", log_path="demo/gateways/n1/raftnode.log", poll=lambda: 8)
+    ended.log_tail = lambda: ["error: cannot listen", "give --listen a free address"]
+    demo.patch("raftctl.launcher.gateways.launch", lambda *_: ended)
+    got = cli("cluster restart demo --gateway")
+    assert (got.code, "--listen" in got.err, "stop that program; then continue" in got.err) == (7, False, True)
 
 
 def test_a_deployment_is_left_to_deploy(cli, make):
