@@ -4,11 +4,13 @@ import signal
 from contextlib import ExitStack
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
 
 from raftctl.launcher.processes import other_start
+from raftnode.cli_common.errors import RefusedError
 from raftnode.wire import client as wire
 from tests.raftctl.launcher.scripted_demo import FILE, ScriptedDemo, Typed
 
@@ -204,6 +206,14 @@ def test_a_gateway_whose_port_is_taken_gets_no_advice_with_its_own_options(cli, 
     demo.patch("raftctl.launcher.gateways.launch", lambda *_: ended)
     got = cli("cluster restart demo --gateway")
     assert (got.code, "--listen" in got.err, "stop that program; then continue" in got.err) == (7, False, True)
+
+
+@pytest.mark.parametrize(("finished", "code"), [(0, 6), (1, 7)])
+def test_a_refusal_at_a_nodes_turn_exits_with_7_only_after_a_change(cli, make, finished, code):
+    demo = make(3)
+    verdicts = [[]] * (3 + finished) + [RefusedError("it cannot be stopped", "a voter has just failed", "wait")]
+    demo.patch("raftctl.launcher.restart.check_turn", Mock(side_effect=verdicts))
+    assert (cli("cluster restart demo").code, len(terminated(demo))) == (code, finished)
 
 
 def test_a_deployment_is_left_to_deploy(cli, make):

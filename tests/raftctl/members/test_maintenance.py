@@ -206,6 +206,9 @@ def test_voters_that_cannot_be_asked_prove_no_link(cluster, cli):
     drop_packets(cluster, refusing=(2,))
     got = cli("member can-stop n1 --timeout 2s")
     assert (got.code, "n2 cannot be asked to test its links: too many probes" in got.err) == (6, True)
+    assert "when you can reach the other voters" in got.err
+    drop_packets(cluster, (2, 3))
+    assert "when the other voters can connect to each other" in cli("member can-stop n1 --timeout 2s").err
 
 
 def test_the_probe_of_a_leader_that_stays_is_enough(cluster, cli):
