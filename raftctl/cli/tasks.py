@@ -46,8 +46,9 @@ def _restart_member(given: list[str], literal: Sequence[str]) -> str:
     if arguments is None:
         return ""
     member, *options = arguments
+    file = file or ("." if names_cluster_file(".") else "DIR")
     steps = (
-        advise("if cluster up has started it", "cluster restart", file or "DIR", "--node", member),
+        advise("if cluster up has started it", "cluster restart", file, "--node", member),
         advise("otherwise, first check that it can stop", "member can-stop", member, *options),
         advise_shell("if systemd runs it, restart it on its machine", "sudo systemctl restart raftnode"),
         advise("then wait for it", "wait --up", member, *options),

@@ -121,7 +121,7 @@ def test_the_advice_for_a_restart_restarts_only_that_member(
     assert done.code == 2
     assert "sudo systemctl restart raftnode" in done.err
     assert pids() == before
-    assert [shlex.split(command)[1] for command in done.advice] == ["can-stop", "down", "up", "--up"]
+    assert [shlex.split(command)[1] for command in done.advice] == ["restart", "can-stop", "--up"]
     for command in done.advice:
         followed = cli(command)
         assert followed.code == 0, (command, followed.err)

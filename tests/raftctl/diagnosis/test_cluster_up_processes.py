@@ -70,7 +70,7 @@ def test_the_advice_brings_back_what_was_stopped(cli: Cli) -> None:
 def test_a_restart_a_renamed_file_and_a_removal_need_no_service(cli: Cli) -> None:
     Path("data/n1/node.toml").write_text("[limits]\nquota_bytes = 12345678\n")
     restart = finding(cli, "settings.waiting", "n1", "--data-dir data/n1")["next"]
-    assert restart.startswith(f"kill {locked_by('data/n1')} ")
+    assert restart == f"raftctl cluster restart -f '{Path('cluster.toml').absolute()}' --node n1"
 
     send_signal("gateways/n2", signal.SIGKILL)
     wait_until(lambda: not lock_held("gateways/n2"))
