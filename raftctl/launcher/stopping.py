@@ -17,7 +17,8 @@ KILL_S: Final = 5.0
 
 def check_processes_seen(running: Sequence[ClusterNode], otherwise: str) -> None:
     """Raise RefusedError for a running node whose process is not visible from here. `otherwise` ends its advice."""
-    hidden = [n for n in running if locked_by(n.data_path) is None and lock_held(n.data_path)]
+    # A process may take its lock, or end, between two looks.
+    hidden = [n for n in running if lock_held(n.data_path) and not locked_by(n.data_path) and lock_held(n.data_path)]
     if hidden:
         raise RefusedError(
             f"cannot stop {', '.join(n.name for n in hidden)}: the process is not visible from here",

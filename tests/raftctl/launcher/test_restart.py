@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from raftctl.launcher.processes import other_start
+from raftctl.launcher.processes import locked_by, other_start
 from raftnode.cli_common.errors import RefusedError
 from raftnode.wire import client as wire
 from tests.raftctl.launcher.scripted_demo import FILE, ScriptedDemo, Typed
@@ -214,6 +214,21 @@ def test_a_refusal_at_a_nodes_turn_exits_with_7_only_after_a_change(cli, make, f
     verdicts = [[]] * (3 + finished) + [RefusedError("it cannot be stopped", "a voter has just failed", "wait")]
     demo.patch("raftctl.launcher.restart.check_turn", Mock(side_effect=verdicts))
     assert (cli("cluster restart demo").code, len(terminated(demo))) == (code, finished)
+
+
+def test_a_process_that_takes_its_lock_during_the_check_is_not_called_hidden(cli, make):
+    """A killed restart had just started it."""
+    demo = make(3)
+    demo.stop("demo/data/n3")
+
+    def then_locks(directory):
+        found = locked_by(directory)
+        if found is None:
+            demo.lock(directory)
+        return found
+
+    demo.patch("raftctl.launcher.stopping.locked_by", then_locks)
+    assert cli("cluster restart demo --dry-run").code == 0
 
 
 def test_a_deployment_is_left_to_deploy(cli, make):
