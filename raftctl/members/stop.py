@@ -91,7 +91,10 @@ class Stop(NamedTuple):
         if self.member.is_damaged:
             return advise("repeat this when it has healed itself; if that does not happen, see", "doctor")
         if self.lacks_links and self.is_unasked:
-            return advise("repeat this when you can reach the other voters; check them", "status")
+            reach = advise("repeat this when you can reach the other voters; check them", "status")
+            if self.member.role != "leader":
+                return reach
+            return reach + advise("; or first move the leadership, so that the new leader can tell", "member transfer")
         if self.lacks_links:
             return advise("repeat this when the other voters can connect to each other; for the cause, see", "status")
         if self.joining:
@@ -151,8 +154,11 @@ def refused_files(cluster: Cluster, member: Member) -> tuple[tuple[str, ...], li
         return (), []
     if member.status.reload_failures:
         return tuple(member.status.reload_failures), []
-    reports, failures, _ = ask_details(cluster, [member.route], cluster.deadline.capped(ROUND_S))
+    reports, failures, denial = ask_details(cluster, [member.route], cluster.deadline.capped(ROUND_S))
     unchecked = f"warning: the settings of {member.name} were not checked: "
+    if denial is not None:
+        # The node's message has a command that lacks this machine's options.
+        return (), [unchecked + "that needs the role monitor"]
     found = []
     for report in reports.values():
         found += [report.details.settings_problem, report.details.cluster_file_problem]

@@ -323,10 +323,25 @@ def test_a_command_works_under_the_first_leader(operator: Operator, check: Check
     assert operator.commands >= set(CHECKS[check])
 
 
+def maintenance_through_a_balancer(operator: Operator) -> None:
+    """The followers cannot be asked to test their link, so the leader hands over first."""
+    leader = operator.leader
+    refusal = operator.attempt(f"member can-stop {leader}")
+    assert refusal.error == "E_QUORUM"
+    operator.run(refusal.advice[-1])
+    assert operator.cluster.wait_leader() != leader
+    assert operator.json(f"member can-stop {leader}")["can_stop"]
+    assert operator.json(f"member drain {leader}")["drained"]
+    assert not operator.json(f"member undrain {leader}")["drained"]
+    assert operator.json(f"member transfer {leader}")["changed"]
+    assert operator.cluster.wait_leader() == leader
+    assert operator.json(f"member forget-gateway {operator.other}")["name"] == operator.other
+
+
 @pytest.mark.parametrize("policy", POLICIES)
 def test_a_balancer_is_enough_for_commands_that_need_one_member(operator: Operator, policy: str) -> None:
     operator.use(operator.cluster.balancer(policy))
-    for check in (keys, copies_of_keys, leases, load, maintenance, votes):
+    for check in (keys, copies_of_keys, leases, load, maintenance_through_a_balancer, votes):
         check(operator)
     index = operator.json("kv put saved yes")["revision"]
     saved = operator.json("snapshot save backup.snap")

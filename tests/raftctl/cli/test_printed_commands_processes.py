@@ -77,7 +77,7 @@ def test_what_a_denial_recommends_makes_the_whole_command_work(cluster: Path, cl
             found = re.search(r"raftctl (tls client (\S+) .*)", first.err)
             assert found is not None, first.err
             assert found[2] != name or not re.search("--role (operator|backup|admin)", found[1])
-            assert cli(found[1]).code == 0
+            assert cli(found[1]).code == 0, (line, first.err)
             second = cli(f"{line} --credentials", str(pki / found[2]))
             assert second.code != 9, (line, found[1], second.err)
         assert denied > 10

@@ -114,7 +114,7 @@ def test_can_stop_warns_if_it_may_not_read_the_settings(secured: FakeCluster, cl
     denial = wire.Failed(0, wire.ErrorCode.DENIED, "alice may not")
     secured.interfere = lambda _node, request: denial if isinstance(request, wire.GetDetails) else None
     got = cli("member can-stop n2", "--credentials", str(alice))
-    assert (got.code, got.err) == (0, "warning: the settings of n2 were not checked: alice may not\n")
+    assert (got.code, got.err) == (0, "warning: the settings of n2 were not checked: that needs the role monitor\n")
 
 
 def test_the_deadline_begins_when_the_credentials_are_loaded(monkeypatch: pytest.MonkeyPatch) -> None:
