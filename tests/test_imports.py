@@ -186,10 +186,13 @@ RULES = (
         Rule(
             module,
             _own("wire", "cli_common", "config", "provisioning", "storage") | {"raftctl"},
-            lazily=_own("daemon", "gateway"),
+            lazily=lazily,
             forbidden=EVENT_LOOP | {"cryptography"},
         )
-        for module in ("raftctl.diagnosis.node_directory", "raftctl.launcher.restart_checks")
+        for module, lazily in (
+            ("raftctl.diagnosis.node_directory", _own("daemon")),
+            ("raftctl.launcher.restart_checks", _own("daemon", "gateway")),
+        )
     ),
     # It alone makes certificates, with a library that is slow to load.
     Rule("raftctl.pki.certificates", _own("wire")),
