@@ -5,16 +5,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from raftctl.cli import registry
-from raftctl.cli.options import (
-    cluster_file_at,
-    directory_for,
-    names_cluster_file,
-)
-from raftctl.cli.other_names import (
-    FILE_NAMES,
-    NAME_NAMES,
-    SIZE_NAMES,
-)
+from raftctl.cli.options import cluster_file_at, directory_for, names_cluster_file
+from raftctl.cli.other_names import FILE_NAMES, NAME_NAMES, SIZE_NAMES
 from raftctl.cli.parser import sort_words
 from raftctl.cli.translation import take_option, valid_arguments
 from raftnode.cli_common.advice import advise, advise_shell, join

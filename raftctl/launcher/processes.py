@@ -18,9 +18,7 @@ from pathlib import Path
 from typing import Final
 
 import raftnode
-from raftnode.cli_common.errors import (
-    UsageError,
-)
+from raftnode.cli_common.errors import UsageError
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterNode
 from raftnode.provisioning.ownership import denials_explained

@@ -21,7 +21,15 @@ from raftctl.launcher.gateways import (
 )
 from raftctl.launcher.processes import Child, lock_held, start_node
 from raftctl.launcher.removed_nodes import non_members
-from raftctl.launcher.restart_checks import check_disks, check_gateway, check_node, check_quotas, check_turn, must_pause
+from raftctl.launcher.restart_checks import (
+    check_disks,
+    check_gateway_files,
+    check_grpc,
+    check_node,
+    check_quotas,
+    check_turn,
+    must_pause,
+)
 from raftctl.launcher.startable import check_stopped, on_this_machine, pick, skip_removed, startable
 from raftctl.launcher.stopping import check_processes_seen, stop_nodes
 from raftctl.launcher.waiting import check_alive
@@ -93,7 +101,9 @@ class Restart:
         for node in self.nodes:
             check_node(node)
         for node in self.gateways:
-            for warning in check_gateway(local.file, node, has_tls=self._ctx.trust is not None):
+            if self._ctx.trust is not None:
+                check_gateway_files(local.file, node)
+            for warning in check_grpc(gateway_of(local.file, node)):
                 self._ctx.output.warn(warning)
 
     def _check_order(self, view: View, nodes: Sequence[ClusterNode]) -> None:

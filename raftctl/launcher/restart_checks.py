@@ -12,7 +12,7 @@ from raftctl.launcher.processes import other_start
 from raftctl.launcher.roster import own_directories
 from raftctl.launcher.startable import check_ids
 from raftctl.local.cluster_files import cluster_id_here
-from raftctl.members.stop import Stop, check_stop, refused_files
+from raftctl.members.stop import Stop, check_member
 from raftctl.output.text import format_bytes
 from raftctl.pki import open_pki_beside
 from raftnode.cli_common.advice import advise
@@ -69,26 +69,29 @@ def _settings_of(node: ClusterNode) -> NodeSettings:
     return NodeSettings.load(Path(node.data_path, data_files.SETTINGS))
 
 
-def check_gateway(file: ClusterFile, node: ClusterNode, *, has_tls: bool) -> list[str]:
-    """Refuse a node's gateway that would reject its TLS files, or lose gRPC. Return any warnings."""
-    from raftnode.gateway.no_grpc import install_advice
-    from raftnode.gateway.server import HAS_GRPC
+def check_gateway_files(file: ClusterFile, node: ClusterNode) -> None:
+    """Refuse a node's gateway that would reject its TLS files."""
     from raftnode.gateway.tls import gateway_files
 
-    gateway = gateway_of(file, node)
-    if has_tls:
-        # Missing files are issued at the start.
-        pki = open_pki_beside(str(file.path))
-        pki.check_exists()
-        files = gateway_files(pki.directory / gateway.name)
-        try:
-            if gateway.name in pki.gateways:
-                files.load_credentials()
-                files.load_access()
-        except CommandError as error:
-            way = f"correct that, or move {files.directory} away, and issue its certificate again"
-            issue = advise(way, "tls gateway", node.name, "-f", file.path)
-            raise RefusedError(f"{gateway.name} would not start again", f"{error.what}: {error.why}", issue) from error
+    name, pki = gateway_of(file, node).name, open_pki_beside(str(file.path))
+    pki.check_exists()
+    files = gateway_files(pki.directory / name)
+    try:
+        # The start issues a missing certificate.
+        if name in pki.gateways:
+            files.load_credentials()
+            files.load_access()
+    except CommandError as error:
+        way = f"correct that, or move {files.directory} away, and issue its certificate again"
+        issue = advise(way, "tls gateway", node.name, "-f", file.path)
+        raise RefusedError(f"{name} would not start again", f"{error.what}: {error.why}", issue) from error
+
+
+def check_grpc(gateway: ClusterNode) -> list[str]:
+    """Refuse a gateway that would lose gRPC. Return a warning if its log does not show whether it had gRPC."""
+    from raftnode.gateway.no_grpc import install_advice
+    from raftnode.gateway.server import HAS_GRPC
+
     if HAS_GRPC or (has_served := has_served_grpc(gateway)) is False:
         return []
     why = "this installation lacks the extra etcd"
@@ -121,17 +124,15 @@ def check_turn(cluster: Cluster, view: View, name: str, earlier: Collection[str]
 
     The `earlier` members will be back before its turn, if they are down.
     """
-    stop = check_stop(cluster, name)
-    refused, unchecked = refused_files(cluster, stop.member)
+    stop, unchecked = check_member(cluster, name)
     members = [each for each in view.members if each.kind == "voter"]
     back = [each for each in members if each.name in earlier and each.state == DOWN and not each.drained]
-    stop = stop._replace(refused_files=refused)
     if not _is_acceptable(stop._replace(left=stop.left + len(back))):
         error = stop.refusal()
         if not stop.obstacles and (drained := [each.name for each in members if each.drained and each.name != name]):
             error.next_step = advise(f"when the work on {drained[0]} is done", "member undrain", drained[0])
         raise error
-    return [stop.warning, *unchecked] if stop.warning else unchecked
+    return unchecked
 
 
 def _is_acceptable(stop: Stop) -> bool:

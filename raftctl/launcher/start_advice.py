@@ -6,16 +6,9 @@ from pathlib import Path
 from raftctl.launcher.processes import Child, lock_held
 from raftctl.launcher.taken_ports import init_command, is_unused
 from raftctl.launcher.waiting import HOW_TO_MOVE
-from raftctl.local.cluster_files import (
-    is_taken,
-    local_credentials,
-)
+from raftctl.local.cluster_files import is_taken, local_credentials
 from raftnode.cli_common.advice import Arguments, advise, join, raftctl
-from raftnode.cli_common.errors import (
-    EXIT_UNKNOWN,
-    CommandError,
-    NotAllowedError,
-)
+from raftnode.cli_common.errors import EXIT_UNKNOWN, CommandError, NotAllowedError
 from raftnode.cli_common.text import name_list, quote
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode

@@ -20,11 +20,7 @@ from raftctl.local.cluster_files import (
     usable_credentials,
 )
 from raftnode.cli_common.advice import Advice, ShellCommand, advise, advise_shell, join, raftctl
-from raftnode.cli_common.errors import (
-    ConflictError,
-    NotFound,
-    RefusedError,
-)
+from raftnode.cli_common.errors import ConflictError, NotFound, RefusedError
 from raftnode.cli_common.text import name_list
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline

@@ -14,19 +14,11 @@ from raftctl.launcher.roster import find_roster, nodes_beside, unlisted_nodes
 from raftctl.launcher.start_advice import left_running, offer_other_addresses, offer_other_credentials, say_what_runs
 from raftctl.launcher.startable import check_stopped, on_this_machine, pick, skip_removed, startable
 from raftctl.launcher.waiting import loading_s, still_running, wait_for_answers, wait_for_leader, wait_for_start
-from raftctl.local.cluster_files import (
-    chosen_credentials,
-    cluster_id_here,
-    load_cluster_file,
-)
+from raftctl.local.cluster_files import chosen_credentials, cluster_id_here, load_cluster_file
 from raftctl.local.credentials import load_credentials
 from raftctl.output.progress import ProgressReporter, reported
 from raftctl.output.report import Report
-from raftnode.cli_common.errors import (
-    EXIT_CONFLICT,
-    CommandError,
-    NotAllowedError,
-)
+from raftnode.cli_common.errors import EXIT_CONFLICT, CommandError, NotAllowedError
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.variables import TOKEN_FILE, read_path
@@ -42,7 +34,9 @@ class Startup:
         needs_credentials: Whether unusable credentials are an error.
 
     Attributes:
-        picked: The local nodes whose disks work. `chosen` lacks those that have not joined, or were `removed`.
+        picked: The nodes of this machine that can use their data directories.
+        removed: The names of the picked nodes that are no longer members.
+        chosen: The picked nodes that have joined and are not removed.
         stopped: The chosen nodes that do not run.
         without_gateway: The chosen nodes whose gateways are to be started.
         addresses: The address of each node that is not removed, by its name.

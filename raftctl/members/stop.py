@@ -123,10 +123,19 @@ class Stop(NamedTuple):
         }
 
 
+def check_member(
+    cluster: Cluster, member: str, warn: Callable[[str], object] = lambda text: None
+) -> tuple[Stop, list[str]]:
+    """Return the verdict of `check_stop()` with the member's refused files, and warnings of what was not checked."""
+    stop = check_stop(cluster, member, warn)
+    refused, unchecked = _refused_files(cluster, stop.member)
+    return stop._replace(refused_files=refused), [stop.warning, *unchecked] if stop.warning else unchecked
+
+
 def check_stop(cluster: Cluster, member: str, warn: Callable[[str], object] = lambda text: None) -> Stop:
     """Ask the nodes whether a member can stop. Wait for a leader, and for a link that is being dialed again.
 
-    The remaining voters test the links between them. `warn` is called if they are unable to: see `Stop.warning`.
+    The remaining voters test the links between them. If they are too old for that, `Stop.warning` says so.
 
     A member without a vote needs no leader. `warn` is then called, because it may have been promoted since.
     """
@@ -141,14 +150,12 @@ def check_stop(cluster: Cluster, member: str, warn: Callable[[str], object] = la
         if stop.votes and stop.left >= stop.quorum:
             stop = evaluate_stop(view, stop.member, probe_links(cluster, view, _able_voters(view, stop.member)))
         if not stop.lacks_links or not wait_limit.pause(POLL_S):
-            if stop.warning:
-                warn(stop.warning)
             if not stop.votes:
                 view.warn_if_stale(warn)
             return stop
 
 
-def refused_files(cluster: Cluster, member: Member) -> tuple[tuple[str, ...], list[str]]:
+def _refused_files(cluster: Cluster, member: Member) -> tuple[tuple[str, ...], list[str]]:
     """Return why a member has rejected its files, or would reject them now, and a warning if it did not say."""
     if member.status is None:
         return (), []
