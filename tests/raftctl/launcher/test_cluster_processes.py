@@ -4,7 +4,6 @@ import re
 import shlex
 import socket
 import subprocess
-import threading
 from pathlib import Path
 
 import pytest
@@ -84,7 +83,7 @@ def test_a_node_that_ends_at_start_is_reported_with_its_log(cli: Cli, made: Path
     assert cli("cluster up -f", str(made)).code == 1, "this run started nothing that keeps running"
 
 
-def test_nodes_that_elect_nobody_in_time_are_exit_7(cli: Cli, made: Path) -> None:
+def test_nodes_that_elect_nobody_in_time_are_exit_7(cli: Cli, made: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """They keep running and may still do it. So they do after an interruption, which says how to stop them."""
     for name in ("n1", "n2", "n3"):
         (made.parent / "data" / name / "leaderless").touch()
@@ -94,10 +93,8 @@ def test_nodes_that_elect_nobody_in_time_are_exit_7(cli: Cli, made: Path) -> Non
     assert "no leader was found within 0.3 s" in got.err
     assert "last known: there is no leader" in got.err
     assert f"raftctl wait --leader -e {load_cluster_file(str(made)).nodes[0].address}," in got.err
-    timer = threading.Timer(0.2, interrupt_the_command)
-    timer.start()
+    monkeypatch.setattr("raftctl.launcher.waiting._pause", lambda *_: interrupt_the_command())
     got = cli("cluster up --timeout 20s -f", str(made))
-    timer.join()
     assert got.code == 130
     assert f"raftctl cluster down -f '{made}'" in got.err
 
