@@ -1,5 +1,6 @@
 """Where the raftnode program begins."""
 
+import gc
 import sys
 
 
@@ -23,6 +24,8 @@ def _start() -> None:
         from raftnode.daemon.signals import take_signals
 
         take_signals()
+    # Loading modules creates many objects but no garbage. The default threshold makes the start a tenth longer.
+    gc.set_threshold(50_000)
     from raftnode.main import main as start
 
     start()
