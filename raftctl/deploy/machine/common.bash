@@ -51,7 +51,7 @@ find_raftctl() {
 system_python() {
   local name
   for name in "${PYTHON:-python3}" python3.{15..11}; do
-    if "$name" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then type -P "$name"; return; fi
+    if "$name" -S -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then type -P "$name"; return; fi
   done
   fail "Python 3.11 or newer is not found" "install it, or name it: PYTHON=/usr/bin/python3.15"
 }
@@ -118,7 +118,7 @@ check_programs() { # the Python that has them
 # /var/lib/raftnode. Under another prefix than the system's, a relative path starts there, and the default is data/NAME.
 # $python is 3.11 or newer.
 read_node() { # the file, the node's name, the prefix
-  "$python" -P -c '
+  "$python" -PS -c '
 import os, sys, tomllib
 path, name, prefix, system_prefix, system_data = sys.argv[1:]
 try:

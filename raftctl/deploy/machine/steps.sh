@@ -80,7 +80,7 @@ step_report() { # "probe" to check that a new node could listen at its address
     check_no_other_data
     if [ "${1:-}" = probe ] && ! systemctl is-active --quiet raftnode && ! has_line '^listen' "$data/node.toml"; then check_address; fi
   fi
-  "$base_python" -I report.py "$data" "$prefix" "$(package_format)" "$python"
+  "$base_python" -IS report.py "$data" "$prefix" "$(package_format)" "$python"
 }
 
 step_install() {
