@@ -2,10 +2,10 @@
 
 import asyncio
 import contextlib
+import io
 import json
 import os
 import shutil
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -23,14 +23,12 @@ from raftnode.client.deadline import Deadline
 from raftnode.embedded import Node
 from raftnode.storage.data_dir import origin_of, read_identity
 from raftnode.testing.cluster import running_node
-from raftnode.testing.nodes import reserve_port
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation
 from tests.compatibility.gateway import ALL_KEYS, call, contents, running_gateway
 from tests.compatibility.inventory import Inventory, state_of
-from tests.compatibility.releases import HERE
 from tests.compatibility.stored import find, unpack
 from tests.deployment.loopback import Loopback
-from tests.support.processes import free_ports, python_module
+from tests.support.processes import free_ports, hold_port, python_module
 
 STORES, EMBEDDED, GATEWAYS, DEPLOYMENTS = map(find, ("*/data", "*/embedded", "*/gateway", "*/deployment"))
 PASTS, BOOTED, DRILLS, JOINED = map(find, ("*/past", "*/boot", "*/drill", "*/joined"))
@@ -64,11 +62,14 @@ def copy(old: Path, tmp_path: Path) -> Path:
 
 def raftctl(folder: Path, *arguments: str) -> str:
     """Run raftctl in a folder and return what it prints. It must succeed."""
-    environment = os.environ | {"PYTHONPATH": str(HERE.parents[1])}
-    command = python_module("raftctl", *arguments)
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, env=environment, timeout=60)
-    assert done.returncode == 0, done.stderr
-    return done.stdout
+    with (
+        io.TextIOWrapper(io.BytesIO(), encoding="utf-8") as out,
+        contextlib.redirect_stdout(out),
+        contextlib.chdir(folder),
+    ):
+        assert run(arguments) == 0
+        out.seek(0)
+        return out.read()
 
 
 def keys_in(export: str) -> list[dict[str, Any]]:
@@ -99,25 +100,25 @@ def test_a_directory_is_read_as_its_release_read_it(old: Path, copy: Path) -> No
             assert [(name, value) for name, value in line.items() if name in known] == list(known.items())
 
 
-def reserve_when_free(address: str) -> socket.socket:
-    """Reserve an address, or skip the test. An earlier test's connections keep it in TIME_WAIT for a minute."""
+def hold_when_free(address: str) -> None:
+    """Reserve an address, or skip the test. A connection of another file may keep it in TIME_WAIT for a minute."""
     deadline = Deadline(75)
     while True:
         try:
-            return reserve_port(int(address.rpartition(":")[2]))
+            return hold_port(int(address.rpartition(":")[2]))
         except OSError as error:
             if not deadline.pause():
                 pytest.skip(f"another program has {address}: {error}")
 
 
-@contextlib.contextmanager
-def held_addresses(old: Path) -> Iterator[None]:
-    """Reserve the members' old addresses, because the node and raftctl dial them: another program could be there."""
+def hold_addresses(old: Path) -> None:
+    """Reserve the members' old addresses, because the node and raftctl dial them: another program could be there.
+
+    They stay reserved until this file ends. Otherwise the next test with the same addresses would wait for TIME_WAIT.
+    """
     members = json.loads((old / "inspect.json").read_text())["configuration"]
-    with contextlib.ExitStack() as held:
-        for member in (*members["voters"], *members["learners"], *members["observers"]):
-            held.enter_context(reserve_when_free(member["address"]))
-        yield
+    for member in (*members["voters"], *members["learners"], *members["observers"]):
+        hold_when_free(member["address"])
 
 
 @contextlib.contextmanager
@@ -139,7 +140,8 @@ def running_copy(old: Path, copy: Path) -> Iterator[str]:
     address = f"127.0.0.1:{free_ports(1)[0]}"
     with (copy / "n1" / "node.toml").open("a") as settings:
         settings.write(f'\n[node]\nlisten = "{address}"\n')
-    with held_addresses(old), running(copy, address):
+    hold_addresses(old)
+    with running(copy, address):
         yield address
 
 
@@ -222,7 +224,8 @@ def test_a_backup_has_the_leases_of_a_gateway(old: Path, tmp_path: Path) -> None
 def own_address(old: Path, copy: Path) -> Iterator[str]:
     """Run a node on the copy at its recorded address, because raftctl fetches the past from a member's address."""
     address = json.loads((old / "inspect.json").read_text())["configuration"]["voters"][0]["address"]
-    with held_addresses(old), running(copy, address):
+    hold_addresses(old)
+    with running(copy, address):
         yield address
 
 
@@ -292,7 +295,8 @@ def test_a_new_cluster_still_awaits_its_voter_and_remembers_a_demotion(old: Path
     for name in ("n2", "n3"):
         (tmp_path / name / "snapshots").mkdir(exist_ok=True)
     address = read_identity(old / "n1").address
-    with held_addresses(old), booted(tmp_path, "n1"), booted(tmp_path, "n2"), Client(address, timeout=60) as client:
+    hold_addresses(old)
+    with booted(tmp_path, "n1"), booted(tmp_path, "n2"), Client(address, timeout=60) as client:
         raftctl(tmp_path, "wait", "--up", "n2", "--timeout", "60s", "-e", address)
         assert client.call(GetStatus(0)).status.awaited_voters == ("n3",)
         own_request = MemberOperation(MemberAction.PROMOTE, read_identity(old / "n2").node_id, unless_demoted=True)
@@ -310,7 +314,8 @@ def test_a_node_that_has_joined_a_restored_cluster_knows_the_index_of_the_restor
     shutil.copytree(old, tmp_path, dirs_exist_ok=True)
     restored_index = int(origin_of(read_identity(old / "n1").instance_id).partition("-")[0])
     address = read_identity(old / "n1").address
-    with held_addresses(old), booted(tmp_path, "n1"), booted(tmp_path, "n2"):
+    hold_addresses(old)
+    with booted(tmp_path, "n1"), booted(tmp_path, "n2"):
         raftctl(tmp_path, "wait", "--up", "n2", "--timeout", "60s", "-e", address)
         with Client(address, timeout=60) as client:
             assert [status.restored_index for status in client.status()] == [restored_index] * 2
@@ -329,8 +334,8 @@ async def go_on(node: Node[Inventory], state: Path) -> None:
 @pytest.mark.parametrize("old", EMBEDDED, indirect=True)
 def test_an_embedded_node_goes_on_with_what_it_had(old: Path, copy: Path) -> None:
     settings = {"node": {"listen": f"127.0.0.1:{free_ports(1)[0]}"}}
-    with held_addresses(old):
-        asyncio.run(go_on(Node(copy / "n1", Inventory(), name="n1", settings=settings), old / "state.json"))
+    hold_addresses(old)
+    asyncio.run(go_on(Node(copy / "n1", Inventory(), name="n1", settings=settings), old / "state.json"))
 
 
 @pytest.mark.parametrize("backup", find("*/embedded/*.snap"), indirect=True)
@@ -371,8 +376,8 @@ def test_a_deployment_keeps_its_ca_its_clients_and_its_revocations(old: Path, de
 @pytest.mark.parametrize("old", DEPLOYMENTS, indirect=True)
 def test_deploy_reads_the_directory_and_misses_only_the_machine(old: Path, deployed: Path) -> None:
     """A file that it cannot read gives the exit code 2."""
-    with held_addresses(old):
-        assert run(["deploy", str(deployed / "cluster.toml"), "--dry-run"]) == 4
+    hold_addresses(old)
+    assert run(["deploy", str(deployed / "cluster.toml"), "--dry-run"]) == 4
 
 
 @pytest.fixture
@@ -394,14 +399,14 @@ def site(
     shutil.copy("prod/cluster.toml", site.root(1) / "etc/raftnode")
     package = state["package"] if Path(state["package"]).exists() else site.package(state["package"])
     subprocess.run([f"{package}/install.sh"], env=os.environ | {"RAFT_ROOT": str(site.root(1))}, check=True)
-    with held_addresses(old):
-        try:
-            site.systemctl(1, "enable")
-            site.systemctl(1, "start")
-            site.raftctl(f"wait --leader --timeout 30s -e 127.0.0.1:{site.port} --credentials prod/pki/admin")
-            yield site
-        finally:
-            site.power_off(1)
+    hold_addresses(old)
+    try:
+        site.systemctl(1, "enable")
+        site.systemctl(1, "start")
+        site.raftctl(f"wait --leader --timeout 30s -e 127.0.0.1:{site.port} --credentials prod/pki/admin")
+        yield site
+    finally:
+        site.power_off(1)
 
 
 def stamp_in(directory: Path) -> dict[str, Any]:

@@ -46,6 +46,12 @@ def neighboring_ports(count: int) -> int:
             return base
 
 
+def hold_port(port: int) -> None:
+    """Reserve a given port for as long as those of `free_ports()`. Raises OSError if another program has it."""
+    if all(holder.getsockname()[1] != port for holder in _reserved):
+        _reserved.append(reserve_port(port))
+
+
 @contextlib.contextmanager
 def releasing_ports() -> Iterator[None]:
     """Release the ports that the block reserves. Each is an open file, and select() takes only the first 1,024."""
