@@ -185,7 +185,7 @@ Clients without a pause take both cores for as long as a test waits for anything
 SECONDS_MAX = scaled(900, 3600 * max(1, round(FACTOR)))
 """The time limit of a test that runs seeds. Every other test has the limit in pyproject.toml."""
 
-OPERATOR_SEEDS = counted(2, 60)
+OPERATOR_SEEDS = counted(6, 60)
 """Teams of operators on real nodes (tests/deployment/operators)."""
 
 OPERATOR_STORIES = scaled(2, 4)
