@@ -310,6 +310,7 @@ def test_a_rebuilt_machine_keeps_its_certificate_and_a_replaced_one_loses_it(mac
     assert exit_code("whoami", "--credentials", str(machines.path / "pki" / "n3")) == 9
 
 
+@pytest.mark.long
 def test_the_scripts_find_members_as_raftctl_does(machines: Machines) -> None:
     """n3 is alone at its IP address, until its successor starts there."""
     del machines.document["node"][3:]

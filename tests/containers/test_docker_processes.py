@@ -163,6 +163,7 @@ def test_the_data_outlasts_a_restart_of_docker_and_a_year_without_use(compose):
     assert compose(f"{UP} >&2; {RAFTCTL} kv get a") == "2\n"
 
 
+@pytest.mark.long
 def test_a_program_without_root_has_only_its_own_rights_until_it_is_revoked(host, compose):
     compose(f"{COMMENTS.partition('raftctl kv get')[0]}chown -R 1000 ~/billing")
     program = re.search(r"docker run (.*\\\n).*", COMMENTS)[0].replace('"$(id -u)"', "1000")
@@ -175,6 +176,7 @@ def test_a_program_without_root_has_only_its_own_rights_until_it_is_revoked(host
     assert host.attempt(program).returncode == 9
 
 
+@pytest.mark.long
 def test_the_nodes_and_the_service_work_after_an_admin_is_revoked(host, compose):
     """The setup once stopped at a revoked admin, and left the nodes' keys to root."""
     compose(f"{UP}; {RAFTCTL} tls revoke admin; {RAFTCTL} kv put a 1")
@@ -186,6 +188,7 @@ def test_the_nodes_and_the_service_work_after_an_admin_is_revoked(host, compose)
     assert compose(f"{RAFTCTL} kv get a") == "2\n"
 
 
+@pytest.mark.long
 def test_a_file_that_the_command_line_saves_is_on_the_host_or_refused(host, compose):
     compose(f"{UP}; {RAFTCTL} kv put a 1")
     for path in ("/tmp/a.snap", "/root/a.snap", "/a.snap", "/cluster/a.snap"):

@@ -61,6 +61,7 @@ def test_a_copy_with_other_machines_does_not_join_them_to_production(team: Team)
         assert "E_STILL_RUNS" in team.run("drill", f"{line} drill/cluster.toml").output
 
 
+@pytest.mark.long
 def test_the_wiped_machine_of_a_drill_can_join_production(team: Team) -> None:
     """Its record is a descendant of production's, and revokes n1."""
     begin_drill(team)
@@ -102,6 +103,7 @@ def test_a_wiped_machine_gets_only_the_record_beside_its_backups(team: Team) -> 
     assert "intern" in (team.site.root(3) / "var/lib/raftnode-backups/deployment.json").read_text()
 
 
+@pytest.mark.long
 def test_revocations_and_a_lost_ca_survive_the_machine_beside_a_copied_backup(team: Team) -> None:
     """The older directory's certificate of n1 is among them."""
     leaked = open_pki("prod/pki").current["n1"].serial
@@ -135,6 +137,7 @@ def test_a_revocation_in_the_spare_record_outlasts_a_restore_by_an_older_version
     assert team.deploy("colleague").after.machines[1].revoked == {"intern"}
 
 
+@pytest.mark.long
 def test_a_question_is_asked_again_if_its_plan_has_changed(team: Team) -> None:
     def once(act):
         acts = [act]

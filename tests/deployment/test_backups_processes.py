@@ -53,6 +53,7 @@ def test_the_printed_commands_bring_back_the_keys_of_wiped_machines(
     assert (site.root(1) / "enabled.timer").exists()
 
 
+@pytest.mark.long
 def test_the_job_follows_its_settings_and_the_doctor_reports_on_it(
     site: Loopback, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -42,6 +42,7 @@ def test_after_a_failure_the_running_nodes_keep_their_settings(site: Loopback, m
     assert 'level = "warn"' not in (site.data(1) / "node.toml").read_text()
 
 
+@pytest.mark.long
 def test_a_change_needs_one_machine_that_records_it(site: Loopback, monkeypatch: pytest.MonkeyPatch) -> None:
     site.form(1, 2)
     Path("prod/node.toml").write_text('[log]\nlevel = "warn"\n')

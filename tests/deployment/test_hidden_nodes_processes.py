@@ -24,6 +24,7 @@ FAULTS = ("needs-master", "forbids-forwarding")
 RESTORE = f"--restore {BACKUP} --yes"
 
 
+@pytest.mark.long
 def test_a_failed_forward_is_refused_before_the_first_change(team: Team) -> None:
     team.form(1)
     for fault in FAULTS:
@@ -39,6 +40,7 @@ def test_a_failed_forward_is_refused_before_the_first_change(team: Team) -> None
     assert team.faults == []
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("fault", FAULTS)
 def test_a_direct_route_needs_no_forward(team: Team, fault: str) -> None:
     team.form(1)
@@ -47,6 +49,7 @@ def test_a_direct_route_needs_no_forward(team: Team, fault: str) -> None:
     assert (team.deploy("prod", RESTORE, jump_host=JumpHost(fault, error=0)).code, team.faults) == (0, [])
 
 
+@pytest.mark.long
 def test_the_forwards_are_checked_again_before_the_new_nodes_start(team: Team, monkeypatch: pytest.MonkeyPatch) -> None:
     team.form(1)
     team.power_off(1)

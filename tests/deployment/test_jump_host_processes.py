@@ -168,6 +168,7 @@ def test_a_restore_sees_an_old_node_that_comes_back(
     assert (site.deploy("--restore backup.snap --yes", 7)["code"], site.process(2)) == ("E_STILL_RUNS", 0)
 
 
+@pytest.mark.long
 def test_a_dry_run_finds_an_old_node_whose_machine_refuses_ssh(site: Loopback) -> None:
     """Through a tunnel, the doctor relies on this command."""
     site.form(1)

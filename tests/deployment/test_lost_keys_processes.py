@@ -78,6 +78,7 @@ def test_a_restore_revokes_the_keys_that_only_the_record_shows(lost: Loopback, h
     assert open_pki("copy/pki").access.revoked_serials == revoked
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("before", "backup"), [(Do.REVOKE, "alone.snap"), (Do.COMMIT, "fetched/backup.snap")])
 def test_an_interrupted_restore_revokes_them_too(lost: Loopback, before: Do, backup: str) -> None:
     take = runner.Runner.take
@@ -101,6 +102,7 @@ def test_a_restore_without_the_record_warns_and_can_be_repeated_with_it(lost: Lo
     assert_locked_out(lost)
 
 
+@pytest.mark.long
 def test_a_restore_names_the_keys_that_it_cannot_judge(site: Loopback) -> None:
     """An empty machine has n1's address, and n2 has a certificate but was never deployed."""
     site.form(1)
@@ -137,6 +139,7 @@ def test_a_restore_does_not_sign_with_a_ca_that_the_record_lists_as_lost(site: L
     assert not Path("copy/pki/n3").exists()
 
 
+@pytest.mark.long
 def test_a_repetition_with_the_record_locks_out_a_machine_whose_address_is_used_again(site: Loopback) -> None:
     site.form(1)
     shutil.copytree("prod", "copy")
@@ -153,6 +156,7 @@ def test_a_repetition_with_the_record_locks_out_a_machine_whose_address_is_used_
     connect(site, site.data(1) / "tls", machine=1)
 
 
+@pytest.mark.long
 def test_a_listed_machine_that_is_off_is_admitted_until_it_is_removed(site: Loopback) -> None:
     site.form(1, learner=2)
     shutil.copytree("prod", "copy")

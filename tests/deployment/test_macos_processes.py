@@ -5,6 +5,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from tests.deployment.loopback import FIRST, Loopback
 from tests.support.old_python import on_macos
 
@@ -15,6 +17,7 @@ def raftctl(line: str, code: int = 0) -> dict[str, Any]:
     return json.loads(done.stderr if code else done.stdout)
 
 
+@pytest.mark.long
 def test_a_cluster_is_formed_grown_upgraded_and_adopted(site: Loopback) -> None:
     site.write_file(1)
     assert raftctl("deploy prod/cluster.toml", 2)["code"] == "E_NEEDS_LINUX"

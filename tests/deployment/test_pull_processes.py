@@ -79,6 +79,7 @@ def test_a_clone_names_the_clients_that_it_cannot_renew(team: Team) -> None:
     assert team.tls("clone", "init --rotate forget --install").code == 6
 
 
+@pytest.mark.long
 def test_only_a_failure_advises_the_former_package(team: Team) -> None:
     team.write_nodes("prod", {"n1": 1, "n2": 2, "n3": 3})
     team.deploy("prod")

@@ -29,6 +29,7 @@ def reboot_warning(result: dict[str, Any]) -> str:
     return [note for note in result["notes"] if "reboot" in note][-1]
 
 
+@pytest.mark.long
 def test_a_restore_leaves_a_read_only_machine_out_and_looks_for_it_until_it_is_disabled(site: Loopback) -> None:
     site.form(1, 2)
     site.deploy("--gateway")
@@ -111,6 +112,7 @@ def test_a_disk_may_turn_read_only_after_the_survey(site: Loopback, monkeypatch:
     assert (site.process(2), unstopped()) == (0, ["n2"])
 
 
+@pytest.mark.long
 def test_a_record_that_cannot_be_written_is_reported_once(team: Team) -> None:
     team.form(2)
     team.write_nodes("prod", {"n1": 1})
@@ -118,6 +120,7 @@ def test_a_record_that_cannot_be_written_is_reported_once(team: Team) -> None:
         assert team.deploy("prod", RESTORE).output.count("cannot record") == 1
 
 
+@pytest.mark.long
 def test_other_stops_fail_if_they_cannot_disable(site: Loopback) -> None:
     site.form(1, learner=2)
     site.deploy("--gateway")
@@ -136,6 +139,7 @@ def test_a_restore_fails_if_a_read_only_machine_cannot_even_stop_its_gateway(sit
     assert "running.gateway" in site.deploy(RESTORE, 7)["why"]
 
 
+@pytest.mark.long
 def test_a_package_does_not_come_from_a_read_only_machine(site: Loopback) -> None:
     site.form(1, 2)
     site.raftctl("snapshot save backup.snap")

@@ -25,6 +25,7 @@ def advised(finding: dict[str, Any], option: str) -> str:
     return line[line.index("raftctl ") :]
 
 
+@pytest.mark.long
 def test_the_printed_commands_cure_a_deployed_cluster(site: Loopback, capsys: pytest.CaptureFixture[str]) -> None:
     site.write_file(1, 2, 3)
     words = ["format", "--cluster-file", "prod/cluster.toml", "--name", "n3", "--data-dir", "empty"]
@@ -73,6 +74,7 @@ def test_the_printed_commands_cure_a_deployed_cluster(site: Loopback, capsys: py
     assert site.raftctl("kv get kept")["value"] == "yes"
 
 
+@pytest.mark.long
 def test_the_printed_commands_reach_a_node_with_credentials(site: Loopback, capsys: pytest.CaptureFixture[str]) -> None:
     site.form(1, 2, 3)
     site.systemctl(2, "stop")

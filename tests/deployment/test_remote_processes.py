@@ -67,6 +67,7 @@ def test_a_drill_copies_into_its_own_folder_which_a_later_restore_inherits(
         site.power_off(2)
 
 
+@pytest.mark.long
 def test_after_the_loss_of_everything_the_key_is_kept_and_no_folder_is_guessed(
     site: Loopback, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -92,6 +93,7 @@ def test_after_the_loss_of_everything_the_key_is_kept_and_no_folder_is_guessed(
     assert (site.data(2) / "tls/ca.crt").read_bytes() == Path("prod/pki/ca.crt").read_bytes()
 
 
+@pytest.mark.long
 def test_the_newest_record_beside_a_backup_is_taken_over_only_after_the_confirmation(site: Loopback) -> None:
     """The remote has kept the first deployment.json, so the revocation is only under a name with a serial."""
     copy = form_with_remote(site)
@@ -115,6 +117,7 @@ def test_the_newest_record_beside_a_backup_is_taken_over_only_after_the_confirma
     assert "123456789" in (site.data(2) / "tls/access.toml").read_text()
 
 
+@pytest.mark.long
 def test_a_restore_sends_no_certificate_that_the_record_beside_its_backup_revokes(site: Loopback) -> None:
     """The confirmed plan was made before the record was taken over, so it would send that certificate."""
     copy = form_with_remote(site)
@@ -164,6 +167,7 @@ def make_room_for_a_new_ca(directory: str) -> None:
             path.rename(Path("forgotten", path.name))
 
 
+@pytest.mark.long
 @pytest.mark.parametrize(("way_out", "has_state"), [("current key", True), ("new CA", True), ("current key", False)])
 def test_a_restore_refuses_a_forgotten_ca_and_each_way_out_survives_an_interruption(
     site: Loopback, monkeypatch: pytest.MonkeyPatch, way_out: str, has_state: bool
@@ -203,6 +207,7 @@ def test_a_restore_refuses_a_forgotten_ca_and_each_way_out_survives_an_interrupt
     assert not is_admitted(site, 2, "leaver")
 
 
+@pytest.mark.long
 def test_a_wiped_machines_record_refuses_a_forgotten_ca_too(site: Loopback) -> None:
     """The machine has joined after the copy was made, so the copy does not know it as a member."""
     copy = lose_site_after_a_rotation(site)
@@ -214,6 +219,7 @@ def test_a_wiped_machines_record_refuses_a_forgotten_ca_too(site: Loopback) -> N
     assert "on 127.0.0.2" in refusal["why"]
 
 
+@pytest.mark.long
 def test_the_way_out_works_on_a_machine_that_has_missed_the_rotation(site: Loopback) -> None:
     form_with_remote(site)
     site.raftctl("tls revoke 0123456789 --unknown --install -f prod/cluster.toml")
@@ -235,6 +241,7 @@ def test_the_way_out_works_on_a_machine_that_has_missed_the_rotation(site: Loopb
     assert not is_admitted(site, 1, "forgotten/admin")
 
 
+@pytest.mark.long
 def test_a_restore_without_the_directory_names_what_else_the_record_has(site: Loopback) -> None:
     copy = form_with_remote(site)
     for words in (

@@ -110,6 +110,7 @@ def test_a_restore_keeps_the_revocations_and_admits_its_admin(site: Loopback, ha
     assert site.deploy()["steps"] == []
 
 
+@pytest.mark.long
 def test_the_backup_of_a_drill_locks_production_out_neither_before_its_restore_nor_after(site: Loopback) -> None:
     site.form(1)
     old = certificate("n1")
@@ -130,6 +131,7 @@ def test_the_backup_of_a_drill_locks_production_out_neither_before_its_restore_n
     assert old in shared(site)
 
 
+@pytest.mark.long
 def test_a_recovery_keeps_the_revocations_despite_a_damaged_list(site: Loopback) -> None:
     site.form(1, 2, 3, 4)
     as_colleague(site, "tls revoke billing --unknown")

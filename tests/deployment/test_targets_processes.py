@@ -12,8 +12,6 @@ from raftnode.cli_common.errors import RefusedError
 from raftnode.testing.nodes import reserved_ports
 from tests.deployment.loopback import FIRST, Loopback
 
-pytestmark = pytest.mark.long
-
 TARGETS = Path("prod/targets.json")
 ADVICE = "prod/targets.json has changed; if you use Prometheus, copy the file there again"
 

@@ -97,6 +97,7 @@ def test_a_clone_needs_only_the_key_of_the_ca(site: Loopback) -> None:
     site.raftctl("status --credentials prod/pki/n2", 9)
 
 
+@pytest.mark.long
 def test_a_lost_directory_is_adopted_while_its_clients_keep_working(site: Loopback) -> None:
     site.form(1)
     site.raftctl("tls client billing --role writer --prefix b/ -f prod/cluster.toml")

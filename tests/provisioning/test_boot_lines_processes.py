@@ -186,6 +186,7 @@ def history(tmp_path: Path, seed: int, monkeypatch: pytest.MonkeyPatch) -> Itera
     history.cluster.kill()
 
 
+@pytest.mark.long
 @pytest.mark.timeout(SECONDS_MAX)
 @pytest.mark.parametrize("seed", range(BOOT_SEEDS))
 def test_every_member_runs_its_boot_line_after_every_step(history: History) -> None:

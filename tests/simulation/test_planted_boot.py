@@ -183,6 +183,7 @@ BUGS: list[tuple[Callable[[Patch], None], str, int]] = [
 """Each bug, what its check says, and the seed to begin with: one that noticed it, which saves time."""
 
 
+@pytest.mark.long
 @pytest.mark.timeout(SECONDS_MAX)
 @pytest.mark.parametrize(("plant", "noticed", "first_seed"), BUGS)
 def test_a_planted_bug_is_noticed_by_its_check(

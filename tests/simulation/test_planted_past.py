@@ -132,6 +132,7 @@ def a_low_disk_is_reported_as_damage(patch: Patch) -> None:
     patch.setattr(Retention, "_note_cut", note_cut)
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("bug", BUGS, ids=lambda bug: bug.plant.__name__)
 def test_a_planted_bug_is_noticed_by_its_check(bug: Bug, monkeypatch: Patch) -> None:
     bug.plant(monkeypatch)
