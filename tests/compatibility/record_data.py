@@ -2,8 +2,8 @@
 
 record.py runs this with the release's Python. FOLDER/data gets a key-value store, FOLDER/gateway a store with etcd
 leases, FOLDER/past a store with a retained past, FOLDER/embedded an embedded node, FOLDER/boot a cluster that the boot
-line has formed, FOLDER/deployment a deployment, FOLDER/drill a restored one, and FOLDER/joined a restored cluster that
-a node has joined. README.md lists the files.
+line has formed, FOLDER/deployment a deployment, FOLDER/access one with tokens and shared revocations, FOLDER/drill a
+restored one, and FOLDER/joined a restored cluster that a node has joined. README.md lists the files.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ from zoneinfo import ZoneInfo
 import tomli_w
 from gateway import call, contents, running_gateway, tls_of
 from inventory import Inventory, InventoryV1, Item, state_of
-from record_deployment import record_deployment, record_drill
+from record_deployment import record_access, record_deployment, record_drill
 
 from raftnode.client import Absent, Client, Delete, Increment, Put
 from raftnode.embedded import Node
@@ -296,6 +296,8 @@ def main() -> None:
         record_boot()
     with recording(folder / "deployment"):
         record_deployment(ADDRESS)
+    with recording(folder / "access"):
+        record_access(ADDRESS)
     with recording(folder / "drill"):
         record_drill(ADDRESS, folder / "data" / "backup.snap")
     with recording(folder / "joined"):

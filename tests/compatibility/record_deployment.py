@@ -139,6 +139,24 @@ def record_deployment(address: str) -> None:
             raftctl(line)
 
 
+def record_access(address: str) -> None:
+    """No deployment follows the revocations, so on the machine only revoked.json has them."""
+    with deploying(address, "keep = 3\n") as deploy:
+        raftctl(deploy)
+        for line in (
+            f"tls client shop --read config/ --write orders/ -f {FILE}",
+            f"tls token ci --read config/ --write orders/ -f {FILE}",
+            f"tls client intern --role writer -f {FILE}",
+            f"tls token script --role writer -f {FILE}",
+            f"deploy {FILE}",
+            "kv put config/color blue",
+            f"tls revoke intern -f {FILE}",
+            f"tls revoke script -f {FILE}",
+            "snapshot save backup.snap",
+        ):
+            raftctl(line)
+
+
 def record_drill(address: str, backup: Path) -> None:
     """Restore a backup on a new machine, which gives the cluster its own folder at the remote."""
     shutil.copy(backup, "backup.snap")

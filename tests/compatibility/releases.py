@@ -19,7 +19,7 @@ COMMITS: dict[str, str] = {
     "0.1.0": "f1b554c306b2c839906bed65892fb9045d6d44b9",
     "0.2.0": "ea3c74582ede594a9f858333f65aa5f4d1feb19c",
     "0.3.0": "b9d9d362f422be541a6258372b91fc886b0efca1",
-    "0.11.0": "29b7fa521c419c6bb5b3bf87c89ab2013d3b72ce",
+    "0.13.0": "93299227a2fa6cbc6f757b12c30c627c40a2cfd4",
     LAST: INTERFACE["commit"],
 }
 """The releases that tests install from the history of this repository."""

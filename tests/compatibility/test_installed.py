@@ -242,7 +242,7 @@ def test_scripts_get_what_they_got(release: Path, cluster: MixedCluster) -> None
     assert sorted(found) == sorted(BREAKS["commands"])
 
 
-def test_the_release_grants_less_to_a_client_that_reads_more_than_it_writes(release: Path, tmp_path: Path) -> None:
+def test_both_versions_grant_the_same_rights_and_keep_a_revocation(release: Path, tmp_path: Path) -> None:
     """Each version's raftctl asks each version's node and gateway, with a certificate and with a token."""
     node, gateway = (f"127.0.0.1:{port}" for port in free_ports(2))
     pki, data = tmp_path / "c" / "pki", tmp_path / "c" / "data" / "n1"
@@ -261,7 +261,8 @@ def test_the_release_grants_less_to_a_client_that_reads_more_than_it_writes(rele
         return True
 
     assert raftctl(release, f"cluster init c --tls --nodes 1 --base-port {node.partition(':')[2]}").returncode == 0
-    for kind in ("client app --read config/ --write svc/", "token ci --read config/ --write svc/", "gateway n1"):
+    rights = "--read config/ --write svc/"
+    for kind in (f"client app {rights}", f"token ci {rights}", "client intern --role reader", "gateway n1"):
         assert raftctl(None, f"tls {kind} -f c").returncode == 0
     shutil.copy(pki / "access.toml", data / "tls")
     for version in (release, None):
@@ -271,12 +272,14 @@ def test_the_release_grants_less_to_a_client_that_reads_more_than_it_writes(rele
             for client, name in itertools.product((release, None), ("app", "ci")):
                 lines = ("put svc/a 1", "list config/", "put config/a 1", "list other/")
                 done = [raftctl(client, f"kv {line} --credentials {pki / name}") for line in lines]
-                assert [each.returncode for each in done] == [0, 9 if version else 0, 9, 9]
-                assert client or "--prefix" not in done[1].stderr, "that advice would grant writing"
+                assert [each.returncode for each in done] == [0, 0, 9, 9]
+            if version:
+                assert raftctl(None, "tls revoke intern -f c").returncode == 0
+            assert raftctl(version, f"kv list --credentials {pki / 'intern'}").returncode == 9
             own = str(pki / "n1-gateway")
             with running_gateway(node, gateway, program(version, "raftnode"), own, env=environment(version)):
                 asked = (("kv/put", b"svc/a"), ("kv/range", b"config/a"), ("kv/put", b"config/a"), ("kv/range", b"x"))
-                assert [is_allowed(*each) for each in asked] == [True, version is None, False, False]
+                assert [is_allowed(*each) for each in asked] == [True, True, False, False]
         finally:
             assert raftctl(version, "cluster down c").returncode == 0
 

@@ -14,7 +14,7 @@ from tests.support.scale import DEEP
 
 pytestmark = [
     pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages"),
-    pytest.mark.parametrize("release", ["0.1.0", "0.3.0", "0.11.0"], indirect=True),
+    pytest.mark.parametrize("release", ["0.1.0", "0.3.0", "0.13.0"], indirect=True),
 ]
 
 SETTINGS = {"raft": {"election_timeout_min": "1s", "election_timeout_max": "2s"}}

@@ -1,4 +1,4 @@
-"""Programs that follow the manual of 0.13.0. The argument is the HOST:PORT of a new cluster with the only node n1."""
+"""Programs that follow the manual of 0.14.0. The argument is the HOST:PORT of a new cluster with the only node n1."""
 
 import asyncio
 import json
@@ -595,6 +595,40 @@ def develop_with_a_temporary_node(address: str) -> None:
             node.terminate()
 
 
+def connect_as_raftctl_does() -> None:
+    output_of("context", "set", "saved", "-e", ADDRESS)
+    program = "from raftnode.client import Client; Client.from_environment().put('from', 'the environment')"
+    script = 'eval "$("$0" -P -m raftctl context show saved --export)" && "$0" -P -c "$1"'
+    subprocess.run(["sh", "-c", script, sys.executable, program], check=True)
+    assert raftctl("kv", "get", "from") == b"the environment\n"
+
+
+def read_in_a_transaction(client: Client) -> None:
+    before = client.put("compared", "1").revision
+    client.txn([Value("compared", "1")], [Get("compared")])
+    assert client.put("compared", "2").revision == before + 1
+
+
+def restore_a_local_copy(folder: Path, address: str) -> None:
+    """The copy has TLS, a client with two kinds of prefix, and a revoked one."""
+    backup, copy = str(folder / "backup.snap"), str(folder / "copy")
+    raftctl("snapshot", "save", backup)
+    output_of(
+        "cluster", "init", copy, "--restore", backup, "--tls", "--nodes", "1", "--base-port", address.split(":")[1]
+    )
+    output_of("tls", "client", "app", "--read", "compared", "--write", "app/", "-f", copy)
+    try:
+        output_of("cluster", "up", copy, "--timeout", "60s")
+        output_of("cluster", "restart", copy, "--yes", "--timeout", "60s")
+        app = ("-e", address, "--credentials", f"{copy}/pki/app", "--timeout", "60s")
+        assert output_of("kv", "get", "compared", *app) == b"2\n"
+        output_of("kv", "put", "compared", "3", *app, exit_code=9)
+        output_of("tls", "revoke", "app", "-f", copy, "--timeout", "60s")
+        output_of("kv", "get", "compared", *app, exit_code=9)
+    finally:
+        output_of("cluster", "down", copy)
+
+
 def main(stack: ExitStack) -> None:
     def folder() -> Path:
         return Path(stack.enter_context(tempfile.TemporaryDirectory()))
@@ -647,6 +681,9 @@ def main(stack: ExitStack) -> None:
     form_a_cluster(stack)
     explain_the_id_of_a_context(status.cluster_id)
     refuse_an_unset_shell_variable(client)
+    connect_as_raftctl_does()
+    read_in_a_transaction(client)
+    restore_a_local_copy(folder(), address())
 
 
 if __name__ == "__main__":
