@@ -207,7 +207,7 @@ def test_restore_moves_nothing_if_it_cannot_create_the_new_directory(tmp_path: P
 
 
 def old_programs(folder: Path, form: str) -> list[str]:
-    """Return the options for programs of 0.9.0, which comes after 0.13.0 as text."""
+    """Return the options for programs of 0.9.0, which comes after 0.14.0 as text."""
     folder.mkdir()
     if form == "wheels":
         (folder / "raftctl-0.9.0-py3-none-any.whl").touch()

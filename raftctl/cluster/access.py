@@ -1,7 +1,7 @@
 """Compares whom the nodes and gateways admit: their tokens, and the revocations that they enforce.
 
-Copies of access.toml may differ in revocations that the members' list has too. Only a node or gateway that shares no
-list is still judged by its whole file. None of these problems makes a cluster degraded.
+Copies of access.toml may differ in revocations that the members' list has too. A status in an old bundle has no list,
+and is judged by its whole file. None of these problems makes a cluster degraded.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -166,13 +166,16 @@ def _fullest(nodes: Mapping[str, _InUse]) -> list[RevocationStatus]:
     return [status for status in statuses if status.shared_count == most]
 
 
-def _lacks(status: RevocationStatus, fullest: Sequence[RevocationStatus]) -> bool:
+def _lacks(status: RevocationStatus | None, fullest: Sequence[RevocationStatus]) -> bool:
+    # A gateway is a client, and so is admitted even if it is too old to fetch the list.
+    if status is None:
+        return any(other.shared_count for other in fullest)
     return any(status.shared != other.shared and status.enforced != other.enforced for other in fullest)
 
 
 def _missing_problems(nodes: Mapping[str, _InUse]) -> Iterator[Problem]:
     fullest = _fullest(nodes)
-    if late := tuple(name for name, each in nodes.items() if each.status and _lacks(each.status, fullest)):
+    if late := tuple(name for name, each in nodes.items() if _lacks(each.status, fullest)):
         fact = f"{_has(late)} not got all revocations of the other members: revoked clients are accepted there"
         advice = "a node gets them as soon as it is connected to the others with TLS; check that"
         yield Problem(MISSING, "", fact, advice, raftctl("tls status"), members=late)
@@ -185,9 +188,7 @@ def _missing_problems(nodes: Mapping[str, _InUse]) -> Iterator[Problem]:
 
 
 def _unshared_problems(nodes: Mapping[str, _InUse], known: KnownAccess) -> Iterator[Problem]:
-    if any(each.status is None for each in nodes.values()):
-        yield from _old_node_problems(nodes, known)
-    elif known.lists is not None:
+    if known.lists is not None:
         yield from _listed_unshared_problems(known.lists, known.in_file)
     elif holders := [name for name, each in nodes.items() if each.status and each.status.unshared_count]:
         fact = f"{_has(holders)} revocations that are only in access.toml, so a new node would lack them"
@@ -214,23 +215,6 @@ def _listed_unshared_problems(lists: "Survey", in_file: frozenset[str]) -> Itera
     yield Problem(UNSHARED, "", fact, advice, raftctl("tls revoke", first), members=late)
 
 
-def _may_ignore_list(nodes: Mapping[str, _InUse], known: KnownAccess) -> bool:
-    """Return whether the shared list may have a revocation that the CA's access.toml lacks."""
-    fullest = _fullest(nodes)
-    if not fullest or not fullest[0].shared_count:
-        return False
-    if known.lists is None:
-        return fullest[0].shared != digest_of(known.in_file)
-    return not known.lists.shared <= known.in_file
-
-
-def _old_node_problems(nodes: Mapping[str, _InUse], known: KnownAccess) -> Iterator[Problem]:
-    if _may_ignore_list(nodes, known):
-        old = tuple(name for name, each in nodes.items() if each.status is None)
-        fact = f"{_has(old)} a version that ignores the members' revocations: revoked clients may be accepted there"
-        yield Problem(MISSING, "", fact, "finish the upgrade; see the versions", raftctl("status -o wide"), members=old)
-
-
 def _gateway_problems(
     nodes: Mapping[str, _InUse], gateways: Mapping[str, _InUse], known: KnownAccess
 ) -> Iterator[Problem]:
@@ -242,8 +226,8 @@ def _gateway_problems(
         fact = f"{_gateways_have(late)} {differs}: {_effect([gateways[name] for name in late])}"
         advice, command = "see how to copy the CA's file there", raftctl("tls gateway", *late)
         yield Problem(GATEWAY_FILE_DIFFERS, "", fact, advice, command, members=late)
-    fullest, ignores = _fullest(nodes), _may_ignore_list(nodes, known)
-    late = tuple(name for name, (_, status) in gateways.items() if (_lacks(status, fullest) if status else ignores))
+    fullest = _fullest(nodes)
+    late = tuple(name for name, each in gateways.items() if _lacks(each.status, fullest))
     if late:
         fact = f"{_gateways_have(late)} other revocations than the members: revoked clients may be accepted there"
         advice = "upgrade or restart each, which then fetches the members' list; check that"

@@ -19,7 +19,6 @@ from raftnode.client.errors import failed_error
 from raftnode.wire.client import AddRevocations, GetRevocations, Request, Revocations
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.revocations import ShownCertificates, by_name, by_serial
-from raftnode.wire.versions import version_key
 
 ASK_S: Final = 2.0
 """How long a node may take to answer, even after the command's deadline."""
@@ -28,17 +27,8 @@ STORE_S: Final = 4.0
 POLL_S: Final = 0.1
 LOOK_S: Final = 0.5
 
-SHARING_VERSION: Final = "0.14.0"
-"""Earlier nodes and gateways read only their access.toml."""
-
-
-class Lack(NamedTuple):
-    """Why a node or a gateway is not known to have a revocation."""
-
-    reason: str
-    """Completes a sentence that begins with its name."""
-    is_old: bool = False
-    """Whether its version ignores the shared list. Waiting does not help then."""
+Lack = str
+"""Why a node or a gateway is not known to have a revocation. It completes a sentence that begins with its name."""
 
 
 class Survey(NamedTuple):
@@ -102,7 +92,7 @@ class Spread(NamedTuple):
     @property
     def why_missing(self) -> str:
         """The same as text, such as "n3 does not answer"."""
-        return "; ".join(f"{name} {lack.reason}" for name, lack in self.missing.items())
+        return "; ".join(f"{name} {lack}" for name, lack in self.missing.items())
 
 
 def everywhere(found: Spread) -> bool:
@@ -197,8 +187,7 @@ def spread(
     while True:
         nodes.take(asked)
         gateways.take(asked.answers.values())
-        is_hopeless = all(lack.is_old for lack in result().missing.values()) or asked.denial is not None
-        is_over = enough(result()) or is_hopeless or cluster.deadline.passed
+        is_over = enough(result()) or asked.denial is not None or cluster.deadline.passed
         if is_over or next_look.passed:
             gateways.look(cluster)
             next_look = Deadline(ASK_S)
@@ -225,7 +214,7 @@ class _Nodes:
         for member in self._view.members:
             answer = asked.answers.get(member.route)
             if member.id in self._lacks and answer is not None:
-                self._lacks[member.id] = Lack(f"cannot save it: {answer.unsaved}") if answer.unsaved else _UNCONFIRMED
+                self._lacks[member.id] = f"cannot save it: {answer.unsaved}" if answer.unsaved else _UNCONFIRMED
             elif member.id in self._lacks and asked.is_settled(member.route):
                 self._lacks[member.id] = _why_silent(member, asked)
             if answer is not None and self._wanted.issubset(answer.shared):
@@ -278,8 +267,7 @@ class _Gateways:
                 if gateway.is_current and self._wanted.issubset(answer.shared):
                     self._confirmed.add(gateway.name)
                 elif gateway.name not in excused:
-                    is_old = version_key(gateway.version) < version_key(SHARING_VERSION)
-                    self._connected[gateway.name] = _old(gateway.version) if is_old else _UNCONFIRMED
+                    self._connected[gateway.name] = _UNCONFIRMED
 
     def look(self, cluster: Cluster) -> None:
         """Ask the unreported gateways at their URLs."""
@@ -296,19 +284,17 @@ class _Gateways:
 
     def _why_unconnected(self, gateway: Gateway) -> Lack:
         if gateway.answers and gateway.member_id in self._with_revoked_certificate(self._found.shared):
-            return Lack("runs with a revoked certificate: stop it, or renew that")
-        # Nodes of an earlier version do not report their gateways.
-        is_old = any(lack.is_old for lack in self._found.silent.values())
+            return "runs with a revoked certificate: stop it, or renew that"
         if gateway.answers:
-            return Lack("runs, but has no connection to a node that shares revocations", is_old)
-        return Lack(f"may be stopped or cut off ({gateway.url}: {gateway.reason})", is_old)
+            return "runs, but has no connection to a node that shares revocations"
+        return f"may be stopped or cut off ({gateway.url}: {gateway.reason})"
 
     def by_name(self) -> dict[str, Lack | None]:
         found = {**self._unconnected, **self._connected, **dict.fromkeys(self._confirmed)}
         return dict(sorted(found.items()))
 
 
-_UNCONFIRMED: Final = Lack("has not confirmed it")
+_UNCONFIRMED: Final = "has not confirmed it"
 
 
 def _ask(cluster: Cluster, requests: Mapping[str, Request[Revocations]], wait_s: float = 0.0) -> Answers[Revocations]:
@@ -323,18 +309,14 @@ def _recorded(answer: Revocations | None, members: Collection[int]) -> set[str]:
 
 def _refusal(asked: Answers[Revocations]) -> CommandError | None:
     for failed in asked.failed.values():
-        if not failed.version and not failed.code.is_temporary:
+        if not failed.code.is_temporary:
             return command_error(failed_error(failed))
     return None
 
 
 def _why_silent(member: Member, asked: Answers[Revocations]) -> Lack:
     if failed := asked.failed.get(member.route):
-        return _old(failed.version) if failed.version else Lack(f"has answered: {failed.message}")
+        return f"has answered: {failed.message}"
     if member.route in asked.denied:
-        return Lack(f"cannot be asked: {asked.reasons[member.route]}")
-    return Lack(f"is {member.condition}" if member.status is None and not member.up else "does not answer")
-
-
-def _old(version: str) -> Lack:
-    return Lack(f"runs version {version}, which reads only its access.toml", is_old=True)
+        return f"cannot be asked: {asked.reasons[member.route]}"
+    return f"is {member.condition}" if member.status is None and not member.up else "does not answer"

@@ -1,7 +1,7 @@
 """Carries the revocations of pki/access.toml over to the list that the members share.
 
 That is a plan's last step. Its first one is the reverse, so that the machines' files and the record have the whole
-list, which a downgrade to 0.13.0 needs.
+list, which a restore from an older backup needs.
 """
 
 from typing import Final
@@ -36,12 +36,11 @@ def share(site: Site, facts: Facts) -> list[str]:
     with site.cluster(facts.cluster_id, site.endpoints) as cluster:
         found = survey(cluster, facts.view)
         revocations = _unshared(site, facts, found).ready
-        if not revocations or not facts.has_shared_list:
+        if not revocations:
             return []
         cluster.deadline = Deadline(min(site.timeout, SHARE_S))
         result = spread(cluster, revocations, enough=majority, found=found)
-    # The old nodes have got the file.
-    lacking = [f"{name} {lack.reason}" for name, lack in result.nodes.items() if lack and not lack.is_old]
-    if result.has_majority or not lacking:
+    if result.has_majority:
         return []
+    lacking = [f"{name} {lack}" for name, lack in result.nodes.items() if lack]
     return [f"warning: no majority has stored the revocations yet: {'; '.join(lacking)}"]

@@ -403,7 +403,7 @@ class UpkeepPlanner(RolloutPlanner):
             plan.add(Do.RECORD, *(facts.unrecorded if facts.unrecorded and not plan.steps else ["the records"]))
 
     def _share_revocations(self) -> None:
-        """Give the members' list the revocations of the file. This comes last, when the nodes are new enough for it."""
+        """Give the members' list the revocations of the file. This comes last, when the nodes run."""
         facts, plan = self.facts, self.plan
         revocations = {*facts.unshared.ready, *map(by_serial, self._revoked)}
         for revocation, holder in facts.unshared.in_use.items():
@@ -415,8 +415,8 @@ class UpkeepPlanner(RolloutPlanner):
                     "that certificate; to replace it"
                 )
                 plan.notes.append(advise(reason, "tls renew", holder, "--install", "-f", facts.file.path))
-        may_get_list = any(map(plan.has, (Do.START, Do.RESTART)))
-        if revocations and (facts.has_shared_list or may_get_list):
+        will_answer = facts.view is not None or plan.has(Do.START) or plan.has(Do.RESTART)
+        if revocations and will_answer:
             plan.add(Do.SHARE, *sorted(map(subject_of, revocations)))
 
     def _gets_valid_certificate(self, holder: str) -> bool:

@@ -136,7 +136,7 @@ class MemberLog:
             first += len(entries)
 
     def time_spans(self) -> list[TimeSpan]:
-        """Return the times that the node remembers. A node before 0.14.0 remembers none."""
+        """Return the times that the node remembers."""
         self._cluster.deadline = Deadline(self._ctx.timeout)
         return self._cluster.call_any(GetLog(0, NO_INDEX, NO_INDEX, spans=True), self.address).spans
 

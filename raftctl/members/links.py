@@ -12,7 +12,7 @@ from raftnode.cli_common.text import printable
 from raftnode.client.connections.member_address import forwarding_advice
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import failed_error
-from raftnode.wire.client import ErrorCode, LinksProbed, MemberState, ProbeLinks
+from raftnode.wire.client import LinksProbed, MemberState, ProbeLinks
 
 PROBE_S: Final = 60.0
 """The limit for one probe. A node ends it earlier, after its longest election timeout."""
@@ -22,12 +22,10 @@ NODE_SHARE: Final = 0.75
 
 
 class Links(NamedTuple):
-    """The links from one voter to the others, by their ids. A link that is in neither set does not count."""
+    """The links from one voter to the others."""
 
     reached: frozenset[int] = frozenset()
-    """They have answered it since the probe began."""
-    untested: frozenset[int] = frozenset()
-    """These links cannot be tested, because one end runs an earlier release."""
+    """The ids of the voters that have answered it since the probe began."""
     failure: str = ""
     """Why the voter could not be asked; empty if it could."""
 
@@ -51,7 +49,7 @@ def probe_links(cluster: Cluster, view: View, voters: Sequence[Member]) -> dict[
     if not asked.answers and asked.not_allowed is not None:
         raise command_error(failed_error(asked.not_allowed))
     too_old = set() if cluster.asked is None else cluster.asked.too_old
-    return {voter.id: _links_of(voter, ids - {voter.id}, asked, too_old) for voter in voters}
+    return {voter.id: _links_of(voter, asked, too_old) for voter in voters}
 
 
 def linked_voters(reach: Mapping[int, Set[int]], quorum: int, leader: int | None) -> int:
@@ -69,17 +67,15 @@ def linked_voters(reach: Mapping[int, Set[int]], quorum: int, leader: int | None
     return max(len(group), with_leader, min(best, quorum - 1))
 
 
-def _links_of(voter: Member, others: frozenset[int], asked: Answers[LinksProbed], too_old: Set[str]) -> Links:
+def _links_of(voter: Member, asked: Answers[LinksProbed], too_old: Set[str]) -> Links:
     if voter.route in too_old:
-        return Links(untested=others)
+        return Links(failure="its version is too old")
     if voter.status is None:
         advice = f" ({forwarding_advice(voter.address)})" if voter.is_unforwarded else ""
         return Links(failure=f"it does not answer from here{advice}")
     if (answer := asked.answers.get(voter.route)) is not None:
-        return Links(frozenset(answer.reached), frozenset(answer.untested))
+        return Links(frozenset(answer.reached))
     refusal = asked.failed.get(voter.route)
     if refusal is None:
         return Links(failure=printable(asked.reasons.get(voter.route, "no answer in time")))
-    if refusal.code is ErrorCode.BAD_REQUEST:
-        return Links(untested=others)
     return Links(failure=printable(refusal.message))

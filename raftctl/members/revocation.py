@@ -153,12 +153,6 @@ class Revocation:
         """Yield a warning for each certificate that stays valid, or may."""
         gateway = self.name + GATEWAY_SUFFIX
         holders = [self.name, gateway] if self._had_gateway or issued.gateway else [self.name]
-        if self._is_too_old:
-            old = name_list(m.name for m in found.view.members if m.id in found.silent and found.silent[m.id].is_old)
-            for holder in holders:
-                what = f"the certificates of {holder} stay valid, because the version of {old} reads only access.toml"
-                yield f"{what}; revoke them there" + self._ctx.at_authority(raftctl("tls revoke", holder, "--install"))
-            return
         seen = {self.name: recorded.node | issued.node, gateway: recorded.gateway | issued.gateway}
         for holder in holders:
             if not seen[holder]:
@@ -168,14 +162,6 @@ class Revocation:
             yield f"a certificate of {self.name} may stay valid: {damage.what}: {damage.why}"
 
     @property
-    def _is_too_old(self) -> bool:
-        """Whether so many voters ignore the shared list that no majority can store it."""
-        assert self._found is not None, "the nodes were asked"
-        voters = [member.id for member in self._found.view.members if member.kind == "voter"]
-        old = [node for node, lack in self._found.silent.items() if lack.is_old and node in voters]
-        return bool(old) and len(voters) - len(old) <= len(voters) // 2
-
-    @property
     def _revocations(self) -> set[str]:
         return set(map(by_serial, self.serials))
 
@@ -183,7 +169,7 @@ class Revocation:
     def _must_spread(self) -> bool:
         """Whether a majority of the voters does not have all the revocations on disk yet."""
         found = self._found
-        if found is None or not self.serials or self._is_too_old:
+        if found is None or not self.serials:
             return False
         voters = [found.answers.get(member.id) for member in found.view.members if member.kind == "voter"]
         stored = [each for each in voters if each and not each.unsaved and self._revocations.issubset(each.shared)]
@@ -219,7 +205,7 @@ class Revocation:
     @property
     def revoked(self) -> list[str]:
         """The serial numbers that the members are to refuse."""
-        return sorted(self.serials) if self.serials and not self._is_too_old else []
+        return sorted(self.serials)
 
     def record(self) -> dict[str, Any]:
         """Return the fields for JSON; none without TLS."""
@@ -259,7 +245,7 @@ class Revocation:
             if self._found is None:
                 kept += "; if it does not return, revoke them: " + self._again
             self._ctx.note(kept)
-        elif self.changed and not self._is_too_old:
+        elif self.changed:
             self._ctx.note(f"the certificates of {self.name} are revoked")
 
     def _revoke(self) -> bool:
@@ -285,10 +271,7 @@ class Revocation:
         if not result.has_majority:
             raise UnknownOutcomeError(what, result.why_missing, advise("see why", "status") + "; then " + finish)
         if result.missing:
-            rest = f"the revocation of {self.name} keeps spreading: {result.why_missing}"
-            if any(lack.is_old for lack in result.missing.values()):
-                rest += "; upgrade, or copy it" + self._ctx.at_authority(raftctl("tls revoke", self.name, "--install"))
-            self._warnings.append(rest)
+            self._warnings.append(f"the revocation of {self.name} keeps spreading: {result.why_missing}")
         return result.changed or is_written
 
     def _spread(self) -> Spread | None:

@@ -40,8 +40,6 @@ class Stop(NamedTuple):
     """How many more voters would count if they could connect to each other."""
     is_unasked: bool = False
     """Whether one of the other voters could not be asked to test its links."""
-    warning: str = ""
-    """Set if the quorum relies on links that could not be tested."""
 
     @property
     def votes(self) -> bool:
@@ -129,13 +127,13 @@ def check_member(
     """Return the verdict of `check_stop()` with the member's refused files, and warnings of what was not checked."""
     stop = check_stop(cluster, member, warn)
     refused, unchecked = _refused_files(cluster, stop.member)
-    return stop._replace(refused_files=refused), [stop.warning, *unchecked] if stop.warning else unchecked
+    return stop._replace(refused_files=refused), unchecked
 
 
 def check_stop(cluster: Cluster, member: str, warn: Callable[[str], object] = lambda text: None) -> Stop:
     """Ask the nodes whether a member can stop. Wait for a leader, and for a link that is being dialed again.
 
-    The remaining voters test the links between them. If they are too old for that, `Stop.warning` says so.
+    The remaining voters test the links between them.
 
     A member without a vote needs no leader. `warn` is then called, because it may have been promoted since.
     """
@@ -185,16 +183,9 @@ def evaluate_stop(view: View, member: Member, probed: Mapping[int, Links] | None
     able = _able_voters(view, member)
     links = {voter.id: _known_links(voter, able, probed) for voter in able}
     leader = None if view.leader is None else view.leader.node_id
-    left = linked_voters({voter: each.reached | each.untested for voter, each in links.items()}, view.quorum, leader)
-    proved = linked_voters({voter: each.reached for voter, each in links.items()}, view.quorum, leader)
+    left = linked_voters({voter: each.reached for voter, each in links.items()}, view.quorum, leader)
     if left < len(able):
         reasons += [reason for voter in able if (reason := _unlinked_reason(voter, able, links[voter.id]))]
-    warning = ""
-    if probed is not None and proved < view.quorum <= left:
-        warning = (
-            f"warning: the links between {name_list(voter.name for voter in able)} were not tested, because that needs "
-            "raftnode 0.14.0 or later; a link that broke in the last 15 seconds may be missed"
-        )
     return Stop(
         member,
         view.voters,
@@ -205,7 +196,6 @@ def evaluate_stop(view: View, member: Member, probed: Mapping[int, Links] | None
         joining=tuple(m.name for m in view.members if m.awaits_vote and m.id != member.id),
         unlinked=len(able) - left,
         is_unasked=any(each.failure for each in links.values()),
-        warning=warning,
     )
 
 
@@ -215,19 +205,20 @@ def _able_voters(view: View, member: Member) -> list[Member]:
 
 
 def _known_links(voter: Member, able: list[Member], probed: Mapping[int, Links] | None) -> Links:
-    """Return the result of a voter's probe. An untested link counts only if its status shows a connection."""
+    """Return the result of a voter's probe, or else the connections that its status shows."""
     peers = [peer for peer in able if peer.id != voter.id]
     ids = frozenset(peer.id for peer in peers)
-    links = Links(untested=ids) if probed is None else probed.get(voter.id, Links())
-    connected = ids.difference(_unreached(voter, peers))
-    return Links(links.reached & ids, links.untested & connected, links.failure)
+    if probed is None:
+        return Links(ids.difference(_unreached(voter, peers)))
+    links = probed.get(voter.id, Links())
+    return links._replace(reached=links.reached & ids)
 
 
 def _unlinked_reason(voter: Member, able: list[Member], links: Links) -> str:
     """Return which links of a voter do not count; empty if all do."""
     if links.failure:
         return f"{voter.name} cannot be asked to test its links: {links.failure}"
-    counted_ids = links.reached | links.untested | {voter.id}
+    counted_ids = links.reached | {voter.id}
     names = [peer.name for peer in able if peer.id not in counted_ids]
     return f"{voter.name} cannot connect to {name_list(names)}" if names else ""
 

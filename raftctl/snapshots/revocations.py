@@ -7,10 +7,9 @@ from raftctl.cluster.view import Member
 from raftctl.offline.data_dir import storage_errors
 from raftctl.offline.revocations import Gathered, revocations_in_directory
 from raftctl.output.text import escape_text
-from raftctl.snapshots.nodes import SnapshotUnavailable, ask_member
+from raftctl.snapshots.nodes import ask_member
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.dispatch.discovery import SILENT_S
-from raftnode.config.access_file import ACCESS_FILE
 from raftnode.storage.data_dir import DataDirError, read_identity
 from raftnode.storage.filesystem import RealFilesystem
 from raftnode.storage.inspect import check_place
@@ -24,17 +23,8 @@ def from_member(cluster: Cluster, source: Member, shared: frozenset[str]) -> Gat
 
     Raises MemberLost, SnapshotUnavailable or CommandError if that member does not give them.
     """
-    gaps: tuple[str, ...] = ()
-    try:
-        answer = ask_member(cluster, source, GetRevocations(0), SILENT_S)
-        own = [*answer.shared, *answer.unshared]
-    except SnapshotUnavailable as cause:
-        if cause.error.code != "E_VERSION":
-            raise
-        own = []
-        if source.status is None or source.status.tls is not None:
-            gaps = (f"{source.name} is too old to report those in its {ACCESS_FILE}",)
-    return Gathered(shared.union(own), gaps)
+    answer = ask_member(cluster, source, GetRevocations(0), SILENT_S)
+    return Gathered(shared.union(answer.shared, answer.unshared))
 
 
 def from_directories(data_dirs: Sequence[str]) -> Gathered:

@@ -15,8 +15,6 @@
     [[revoked]]
     serial = "7EAC04F1"                     # one certificate or token; or name = "billing": all of a client's
 
-Version 0.13.0 uses only the first section of a token, and so grants less. An unknown key would stop its start.
-
 A revoked name matches regardless of case and surrounding spaces. It may also have the form client/billing, as in the
 certificate. Each node reads its own copy, in the `tls` directory of its data directory.
 """

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Collection
 from typing import Final
 
-from raftnode.client import AsyncClient, ClientError, VersionMismatch
+from raftnode.client import AsyncClient, ClientError
 from raftnode.client.deadline import Deadline
 from raftnode.gateway.store import TIMEOUT_S
 from raftnode.gateway.tls import GatewayTls
@@ -26,12 +26,7 @@ class RevocationFollower:
     async def fetch(self, client: AsyncClient, address: str) -> None:
         """Put the revocations of one node in force. Raises ClientError or CredentialsError."""
         request = FollowRevocations(0, self._digests.get(address, ""))
-        try:
-            found = await client._store.dispatcher.call_node(address, request, Deadline(TIMEOUT_S))
-        except VersionMismatch as error:
-            # In a rolling upgrade, a node may not know the request.
-            self._log("debug", "gateway.revocations_not_fetched", node=address, reason=str(error))
-            return
+        found = await client._store.dispatcher.call_node(address, request, Deadline(TIMEOUT_S))
         self._tls.revoke(found.shared)
         self._digests[address] = found.digest
 

@@ -194,13 +194,12 @@ def access_warning(name: str, own: AccessList, leaders: TlsStatus | None) -> tup
 
     The node gets the shared revocations from the members.
     """
-    if leaders is None or leaders.access in ("", own.digest):
+    if leaders is None or leaders.revocations is None or leaders.access in ("", own.digest):
         return None
-    # An earlier version shares nothing, and reports only the digest of its whole file.
     known, effects = leaders.revocations, []
-    if known is None or (known.unshared_count and known.enforced != digest_of(own.revocations)):
+    if known.unshared_count and known.enforced != digest_of(own.revocations):
         effects.append("revoked clients may be able to connect to it")
-    if known is not None and known.tokens != own.tokens_digest:
+    if known.tokens != own.tokens_digest:
         effects.append("it accepts other tokens")
     if not effects:
         return None

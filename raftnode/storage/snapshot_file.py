@@ -106,7 +106,7 @@ class SnapshotHead(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BackupHead(SnapshotHead, frozen=True, array_like=True):
-    """A head with revocations. Version 0.13.0 skips these fields."""
+    """A head with revocations."""
 
     revocations: tuple[Revocation, ...] = ()
     filler: bytes = b""

@@ -3,7 +3,7 @@
     raft://CLUSTER/node/NAME
     raft://CLUSTER/client/NAME?role=ROLE&role=ROLE&prefix=PREFIX
 
-A client that may read more than it may write has a second URI. Version 0.13.0 ignores it, and so grants less:
+A client that may read more than it may write has a second URI:
 
     raft-read://CLUSTER/client/NAME?prefix=PREFIX&prefix=PREFIX
 

@@ -60,7 +60,7 @@ class ReadIndexResponse(msgspec.Struct, frozen=True, array_like=True, gc=False, 
 
 
 class Ping(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=50):
-    """Tests a connection. Only a node whose Welcome has `answers_ping` accepts it."""
+    """Tests a connection."""
 
     nonce: Number
 

@@ -60,7 +60,7 @@ class Traffic:
     work_s: Annotated[float, msgspec.Meta(ge=0, le=1e10)] = 0.0
     """How long its requests have kept the server busy, in steps above REQUEST_S. Bytes do not show a scan's cost."""
     identity: Identity | None = None
-    """Its rights; None without TLS, and from version 0.13.0."""
+    """Its rights; None without TLS."""
 
 
 class TrafficPage(msgspec.Struct):

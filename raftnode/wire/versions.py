@@ -6,7 +6,7 @@ Only nodes are refused for their age. A client's Hello need not have a version, 
 import re
 from typing import Final
 
-OLDEST_VERSION: Final = "0.13.0"
+OLDEST_VERSION: Final = "0.14.0"
 """The oldest release whose nodes run beside this version. Raise it only when you delete code that it needs."""
 
 COMMON_LEVEL: Final = 4

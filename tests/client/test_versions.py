@@ -60,18 +60,18 @@ def test_a_node_that_does_not_know_a_request_refuses_it_with_both_versions(put: 
     with FakeCluster(1) as cluster:
 
         def interfere(_: int, asked: Any) -> wire.Failed | None:
-            return wire.unknown_request(0, "n1", "0.13.9") if type(asked) is type(request_) else None
+            return wire.unknown_request(0, "n1", "0.14.9") if type(asked) is type(request_) else None
 
         cluster.interfere = interfere
-        with pytest.raises(VersionMismatch, match=r"^n1 .* 0\.13\.9") as raised:
+        with pytest.raises(VersionMismatch, match=r"^n1 .* 0\.14\.9") as raised:
             put(cluster.endpoints, request_)
         assert str(raised.value).endswith(__version__)
-        assert raised.value.version == "0.13.9"
+        assert raised.value.version == "0.14.9"
         assert cluster.count(type(request_)) == 1
 
 
 @pytest.mark.parametrize("put", [call, call_async], ids=lambda put: put.__name__)
-@pytest.mark.parametrize(("version", "named"), [("", "0.1.0"), ("0.9.0", "0.9.0"), ("0.12.0", "0.12.0")])
+@pytest.mark.parametrize(("version", "named"), [("", "0.1.0"), ("0.9.0", "0.9.0"), ("0.13.0", "0.13.0")])
 def test_a_node_that_is_too_old_gets_no_request(put: Call, version: str, named: str) -> None:
     """Time does not change its version, so the call ends long before its timeout."""
     with FakeCluster(1, version=version) as cluster:
@@ -79,11 +79,11 @@ def test_a_node_that_is_too_old_gets_no_request(put: Call, version: str, named: 
         with pytest.raises(NoNodeAnswers, match=f"n1 runs raftnode {named}, which is too old") as raised:
             put(cluster.endpoints, wire.Read(0, b""))
         assert not deadline.passed
-        assert all(way in str(raised.value) for way in ("to 0.13.0 first", "stop all nodes"))
+        assert all(way in str(raised.value) for way in ("to 0.14.0 first", "stop all nodes"))
         assert cluster.nodes[1].requests == []
 
 
-@pytest.mark.parametrize("version", [OLDEST_VERSION, "0.13.1rc1", "0.100.0", "1.0.0"])
+@pytest.mark.parametrize("version", [OLDEST_VERSION, "0.14.1rc1", "0.100.0", "1.0.0"])
 def test_the_oldest_version_and_later_ones_are_admitted(version: str) -> None:
     with FakeCluster(1, version=version) as cluster, Client(cluster.endpoints) as client:
         assert [status.version for status in client.status()] == [version]
@@ -92,7 +92,7 @@ def test_the_oldest_version_and_later_ones_are_admitted(version: str) -> None:
 def test_a_leader_that_is_too_old_is_named_although_a_follower_answers() -> None:
     """A follower of the oldest version still follows it."""
     with FakeCluster(3) as cluster, Client(cluster.nodes[2].address, timeout=1) as client:
-        cluster.nodes[1].run_version("0.12.0")
+        cluster.nodes[1].run_version("0.13.0")
         with pytest.raises(NoLeader, match=r"n1 runs raftnode 0\.12\.0, which is too old"):
             client.put("k", "v")
 

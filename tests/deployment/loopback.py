@@ -50,7 +50,7 @@ PROGRAMS = {
         done""",
 }
 NODE = '[[node]]\nid = {0}\nname = "n{0}"\naddress = "127.0.0.{0}:{1}"\nkind = "{2}"\n'
-FIRST = "0.13.0+1"
+FIRST = "0.14.0+1"
 """The version of the package with which clusters are formed."""
 
 

@@ -265,9 +265,9 @@ def test_a_lost_key_does_not_finish_the_rotation(team: Team, refresh: str) -> No
 
 
 def test_nodes_that_crash_after_an_upgrade_get_the_former_package_back(team: Team) -> None:
-    package = team.site.package("0.13.0+2", f"[ ! -e {Path('broken').absolute()} ] || exit 1")
+    package = team.site.package("0.14.0+2", f"[ ! -e {Path('broken').absolute()} ] || exit 1")
     team.deploy("prod", f"--upgrade --restart --yes --package {package}")
     team.shell("touch broken")
     team.stop_node(1)
     (back,) = (offer for offer in advice_in(team.deploy("prod")) if "--upgrade" in offer)
-    assert (team.run("prod", back).code, team.site.installed(1)[-1]) == (0, "0.13.0+1")
+    assert (team.run("prod", back).code, team.site.installed(1)[-1]) == (0, "0.14.0+1")

@@ -337,17 +337,18 @@ def test_a_status_that_cannot_be_written_is_a_failure(backups: Path, monkeypatch
     assert "disk" in outcome(backups).failure
 
 
-@pytest.mark.parametrize("report", [{"complete": False}, {"complete": True}, {}], ids=["stale", "complete", "0.13.0"])
+@pytest.mark.parametrize("is_kept", [False, True], ids=["stale", "complete"])
 def test_a_backup_fails_if_the_leader_is_lost_after_the_wait(
-    backups: Path, monkeypatch: pytest.MonkeyPatch, report: dict[str, bool]
+    backups: Path, monkeypatch: pytest.MonkeyPatch, is_kept: bool
 ) -> None:
     file = backups / "new.snap"
     file.touch()
     Path("identity.json").write_text('{"content": {"cluster_id": "c"}}')
-    monkeypatch.setattr(backup, "run", lambda *_: json.dumps({"file": str(file), "index": 1, "sha256": ""} | report))
+    monkeypatch.setattr(
+        backup, "run", lambda *_: json.dumps({"file": str(file), "index": 1, "sha256": "", "complete": is_kept})
+    )
     monkeypatch.setattr(backup, "room_for_backup", lambda *_: 2**40)
     failure = backup.main(JOB | {"address": "127.0.0.1:1", "keep": 1}, Path(), backups)
-    is_kept = report.get("complete", True)
     assert ("lost its leader" in failure, file.exists(), outcome(backups).failure) == (not is_kept, is_kept, failure)
 
 

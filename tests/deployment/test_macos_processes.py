@@ -29,8 +29,8 @@ def test_a_cluster_is_formed_grown_upgraded_and_adopted(site: Loopback) -> None:
     site.write_file(1, 2, 3)
     assert raftctl("deploy prod/cluster.toml")["changed"]
     assert raftctl("deploy prod/cluster.toml --upgrade", 2)["code"] == "E_NEEDS_LINUX"
-    raftctl(f"deploy prod/cluster.toml --upgrade --yes --package {site.package('0.13.0+2')}")
-    assert site.installed(3) == [FIRST, "0.13.0+2"]
+    raftctl(f"deploy prod/cluster.toml --upgrade --yes --package {site.package('0.14.0+2')}")
+    assert site.installed(3) == [FIRST, "0.14.0+2"]
 
     raftctl("tls renew n1 -f prod/cluster.toml --install")
     raftctl("deploy other/cluster.toml --adopt 127.0.0.1 --yes")

@@ -18,7 +18,7 @@ PLATFORM = Platform("wheels", "3.11", "x86_64")
     [
         ("0.99.0+20270102000000.level4.ffffffff", "0.100.0+20270101000000.level4.00000000"),
         ("0.100.0+20270101000000.level4.ffffffff", "0.100.0+20270102000000.level4.00000000"),
-        ("0.13.0", "0.13.0+1"),
+        ("0.14.0", "0.14.0+1"),
     ],
 )
 def test_the_newest_package_is_taken_if_no_version_is_recorded(tmp_path: Path, older: str, newer: str) -> None:
@@ -34,7 +34,7 @@ def test_the_newest_package_is_taken_if_no_version_is_recorded(tmp_path: Path, o
 
 
 def test_only_a_machine_with_dpkg_gets_a_kept_debian_package(tmp_path: Path) -> None:
-    package = tmp_path / "0.13.0/deb-3.11-x86_64/raftctl.deb"
+    package = tmp_path / "0.14.0/deb-3.11-x86_64/raftctl.deb"
     package.parent.mkdir(parents=True)
     package.touch()
     packages = Packages(None, tmp_path)
@@ -62,7 +62,7 @@ def test_only_linux_is_advised_to_pass_a_checkout(
     system: str, advises_checkout: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.platform", system)
-    (tmp_path / "VERSION").write_text("0.13.0+1+py3.13")
+    (tmp_path / "VERSION").write_text("0.14.0+1+py3.13")
     for mistake in (
         lambda: Packages(str(tmp_path / "missing"), tmp_path),
         lambda: Packages(str(tmp_path), tmp_path).origin(Wanted(PLATFORM, ""), SimpleNamespace()),
@@ -74,9 +74,9 @@ def test_only_linux_is_advised_to_pass_a_checkout(
 
 def test_without_dpkg_a_debian_package_must_keep_its_name(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
-    for name in ("raftctl_0.13.0+1_amd64.deb", "new.deb"):
+    for name in ("raftctl_0.14.0+1_amd64.deb", "new.deb"):
         (tmp_path / name).touch()
-    assert Packages(str(tmp_path / "raftctl_0.13.0+1_amd64.deb"), tmp_path).version() == "0.13.0+1"
+    assert Packages(str(tmp_path / "raftctl_0.14.0+1_amd64.deb"), tmp_path).version() == "0.14.0+1"
     with pytest.raises(UsageError) as caught:
         Packages(str(tmp_path / "new.deb"), tmp_path).version()
     assert "raftctl_VERSION_ARCH.deb" in caught.value.next_step
@@ -84,7 +84,7 @@ def test_without_dpkg_a_debian_package_must_keep_its_name(tmp_path: Path, monkey
 
 def test_no_source_gives_a_package_that_is_too_old(tmp_path: Path) -> None:
     """The kept one would be the default for a restore on new machines."""
-    for version in ("0.11.0+1", "0.13.0+1"):
+    for version in ("0.11.0+1", "0.14.0+1"):
         (tmp_path / version).mkdir()
         (tmp_path / version / "VERSION").write_text(version)
     given_old = Packages(str(tmp_path / "0.11.0+1"), tmp_path / "kept")

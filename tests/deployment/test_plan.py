@@ -333,7 +333,7 @@ def test_a_stopped_cluster_is_upgraded_in_turn(world: World) -> None:
 
 
 def test_a_package_below_the_feature_level_is_refused(world: World) -> None:
-    world.level, world.version = 5, "0.13.0+1.level4.1a2b"
+    world.level, world.version = 5, "0.14.0+1.level4.1a2b"
     assert refusal(world, upgrade=True) == "E_REFUSED"
 
 
@@ -354,7 +354,7 @@ def test_a_new_machine_gets_the_version_that_runs(world: World) -> None:
 def test_no_machine_goes_back_below_the_feature_level(world: World) -> None:
     """The new nodes have raised the level, and a gateway is down."""
     world.level, world.version = 5, "1+1.level5"
-    world.state = replace(world.state, package="0.13.0+1.level4")
+    world.state = replace(world.state, package="0.14.0+1.level4")
     for machine in ("m1", "m2", "m3"):
         world.change(machine, package=world.version)
     world.change("m2", "gateway", is_running=False)
@@ -529,14 +529,6 @@ def test_the_certificates_of_a_replaced_node_are_shared_in_the_same_run(world: W
     assert world.shared == world.revoked == {"n3/0", "n3-gateway/0"}
 
 
-def test_nodes_without_a_list_get_only_the_file_until_their_upgrade(world: World) -> None:
-    world.revoked, world.release = {"billing/0"}, "0.13.0"
-    assert not world.deploy().has(Do.SHARE)
-    assert world.deploy().steps == []
-    world.version = "2"
-    assert world.deploy(upgrade=True).steps[-1].action is Do.SHARE
-
-
 def test_a_member_that_the_list_refuses_does_not_hold_up_the_others(world: World) -> None:
     world.revoked = world.shared = {"n3/0"}
     world.change("m1", shared_revocations=("serial:n3/0",))
@@ -575,7 +567,7 @@ def test_outdated_records_are_the_only_step(world: World) -> None:
 
 
 def test_a_new_machine_gets_the_version_that_all_run_whatever_was_recorded(world: World) -> None:
-    world.state = replace(world.state, package="0.13.0+9")
+    world.state = replace(world.state, package="0.14.0+9")
     world.deploy(**add(world))
     assert world.machines["m4"].package == "1"
 
@@ -629,11 +621,11 @@ def test_a_lost_majority_is_looked_for_until_it_is_stopped_or_forgotten(world: W
 def test_a_new_machine_gets_the_release_of_members_that_have_no_package(world: World) -> None:
     for machine in world.machines:
         world.change(machine, package="")
-    world.state, world.version = replace(world.state, package=""), "0.14.0+1"
-    world.release = "0.13.0"
+    world.state, world.version = replace(world.state, package=""), "0.15.0+1"
+    world.release = "0.14.0"
     world.nodes.append(node(4))
     steps = make_plan(world.facts(), Wishes()).steps
-    assert [step.arguments for step in steps if step.action is Do.INSTALL] == [("0.13.0",)]
+    assert [step.arguments for step in steps if step.action is Do.INSTALL] == [("0.14.0",)]
 
 
 def test_a_new_machine_gets_the_version_of_the_members_while_a_gateway_lags(world: World) -> None:

@@ -83,7 +83,7 @@ def test_a_clone_names_the_clients_that_it_cannot_renew(team: Team) -> None:
 def test_only_a_failure_advises_the_former_package(team: Team) -> None:
     team.write_nodes("prod", {"n1": 1, "n2": 2, "n3": 3})
     team.deploy("prod")
-    runs = [team.deploy("prod", f"--upgrade --package {team.site.package('0.13.0+2')}")]
+    runs = [team.deploy("prod", f"--upgrade --package {team.site.package('0.14.0+2')}")]
     team.wipe(3)
     runs.append(team.deploy("prod", "--remove n3 --yes"))
     team.stop_node(2)

@@ -91,7 +91,7 @@ def test_a_clone_needs_only_the_key_of_the_ca(site: Loopback) -> None:
     shutil.copy("prod/pki/ca.key", "clone/pki")
     site.power_off(2)
     site.write_file(1, learner=3, directory="clone")
-    site.deploy(f"--remove n2 --yes --package {site.package('0.13.0+2')}", directory="clone")
+    site.deploy(f"--remove n2 --yes --package {site.package('0.14.0+2')}", directory="clone")
     assert site.installed(3) == [FIRST]
     assert (site.data(1) / "tls/node.crt").read_text() == Path("prod/pki/n1/node.crt").read_text()
     site.raftctl("status --credentials prod/pki/n2", 9)

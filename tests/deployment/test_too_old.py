@@ -147,9 +147,9 @@ def test_an_old_gateway_is_only_a_client(world: World) -> None:
 
 @pytest.mark.parametrize("wishes", [{}, {"restart": True}, {"restore_sha256": "backup"}])
 def test_the_oldest_package_is_that_of_the_oldest_version(world: World, wishes: dict[str, Any]) -> None:
-    world.version = "0.12.0+1.level4"
-    assert refusal(world, upgrade=True, **wishes) == "E_VERSION"
     world.version = "0.13.0+1.level4"
+    assert refusal(world, upgrade=True, **wishes) == "E_VERSION"
+    world.version = "0.14.0+1.level4"
     world.deploy(upgrade=True, **wishes)
     assert {world.machines[at].package for at in ALL} == {world.version}
 
@@ -164,5 +164,5 @@ def test_a_machine_reports_the_release_in_a_virtual_environment(tmp_path: Path) 
 
 def test_no_advice_stops_old_nodes_for_a_package_that_is_too_old(world: World) -> None:
     make_old(world, *ALL)
-    world.version = "0.12.0+1.level4"
+    world.version = "0.13.0+1.level4"
     assert advised(world, upgrade=True) == []

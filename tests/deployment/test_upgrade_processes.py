@@ -26,13 +26,13 @@ def test_a_faulty_package_reaches_one_machine_and_is_taken_back(site: Loopback) 
     site.form(*numbers)
     shutil.rmtree("prod/deployed/packages")
     before = set(map(site.process, numbers))
-    faulty = site.package("0.13.0+2", EXITS_AFTER_ITS_START)
+    faulty = site.package("0.14.0+2", EXITS_AFTER_ITS_START)
     site.deploy(f"--upgrade --package {faulty}", 7)
     assert sorted(map(site.installed, numbers)) == [[FIRST], [FIRST], [FIRST, faulty, FIRST]]
     assert all(map(site.process, numbers))
     assert len(before.intersection(map(site.process, numbers))) == 2
 
-    good = site.package("0.13.0+3")
+    good = site.package("0.14.0+3")
     site.deploy(f"--upgrade --package {good}")
     assert before.isdisjoint(map(site.process, numbers))
     assert sorted(os.listdir("prod/deployed/packages")) == [FIRST, good]
@@ -47,7 +47,7 @@ def test_an_old_cluster_is_upgraded_with_a_stop(site: Loopback) -> None:
     for path in (Path("prod/deployed/state.json"), *(site.root(n) / "usr/local/lib/raftctl/VERSION" for n in numbers)):
         path.write_text(path.read_text().replace(FIRST, old))
     Path("prod/deployed/packages", FIRST).rename(Path("prod/deployed/packages", old))
-    before, good = set(map(site.process, numbers)), site.package("0.14.0+1")
+    before, good = set(map(site.process, numbers)), site.package("0.15.0+1")
     for options in ("", "--dry-run", "--recover --yes", f"--upgrade --package {good}"):
         assert site.deploy(options, 2)["code"] == "E_VERSION"
     assert site.raftctl("tls node n1 -f prod/cluster.toml --install", 2)["code"] == "E_VERSION"
@@ -55,7 +55,7 @@ def test_an_old_cluster_is_upgraded_with_a_stop(site: Loopback) -> None:
     assert set(map(site.process, numbers)) == before
 
     site.deploy("--retire --yes")
-    faulty = site.package("0.14.0+0", f'[ "$RAFT_ROOT" != {site.root(2)} ] || exit 1')
+    faulty = site.package("0.15.0+0", f'[ "$RAFT_ROOT" != {site.root(2)} ] || exit 1')
     assert "go back" not in site.deploy(f"--restart --upgrade --package {faulty}", 7)["why"]
     assert list(map(site.installed, numbers)) == [[FIRST, faulty], [FIRST, faulty], [FIRST]]
     site.follow(site.deploy(f"--package {good}", 2)["next"])
@@ -99,7 +99,7 @@ def test_the_life_of_a_single_node(site: Loopback) -> None:
     site.raftctl("kv put a b --ttl 1h")
     settings = (site.data(1) / "node.toml").read_text()
     Path("prod/node.toml").write_text("[raft]\npriority = 0.5\n")
-    upgrade = f"--upgrade --restart --package {site.package('0.13.0+2', 'exit 1')}"
+    upgrade = f"--upgrade --restart --package {site.package('0.14.0+2', 'exit 1')}"
     site.deploy(upgrade, 2)
     site.deploy(f"{upgrade} --yes", 7)
     assert (site.data(1) / "node.toml").read_text() == settings
@@ -110,13 +110,13 @@ def test_the_life_of_a_single_node(site: Loopback) -> None:
     site.power_off(1)
     site.boot(1)
     site.deploy(code=6)
-    site.deploy(f"--restart --upgrade --package {site.package('0.12.0+1')}", 2)
-    site.deploy(f"--restart --upgrade --package {site.package('0.13.0+3+py3.1')}", 2)
-    assert (site.process(1), site.installed(1)) == (0, [FIRST, "0.13.0+2", FIRST])
+    site.deploy(f"--restart --upgrade --package {site.package('0.13.0+1')}", 2)
+    site.deploy(f"--restart --upgrade --package {site.package('0.14.0+3+py3.1')}", 2)
+    assert (site.process(1), site.installed(1)) == (0, [FIRST, "0.14.0+2", FIRST])
     site.deploy("--restart")
     site.raftctl("kv get a")
 
     shutil.rmtree("prod/deployed/packages")
     shutil.rmtree(site.root(1) / "usr/local/lib/raftctl/source")
     site.write_file(1, 2)
-    assert FIRST in site.deploy("--package 0.13.0+2", 6)["error"]
+    assert FIRST in site.deploy("--package 0.14.0+2", 6)["error"]

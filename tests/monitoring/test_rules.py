@@ -85,16 +85,8 @@ def gateway_series(name: str, values: str, label: str = "") -> Series:
     return {"series": f'{name}{{job="raft-gateway",{label}}}', "values": values}
 
 
-def copies_of_access(node: str, gateway: str) -> list[Series]:
-    """Return the series of a node and a gateway with these digests of access.toml."""
-    return [
-        series("raftnode_tls_info", "1x1700", f'access="{node}"'),
-        gateway_series("raftnode_gateway_tls_info", "1x1700", f'access="{gateway}",cluster="c"'),
-    ]
-
-
 def shared_access(node: str, gateway: str, tokens: str = "t") -> list[Series]:
-    """Return those of versions that share revocations, with these digests of them. The files always differ."""
+    """Return the series of a node and a gateway with these digests of revocations. The files always differ."""
     return [
         series("raftnode_tls_info", "1x1700", f'access="a",revocations="{node}",tokens="t"'),
         gateway_series(
@@ -114,7 +106,7 @@ HEALTHY = [
     series("raftnode_elections_won_total", "0 1x1700"),
     series("raftnode_certificate_end_time_seconds", f"{365 * 86400}x1700"),
     gateway_series("raftnode_gateway_client_end_time_seconds", f"{20 * 86400}x1700"),
-    *copies_of_access("old", "old"),
+    *shared_access("old", "old"),
 ]
 """A cluster for which no alert fires."""
 
@@ -153,21 +145,19 @@ TIMINGS = [
     (
         "RaftAccessDiffers",
         360,
-        [series("raftnode_tls_info", "1x9", f'node="{node}",access="new"') for node in ("n1", "n2")]
-        + [series("raftnode_tls_info", "_ 1x9", 'node="n3",access="none"')],
+        [series("raftnode_tls_info", "1x9", f'node="{node}",revocations="new"') for node in ("n1", "n2")]
+        + [series("raftnode_tls_info", "_ 1x9", 'node="n3",revocations="old"')],
     ),
-    ("RaftAccessDiffers", 300, copies_of_access("new", "old")),
-    ("RaftAccessDiffers", 300, copies_of_access("new", "")),
     ("RaftAccessDiffers", 300, shared_access("new", "old")),
     ("RaftAccessDiffers", 300, shared_access("new", "new", tokens="other")),
-    ("RaftAccessDiffers", 300, [shared_access("new", "")[0], copies_of_access("", "b")[1]]),
+    ("RaftAccessDiffers", 300, shared_access("new", "", tokens="")),
     # The gateway has missed the first revocation, and another cluster has had none.
     (
         "RaftAccessDiffers",
         300,
         [
-            *copies_of_access("new", ""),
-            {"series": 'raftnode_tls_info{cluster="other",access="none"}', "values": "1x9"},
+            *shared_access("new", "none"),
+            {"series": 'raftnode_tls_info{cluster="other",revocations="none"}', "values": "1x9"},
         ],
     ),
     ("RaftCertificateEnds", 65, [series("raftnode_authority_end_time_seconds", f"{30 * 86400 + 60}x9")]),
@@ -226,11 +216,9 @@ def test_an_alert_fires_on_time(tmp_path: Path, alert: str, second: int, inputs:
 @needs_promtool
 def test_copies_of_access_are_compared_only_within_a_cluster(tmp_path: Path) -> None:
     inputs = [
-        *copies_of_access("a", "a"),
-        {"series": 'raftnode_tls_info{cluster="other",access="b"}', "values": "1x9"},
-        *in_namespace("without-the-file", copies_of_access("none", "")),
+        *shared_access("a", "a"),
+        {"series": 'raftnode_tls_info{cluster="other",revocations="b"}', "values": "1x9"},
         *in_namespace("same-revocations", shared_access("new", "new")),
-        *in_namespace("rolling-upgrade", [shared_access("new", "")[0], copies_of_access("", "a")[1]]),
         *in_namespace("nodes-down", [gateway_series("raftnode_gateway_tls_info", "1x9", 'cluster="c"')]),
     ]
     check_alert(tmp_path, "RaftAccessDiffers", inputs, {480: []})

@@ -161,8 +161,8 @@ CASES: dict[str, tuple[Callable[[], Facts], str, str]] = {
     "disk.slow": (lambda: with_n2(sync=slow()), "half of its fsyncs take more than", "grep -s ^write_bytes "),
     "link.slow": (lambda: with_n2(round_trip_us={3: 150_000}), "from n2 to n3 takes 150 ms", '"${EDITOR'),
     "version.mixed": (
-        lambda: replace(healthy(), view=make_view(version="0.13.0")),
-        f"the nodes run 2 versions: 0.13.0 on n3; {__version__} on n1, n2",
+        lambda: replace(healthy(), view=make_view(version="0.14.0")),
+        f"the nodes run 2 versions: 0.14.0 on n3; {__version__} on n1, n2",
         "raftctl status -o wide",
     ),
     "tls.plain": (

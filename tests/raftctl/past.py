@@ -42,7 +42,7 @@ class LoggedCluster(FakeCluster):
         self.entries_read = self.snapshots_read = 0
         """How many entries and snapshots the nodes have sent."""
         self.remembers_times = True
-        """Whether the nodes answer `GetLog.spans`, which 0.13.0 ignores."""
+        """Whether the nodes remember any times for `GetLog.spans`."""
         self._sequences: Counter[int] = Counter()
         self.state = SessionMachine(self.machine)
         self._store = SnapshotStore(path, keep=99, wall_clock=lambda: BEGIN + self.second, cluster_id=self.cluster_id)

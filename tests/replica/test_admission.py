@@ -459,7 +459,7 @@ def test_a_node_that_missed_such_a_replacement_follows_the_new_member() -> None:
     assert 6 in cluster.replica(2).node.peers
 
 
-@pytest.mark.parametrize(("version", "named"), [("", "0.1.0"), ("0.9.0", "0.9.0"), ("0.12.0", "0.12.0")])
+@pytest.mark.parametrize(("version", "named"), [("", "0.1.0"), ("0.9.0", "0.9.0"), ("0.13.0", "0.13.0")])
 def test_a_peer_that_is_too_old_is_refused_on_both_connections(version: str, named: str) -> None:
     """The reason names both ways on."""
     memory = Memory()
@@ -471,6 +471,6 @@ def test_a_peer_that_is_too_old_is_refused_on_both_connections(version: str, nam
     assert isinstance(memory.hello(msgspec.structs.replace(PEER, version=OLDEST_VERSION)), Welcome)
 
 
-@pytest.mark.parametrize("version", ["", "0.1.0", "0.12.0", "not a version"])
+@pytest.mark.parametrize("version", ["", "0.1.0", "0.13.0", "not a version"])
 def test_no_client_is_refused_for_its_age(version: str) -> None:
     assert isinstance(Memory().hello(Hello(PROTOCOL_VERSION, version=version)), Welcome)

@@ -2,8 +2,11 @@
 
 import pytest
 
+from raftnode import __version__
+from raftnode.core.types import FEATURE_LEVEL
 from raftnode.replica.requests.link_probes import PROBES_MAX
 from raftnode.wire.client import ErrorCode, ProbeLinks
+from raftnode.wire.hello import PROTOCOL_VERSION, Hello
 from raftnode.wire.peer import Ping, Pong
 from tests.support.replicas import SETTINGS, Cluster
 
@@ -67,11 +70,11 @@ def test_a_member_without_a_connection_is_not_awaited(cluster):
     assert probe(cluster) == ([1], [], 0.0)
 
 
-def test_an_older_member_gets_no_ping(cluster):
-    """It would close the connection."""
-    cluster.replica(2).requests.link_probes.welcomed(3, answers_ping=False)
-    assert probe(cluster) == ([1], [3], 0.0)
-    assert [peer for peer, _ in pings(cluster)] == [1]
+def test_a_peer_learns_that_this_node_answers_pings(cluster):
+    """A node of 0.14.0 would otherwise call the link untested."""
+    peer = cluster.replica(3).address_book.identity
+    hello = Hello(PROTOCOL_VERSION, peer.cluster_id, 3, peer.instance_id, 2, version=__version__, level=FEATURE_LEVEL)
+    assert cluster.replica(2).check_hello(hello).answers_ping
 
 
 def test_too_many_probes_are_refused(cluster):

@@ -52,7 +52,7 @@ def without_root(machine: Machine) -> list[str | Path]:
 
 def wheels(machine: Machine) -> str:
     """Return a package whose installation links to the programs under test."""
-    write(machine.home / "wheels/VERSION", "0.13.0\n")
+    write(machine.home / "wheels/VERSION", "0.14.0\n")
     write(machine.home / "wheels/prelude", "")
     script = (ROOT / "tests/deployment/stand_ins/install.sh").read_text().replace("/installed", "/run/installed")
     write(machine.home / "wheels/install.sh", f"PATH=$REAL_PATH RAFT_ROOT= PYTHON={sys.executable}\n{script}")
@@ -94,7 +94,7 @@ def bootstrap_with_a_debian_package(machine: Machine, fit: str) -> Run:
     if not any(Path("/usr/bin/python3").resolve().name == f"python3.{minor}" for minor in range(11, 20)):
         pytest.skip("a Debian package needs /usr/bin/python3")
     del machine.environment["PYTHON"]
-    machine.stand_in("dpkg-deb", "echo 0.13.0")
+    machine.stand_in("dpkg-deb", "echo 0.14.0")
     machine.stand_in("dpkg-query", "exit 1")
     machine.stand_in("dpkg", f"{RECORD}; bash {wheels(machine)}/install.sh")
     words = [BOOTSTRAP, *new_node(machine), "--install-only", "--package", write(machine.home / "raftctl.deb", "")]

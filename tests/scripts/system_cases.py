@@ -154,7 +154,7 @@ def debian_package(machine: Machine, script: str) -> Run:
 def install_wheels(machine: Machine) -> Run:
     in_use = installed(machine, "/usr/local/lib/raftctl")
     package = machine.home / "wheels"
-    write(package / "VERSION", f"0.13.0 3.{sys.version_info.minor} {platform.machine()}\n")
+    write(package / "VERSION", f"0.14.0 3.{sys.version_info.minor} {platform.machine()}\n")
     write(package / "files/lib/raftctl/activate", (PACKAGING / "activate.sh").read_text())
     shutil.copy(PACKAGING / "install-wheels.sh", package / "install.sh")
     with zipfile.ZipFile(package / "pip-1.whl", "w") as wheel:

@@ -307,7 +307,7 @@ class FakeCluster:
         self.sessions = 0
         self.caller = wire.CallerResult(0)
         self.revocations: set[str] = set()
-        """The list that the nodes share. With an earlier `version`, they do not know its requests."""
+        """The list that the nodes share."""
         self.stopped: set[int] = set()
         self._reserved: list[socket.socket] = []
         self.nodes = {
@@ -442,7 +442,7 @@ class FakeCluster:
             case wire.GetDetails():
                 return wire.DetailsResult(0, encode_details(self._details(node_id)))
             case wire.ProbeLinks():
-                return wire.LinksProbed(0, [peer for peer in request.peers if peer != node_id], [])
+                return wire.LinksProbed(0, [peer for peer in request.peers if peer != node_id])
             case wire.GetClients():
                 page = self.traffic[node_id].page(self.cluster_id, node_id, request.after, Traffic())
                 return wire.ClientsResult(0, encode_page(page))
@@ -468,8 +468,6 @@ class FakeCluster:
         return self._lead(request)
 
     def _revoke(self, request: wire.GetRevocations | wire.AddRevocations) -> Reply:
-        if self.version != __version__:
-            return wire.Failed(0, wire.ErrorCode.BAD_REQUEST, "unknown request", version=self.version)
         if isinstance(request, wire.AddRevocations) and not request.dry_run:
             self.revocations.update(request.revocations)
         return wire.Revocations(0, sorted(self.revocations), stored_by=sorted(self.nodes.keys() - self.stopped))

@@ -210,15 +210,10 @@ groups:
         annotations:
           summary: "{{ $labels.node }} of {{ $labels.cluster }} works, but its setup is unsafe ({{ $labels.code }}): run raftctl doctor."
       - alert: RaftAccessDiffers
-        # While a version without the label `revocations` runs, the whole files count. A gateway without the file has an
-        # empty label.
         expr: >
           count by (namespace, cluster) (count by (namespace, cluster, revocations, tokens) (
             raftnode_tls_info or raftnode_gateway_tls_info
-          )) > 1 unless on (namespace, cluster) {__name__=~"raftnode_(gateway_)?tls_info", revocations=""}
-          or count by (namespace, cluster) (count by (namespace, cluster, access) (
-            raftnode_tls_info or label_replace(raftnode_gateway_tls_info, "access", "none", "access", "")
-          )) > 1 and on (namespace, cluster) {__name__=~"raftnode_(gateway_)?tls_info", revocations=""}
+          )) > 1
         for: 5m
         labels: {severity: warning}
         annotations:

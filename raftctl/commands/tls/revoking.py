@@ -4,7 +4,7 @@ Every check comes first, including the nodes' dry run, so a refusal changes noth
 and only then are the nodes told. After an interruption, the next run carries the file's revocations over.
 """
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
@@ -144,8 +144,7 @@ def _revoke_at_nodes(ctx: CommandContext, home: Home, order: Order) -> bool:
             return True
         if pki is not None:
             pki.add_revocations(subject.revocations)
-        is_token = not subject.revocations.isdisjoint(map(by_serial, evidence.tokens))
-        result, with_file, failure = _put_in_force(ctx, link, found, pki, plan, is_token=is_token)
+        result, with_file, failure = _put_in_force(ctx, link, found, pki, plan)
     state = "is not yet revoked everywhere" if result.missing else "is revoked"
     for kind, lacks in (("nodes", result.nodes), ("gateways", result.gateways)):
         fields[kind] = [_server_record(name, lack, with_file) for name, lack in lacks.items()]
@@ -158,7 +157,7 @@ def _revoke_at_nodes(ctx: CommandContext, home: Home, order: Order) -> bool:
     if failure is not None:
         raise failure
     if result.missing:
-        raise _not_everywhere(pki, result, partial(order.again, pki, subject), is_token=is_token)
+        raise _not_everywhere(result, order.again(pki, subject))
     return True
 
 
@@ -220,14 +219,14 @@ def _describe(ctx: CommandContext, pki: "Pki | None", plan: _Plan) -> None:
 
 
 def _put_in_force(
-    ctx: CommandContext, link: Link, found: Survey, pki: "Pki | None", plan: _Plan, *, is_token: bool
+    ctx: CommandContext, link: Link, found: Survey, pki: "Pki | None", plan: _Plan
 ) -> tuple[Spread, dict[str, bool], CommandError | None]:
     """Send the revocations, and wait. Return where they hold, who has the CA's file, and the error of --install."""
     send = partial(spread, link.cluster, plan.revocations, found=found, is_stopped=link.is_stopped)
     failure, is_installed = None, False
     link.cluster.deadline = Deadline(ctx.timeout)
     if pki is not None and ctx.option("install_"):
-        # Do not let ssh delay the nodes that share revocations.
+        # Do not let ssh delay the revocation.
         send(enough=lambda _: True)
         try:
             install(ctx, pki, ctx.option("cluster_file"), files=pki.access_file.name)
@@ -245,13 +244,7 @@ def _put_in_force(
     if pki is None:
         return result, {}, failure
     with_file = dict.fromkeys((*result.nodes, *result.gateways), True) if is_installed else _with_file(link, pki)
-
-    def remaining(lacks: Mapping[str, Lack | None]) -> dict[str, Lack | None]:
-        # Version 0.13.0 enforces its file, except for the serial number of a token.
-        served = [name for name, lack in lacks.items() if lack and lack.is_old and with_file.get(name) and not is_token]
-        return {**lacks, **dict.fromkeys(served)}
-
-    return result._replace(nodes=remaining(result.nodes), gateways=remaining(result.gateways)), with_file, failure
+    return result, with_file, failure
 
 
 def _with_file(link: Link, pki: "Pki") -> dict[str, bool]:
@@ -263,25 +256,13 @@ def _with_file(link: Link, pki: "Pki") -> dict[str, bool]:
     return {name: digest == pki.access.digest for name, digest in digests.items()}
 
 
-def _not_everywhere(
-    pki: "Pki | None", result: Spread, again: Callable[..., Advice], *, is_token: bool
-) -> UnknownOutcomeError:
-    old = [name for name, lack in result.missing.items() if lack.is_old]
-    steps: list[str] = []
-    if old and is_token:
-        steps.append(f"version 0.13.0 cannot refuse a single token: revoke its name, or upgrade {name_list(old)}")
-    elif old and pki is not None:
-        steps.append(f"give {name_list(old)} the CA's access.toml: " + again(install_=True))
-    elif old:
-        steps.append(f"upgrade {name_list(old)}, or repeat the command with --install on the machine that has the CA")
-    if len(old) < len(result.missing):
-        is_spreading = any(lack is None for lack in result.nodes.values())
-        spreads = "the others get it as soon as they reach a member that has it" if is_spreading else "correct that"
-        steps.append(f"{spreads}; check again: " + again())
+def _not_everywhere(result: Spread, again: Advice) -> UnknownOutcomeError:
+    is_spreading = any(lack is None for lack in result.nodes.values())
+    spreads = "the others get it as soon as they reach a member that has it" if is_spreading else "correct that"
     return UnknownOutcomeError(
         f"the revocation may not be in effect on {name_list(result.missing)}",
         result.why_missing,
-        join("; ", steps),
+        f"{spreads}; check again: " + again,
         code="E_NOT_COPIED",
     )
 
@@ -323,4 +304,4 @@ def _skipped_records(skipped: Mapping[str, str]) -> list[dict[str, Any]]:
 
 
 def _server_record(name: str, lack: Lack | None, with_file: Mapping[str, bool]) -> dict[str, Any]:
-    return {"name": name, "in_effect": lack is None, "reason": lack and lack.reason, "has_file": with_file.get(name)}
+    return {"name": name, "in_effect": lack is None, "reason": lack, "has_file": with_file.get(name)}

@@ -32,7 +32,6 @@ class _LinkProbe(PendingRequest):
     nonce: int
     awaited: set[NodeId] = field(default_factory=set)
     reached: list[NodeId] = field(default_factory=list)
-    untested: list[NodeId] = field(default_factory=list)
 
 
 class LinkProbes(PendingRequests[_LinkProbe]):
@@ -42,11 +41,6 @@ class LinkProbes(PendingRequests[_LinkProbe]):
         super().__init__(context, replies)
         self._rng = rng
         self._by_nonce: dict[int, _LinkProbe] = {}
-        self._answers_ping: dict[NodeId, bool] = {}
-
-    def welcomed(self, peer: NodeId, *, answers_ping: bool) -> None:
-        """Note what a peer's Welcome says. A node that does not know Ping would close the connection."""
-        self._answers_ping[peer] = answers_ping
 
     def probe(self, client: Hashable, request: ProbeLinks) -> None:
         """Ping the members that the request names. It does not wait for a member without a connection."""
@@ -55,10 +49,8 @@ class LinkProbes(PendingRequests[_LinkProbe]):
             return
         # With a counter, the pong for an earlier process could fit a ping of this one.
         probe = _LinkProbe(client, request.id, self._rng.getrandbits(62))
-        for peer in sorted(self._answers_ping.keys() & set(request.peers)):
-            if not self._answers_ping[peer]:
-                probe.untested.append(peer)
-            elif self._transport.send_request(peer, Ping(probe.nonce)):
+        for peer in sorted(set(request.peers)):
+            if self._transport.send_request(peer, Ping(probe.nonce)):
                 probe.awaited.add(peer)
         self._by_nonce[probe.nonce] = probe
         # A slower link could not keep a leader in office.
@@ -77,7 +69,7 @@ class LinkProbes(PendingRequests[_LinkProbe]):
             self._expired(probe)
 
     def _expired(self, pending: _LinkProbe) -> None:
-        self._answer(pending, LinksProbed(pending.request_id, sorted(pending.reached), pending.untested))
+        self._answer(pending, LinksProbed(pending.request_id, sorted(pending.reached)))
 
     def _removed(self, pending: _LinkProbe) -> None:
         del self._by_nonce[pending.nonce]

@@ -24,7 +24,7 @@ class Conversation:
     def __init__(self) -> None:
         self.now = 0.0
         self.protocol = ClientProtocol(ClusterGuard("c1"), "n1:7001")
-        self.protocol.receive_data(encode_frame(Welcome(PROTOCOL_VERSION, "c1", 1, "", "n1", "0.13.0")))
+        self.protocol.receive_data(encode_frame(Welcome(PROTOCOL_VERSION, "c1", 1, "", "n1", "0.14.0")))
         self.detector = FailureDetector(self.protocol)
         self.deadlines: dict[int, Deadline] = {}
 

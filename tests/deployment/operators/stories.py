@@ -175,7 +175,7 @@ class Stories:
             self.random.choice(("works", "fails", "fails later")),
             Path(f"broken-{self.versions}").absolute(),
         )
-        package = team.site.package(f"0.13.0+{self.versions}", f"[ ! -e {broken} ] || exit 1")
+        package = team.site.package(f"0.14.0+{self.versions}", f"[ ! -e {broken} ] || exit 1")
         if outcome == "fails":
             team.shell(f"touch {broken.name}")
         faults = self.faults(ROLLOUT) if outcome == "works" else {}

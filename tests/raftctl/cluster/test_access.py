@@ -67,14 +67,18 @@ def test_other_tokens_need_a_copy_of_the_file():
     assert problems(*[has_token] * 3, authority=file()) == [("access.differs", "n1", "n2", "n3")]
 
 
-def test_an_old_version_is_named_until_it_has_a_file_with_every_revocation():
-    installed = holder([A], file(A))
-    assert problems(installed, installed, installed, old=[3, "gateway"], gateway=installed, authority=file(A)) == []
-    assert problems(HAS, HAS, LACKS, old=[3], authority=file(A)) == [("access.differs", "n3")]
-    assert problems(HAS, HAS, LACKS, old=[3], has_lists=False) == [("revocations.missing", "n3")]
-    assert problems(HAS, LACKS, LACKS, old=[2, 3], has_lists=False) == [("revocations.missing", "n2", "n3")]
+def test_a_status_without_a_list_is_judged_by_its_file():
+    """Old bundles have such statuses."""
+    installed, old = holder([], file(A)), [1, 2, 3, "gateway"]
+    assert problems(*[installed] * 3, old=old, gateway=installed, authority=file(A), has_lists=False) == []
+    assert problems(installed, installed, LACKS, old=old, authority=file(A), has_lists=False) == [
+        ("access.differs", "n3")
+    ]
+
+
+def test_a_gateway_without_a_list_is_named_if_the_members_have_one():
     assert problems(HAS, HAS, HAS, old=["gateway"], gateway=LACKS) == [("gateway.revocations-missing", "n2")]
-    assert problems(LACKS, LACKS, LACKS, old=[3, "gateway"], gateway=LACKS) == []
+    assert problems(LACKS, LACKS, LACKS, old=["gateway"], gateway=LACKS) == []
 
 
 def test_an_invalid_file_of_the_authority_is_reported_and_does_not_end_the_command(tmp_path):

@@ -67,13 +67,13 @@ def assert_refused(cli: Cli, command: str, named: str) -> None:
 def test_old_nodes_that_may_lead_are_named_in_place_of_a_verdict(nodes, cli, old, command):
     make_old(nodes, *old)
     nodes.leader = 0
-    assert_refused(cli, command, f"version {__version__} needs nodes of 0.13.0 or later, and n1 runs {OLD}, n2 runs")
+    assert_refused(cli, command, f"version {__version__} needs nodes of 0.14.0 or later, and n1 runs {OLD}, n2 runs")
     assert not any(nodes.nodes[node].requests for node in old)
 
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_an_old_leader_is_named_although_a_majority_answers(nodes, cli, command):
-    """Nodes of 0.13.0 follow it."""
+    """Nodes of 0.14.0 follow it."""
     make_old(nodes, 1)
     assert_refused(cli, command, f"n1 runs {OLD}")
 
@@ -124,9 +124,9 @@ def test_half_of_the_voters_are_no_majority(cli):
         assert_refused(cli, f"status -e {nodes.endpoints}", f"n2 runs {OLD}")
 
 
-@pytest.mark.parametrize(("refuses", "code"), [(True, 6), (False, 0)])
-def test_a_leader_cannot_stop_if_the_other_voters_refuse_each_other(nodes, cli, refuses, code):
-    """A leader of 0.13.0 works with both."""
+@pytest.mark.parametrize(("refuses", "why"), [(True, "n2 cannot connect to n3"), (False, "its version is too old")])
+def test_a_leader_cannot_stop_if_the_quorum_would_need_an_old_voter(nodes, cli, refuses, why):
+    """A leader of 0.14.0 works with both."""
     make_old(nodes, 3)
     refusal = {"cannot_dial": {3: too_old_reason("node 3", OLD)}, "cannot_dial_codes": {3: REJECT_VERSION}}
 
@@ -139,7 +139,7 @@ def test_a_leader_cannot_stop_if_the_other_voters_refuse_each_other(nodes, cli, 
 
     nodes.interfere = answer
     got = cli("member can-stop n1 --timeout 1s")
-    assert (got.code, "n2 cannot connect to n3" in got.out + got.err) == (code, refuses), got
+    assert (got.code, why in got.out + got.err) == (6, True), got
 
 
 @pytest.mark.parametrize("old", [(1, 2, 3), (1, 2)], ids=["all", "the majority"])

@@ -47,10 +47,3 @@ def test_the_advice_for_a_short_ttl_has_one_that_is_accepted(least_ms: int) -> N
 def test_a_denial_shows_the_command_that_grants_the_right() -> None:
     failed = Failed(0, ErrorCode.DENIED, "any words", advice=("to grant it", "tls", "client", "dev"))
     assert explain(failed_error(failed)).why == "to grant it: raftctl tls client dev"
-
-
-def test_the_command_of_an_old_node_is_left_out_because_it_would_grant_writing():
-    command = ("tls", "client", "app", "--replace", "--role", "writer", "--prefix", "svc/", "--prefix", "config/a")
-    failed = Failed(0, ErrorCode.DENIED, "any words", advice=("to allow more", *command))
-    why = explain(failed_error(failed)).why
-    assert why == "to allow more, use --read or --write; this older node ignores --read beside --write"

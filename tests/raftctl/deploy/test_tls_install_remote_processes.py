@@ -183,19 +183,6 @@ def test_a_renewal_keeps_the_host_if_no_address_is_known(cli: Cli, nodes: FakeCl
     assert Pki("pki").hosts_of("n1") == ["127.0.0.1"]
 
 
-def test_nodes_of_the_last_release_are_named_until_they_have_the_file(cli: Cli, nodes: FakeCluster) -> None:
-    """But they cannot refuse a single token."""
-    nodes.version = "0.13.0"
-    assert cli("tls token ci --role reader").code == 0
-    done = cli("tls revoke ci")
-    assert (done.error, "n3 runs version 0.13.0" in done.err, Path("logins").exists()) == ("E_NOT_COPIED", True, False)
-    assert "tls revoke --install ci" in done.advice[-1]
-    assert [cli(line).code for line in (done.advice[-1], "tls revoke ci")] == [0, 0]
-    assert cli("tls token other --role reader").code == 0
-    done = cli("tls revoke --install", Pki("pki").access.tokens[-1].serial)
-    assert (done.error, "revoke its name" in done.err) == ("E_NOT_COPIED", True)
-
-
 def test_nodes_without_tls_take_no_revocation(cli: Cli, nodes: FakeCluster) -> None:
     with FakeCluster() as plain:
         assert cli("tls revoke 0123456789 -e", plain.endpoints).error == "E_TLS_PLAIN"

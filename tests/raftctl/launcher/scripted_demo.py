@@ -44,8 +44,6 @@ class TlsNodes(FakeCluster):
         self.shared = set()
         self.unsaved = set()
         """The ids of the nodes that cannot store the list."""
-        self.old = set()
-        """The ids of the nodes that do not know these requests."""
 
     def status(self, node_id):
         tls = wire.TlsStatus("required", "2099-01-01T00:00:00.000Z", trusted=self._trusted)
@@ -54,11 +52,9 @@ class TlsNodes(FakeCluster):
     def _answer(self, node_id, request):
         if not isinstance(request, wire.GetRevocations | wire.AddRevocations):
             return super()._answer(node_id, request)
-        if node_id in self.old:
-            return Failed(0, ErrorCode.BAD_REQUEST, "unknown request", version="0.13.0")
         if isinstance(request, wire.AddRevocations) and not request.dry_run:
             self.shared.update(request.revocations)
-        stored_by = sorted(self.nodes.keys() - self.stopped - self.unsaved - self.old)
+        stored_by = sorted(self.nodes.keys() - self.stopped - self.unsaved)
         unsaved = "the disk is full" * (node_id in self.unsaved)
         return wire.Revocations(0, sorted(self.shared), [], unsaved, stored_by, list(self.shown.values()))
 

@@ -115,13 +115,13 @@ def test_a_node_on_a_read_only_disk_is_refused(cli, make, stopped):
     assert (done.code, done.error, "--replace n1" in done.err) == (8, "E_DATA_DIR", True)
 
 
-def test_links_that_cannot_be_tested_are_named_once(cli, make):
+def test_what_cannot_be_checked_is_named_once(cli, make):
     demo = make(3)
-    old = wire.unknown_request(0, "n2", "0.13.0")
-    demo.nodes.interfere = lambda _, request: old if isinstance(request, wire.ProbeLinks) else None
+    denial = wire.Failed(0, wire.ErrorCode.DENIED, "any words")
+    demo.nodes.interfere = lambda _, request: denial if isinstance(request, wire.GetDetails) else None
     for words in ("--dry-run", ""):
         [warning] = cli(f"cluster restart demo --node n1 {words} -o json").json["warnings"]
-        assert "n2 and n3 were not tested" in warning
+        assert "the settings of n1 were not checked" in warning
 
 
 def test_a_node_that_was_started_by_hand_is_refused(cli, make):

@@ -151,18 +151,15 @@ def test_can_stop_waits_for_a_link_that_is_being_dialed_again(cluster, cli):
     assert cli("member can-stop n1").code == 0
 
 
-def drop_packets(cluster, *links, old=(), refusing=()):
-    """Let these links fail from the first node to the second, although no status shows it. `old` nodes run 0.13.0."""
+def drop_packets(cluster, *links, refusing=()):
+    """Let these links fail from the first node to the second, although no status shows it."""
 
     def answer(node, request):
         if not isinstance(request, wire.ProbeLinks):
             return None
-        if node in old:
-            return wire.unknown_request(0, f"n{node}", "0.13.0")
         if node in refusing:
             return wire.Failed(0, wire.ErrorCode.BUSY, "too many probes")
-        reached = [peer for peer in request.peers if peer not in (node, *old) and (node, peer) not in links]
-        return wire.LinksProbed(0, reached, [peer for peer in request.peers if peer in old])
+        return wire.LinksProbed(0, [peer for peer in request.peers if peer != node and (node, peer) not in links])
 
     cluster.interfere = answer
 
@@ -172,34 +169,29 @@ def apart(ones, others):
 
 
 @pytest.mark.parametrize(
-    ("voters", "links", "old", "left", "warns"),
+    ("voters", "links", "left"),
     [
-        (3, apart([2], [3]), (), 1, False),
-        (3, [], (), 2, False),
-        (3, [(2, 3)], (), 1, False),
-        (4, apart([2], [3]), (), 2, False),
-        (4, apart([2], [3, 4]), (), 2, False),
-        (5, apart([2], [3]) + apart([4], [5]), (), 4, False),
-        (5, apart([2], [3, 4]) + apart([3], [4]), (), 2, False),
-        (5, apart([2], [3, 4, 5]), (), 3, False),
-        (5, apart([2, 3], [4, 5]), (), 2, False),
-        (3, [], (2, 3), 2, True),
-        (3, [], (3,), 2, True),
-        (3, [], (1,), 2, False),
-        (5, [], (5,), 4, False),
-        (5, apart([2], [3, 4]), (5,), 3, True),
+        (3, apart([2], [3]), 1),
+        (3, [], 2),
+        (3, [(2, 3)], 1),
+        (4, apart([2], [3]), 2),
+        (4, apart([2], [3, 4]), 2),
+        (5, apart([2], [3]) + apart([4], [5]), 4),
+        (5, apart([2], [3, 4]) + apart([3], [4]), 2),
+        (5, apart([2], [3, 4, 5]), 3),
+        (5, apart([2, 3], [4, 5]), 2),
     ],
 )
-def test_the_leader_can_stop_only_if_the_others_reach_a_quorum_now(cli, voters, links, old, left, warns):
+def test_the_leader_can_stop_only_if_the_others_reach_a_quorum_now(cli, voters, links, left):
     """can-stop agreed five seconds after the link between the followers had begun to drop all packets."""
     with FakeCluster(voters) as cluster:
-        drop_packets(cluster, *links, old=old)
+        drop_packets(cluster, *links)
         is_allowed = left > voters // 2
         got = cli("member can-stop n1 -o json --timeout 2s -e", cluster.endpoints)
         assert (got.code, got.json["voters_left"]) == (0 if is_allowed else 6, left)
-        assert bool(got.json.get("warnings")) == warns
+        assert not got.json.get("warnings")
         got = cli("member drain n1 --dry-run --timeout 2s -e", cluster.endpoints)
-        assert (got.code, "not tested" in got.err) == (0 if is_allowed else 6, warns)
+        assert got.code == (0 if is_allowed else 6)
 
 
 def test_voters_that_cannot_be_asked_prove_no_link(cluster, cli):

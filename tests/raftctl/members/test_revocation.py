@@ -141,11 +141,3 @@ def test_a_certificate_that_no_node_has_seen_gets_the_command_for_the_ca(cli, de
     done = cli("member remove n4 --yes")
     assert (done.code, "no node has seen a certificate of n4" in done.err) == (0, True)
     assert done.advice == ["tls revoke n4"]
-
-
-@pytest.mark.parametrize(("old", "is_shared"), [({3}, True), ({2, 3}, False)])
-def test_nodes_of_an_earlier_version_get_the_advice_to_install_the_file(cli, demo, old, is_shared):
-    demo.nodes.old = old
-    done = cli("member remove n4 --yes")
-    assert (done.code, bool(revoked(demo)), Pki("demo/pki").access.revoked_serials) == (0, is_shared, {serial("n4")})
-    assert "tls revoke n4 --install" in done.advice[-1]

@@ -254,14 +254,6 @@ def test_a_missing_confirmation_gives_7_until_it_comes(cli: Cli, demo: ScriptedD
     assert (demo.nodes.shared, Credentials("demo/pki/bob").certificate) == (set(map(by_serial, older)), new)
 
 
-def test_an_old_node_gets_the_advice_to_install_the_file(cli: Cli, demo: ScriptedDemo) -> None:
-    older = issue(cli, "--role admin")
-    demo.nodes.old.add(3)
-    done = cli(f"{NARROW} --timeout 1s")
-    assert done.code == 7
-    assert f"tls revoke {older} --install -f demo/cluster.toml --pki demo/pki" in done.advice[-1]
-
-
 def test_offline_asks_no_node_and_says_how_to_finish(cli: Cli, demo: ScriptedDemo) -> None:
     older = issue(cli, "--role admin")
     asked = []
