@@ -16,10 +16,7 @@ from tests.support.scale import DEEP
 
 EXTRAS = ("speed", "etcd")
 
-pytestmark = [
-    pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages"),
-    pytest.mark.skipif(sys.version_info >= (3, 14), reason="the lowest versions have no wheels for this Python"),
-]
+pytestmark = pytest.mark.skipif(not DEEP, reason="the deep run does this: it installs packages")
 
 
 def lowest_versions() -> list[str]:

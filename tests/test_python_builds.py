@@ -1,10 +1,9 @@
-"""The programs work with every build and version of Python. See also test_python_builds_processes.py."""
+"""The programs work with every build of Python. See also test_python_builds_processes.py."""
 
 import inspect
 import os
 import re
 import signal
-import sys
 from importlib import import_module
 from pathlib import Path
 from pkgutil import walk_packages
@@ -20,8 +19,6 @@ from raftnode.embedded import Machine, command
 from raftnode.embedded.version import version_of
 from tests.support.old_python import NAMES, output_of
 from tests.support.paths import ROOT
-
-lazy_annotations = pytest.mark.skipif(sys.version_info < (3, 14), reason="this Python evaluates annotations at once")
 
 
 def test_no_source_takes_an_optional_name_for_granted() -> None:
@@ -70,9 +67,8 @@ def test_the_command_of_a_watch_gets_its_value_without_memfd(
         assert os.fstat(0).st_nlink == 0
 
 
-@lazy_annotations
 def test_every_annotation_can_be_evaluated() -> None:
-    """From Python 3.14 on, a method hides a module of the same name in the annotations of its whole class.
+    """A method hides a module of the same name in the annotations of its whole class.
 
     inspect.signature() and unittest.mock.create_autospec() then fail.
     """
@@ -84,7 +80,6 @@ def test_every_annotation_can_be_evaluated() -> None:
                     inspect.get_annotations(annotated)
 
 
-@lazy_annotations
 def test_a_command_may_name_a_later_class_without_quotes() -> None:
     class Shop(Machine):
         @command

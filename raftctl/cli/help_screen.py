@@ -96,7 +96,7 @@ def docstring(command: Command) -> str:
     """Return the docstring of a command's function. `python -OO` drops docstrings, so then the source is read."""
     if (text := inspect.getdoc(command.function)) is not None:
         return text
-    # From Python 3.15 on, ast.parse() drops them too.
+    # ast.parse() would drop them too.
     module = compile(inspect.getsource(command.function), command.path, "exec", ast.PyCF_ONLY_AST, optimize=0)
     (function,) = ast.iter_child_nodes(module)
     assert isinstance(function, ast.FunctionDef), f"{command.path} is a function"

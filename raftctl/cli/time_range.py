@@ -40,7 +40,7 @@ _OTHER_SEPARATOR: Final = re.compile(
 )
 """A date with a time such as 14.30 or 14-15, which Python reads as 14:00 with a fraction or with a zone."""
 _EARLY_FRACTION: Final = re.compile(r"([\d-]{7,9}\d\D\d\d)(:\d\d)?([.,].*)")
-"""A date with a fraction before the seconds. Python 3.14 rejects it, and earlier versions add it to the seconds."""
+"""A date with a fraction before the seconds, which Python rejects."""
 _DATE_WITH_ZONE: Final = re.compile(r"\d{4}-\d\d-\d\d\+\d\d:?\d\d")
 _HAS_TIME: Final = re.compile(r":|\d[ T]\d", re.IGNORECASE)
 _FIRST_BOUND: Final = datetime(1000, 1, 1, tzinfo=UTC).timestamp()

@@ -115,7 +115,7 @@ def escape_key(key: bytes) -> str:
 
 
 def common_prefix(one: AnyStr, other: AnyStr) -> AnyStr:
-    """Return the longest text with which both begin. `os.path.commonprefix()` is deprecated from Python 3.15 on."""
+    """Return the longest text with which both begin. `os.path.commonprefix()` is deprecated."""
     for length, (left, right) in enumerate(zip(one, other, strict=False)):
         if left != right:
             return one[:length]

@@ -1,7 +1,6 @@
 """Looks up paths, and does not take a denied permission for a missing file.
 
-`os.path.exists()` returns False if a directory above the path may not be entered. `Path.exists()` raises an error up to
-Python 3.13, and returns False in later versions.
+`os.path.exists()` and `Path.exists()` return False if a directory above the path may not be entered.
 """
 
 import os

@@ -1,7 +1,6 @@
 """A thread with an event loop, which runs coroutines for threads that wait for their results."""
 
 import asyncio
-import concurrent.futures
 import contextlib
 import os
 import queue
@@ -32,7 +31,6 @@ class LoopThread:
         self._thread = threading.Thread(target=self._run_loop, name=name, daemon=True)
         self._must_close = asyncio.Event()
         self._is_open = False
-        self._has_ended: concurrent.futures.Future[None] = concurrent.futures.Future()
         self._start_lock = threading.Lock()
 
     @property
@@ -65,7 +63,7 @@ class LoopThread:
             if is_taken:
                 done.get()
             else:
-                self._has_ended.result()
+                self._thread.join()
         except BaseException:
             self._submit(lambda: [task.cancel() for task in tasks])
             raise
@@ -89,20 +87,16 @@ class LoopThread:
         if self.pid != os.getpid():
             return
         self._submit(self._must_close.set)
-        # Not join(): after Ctrl-C in it, Python before 3.13 takes the thread for ended.
-        self._has_ended.result()
+        self._thread.join()
 
     def _run_loop(self) -> None:
         block_signals()
-        try:
-            with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
-                main = runner.get_loop().create_task(self._serve())
-                while not main.done():
-                    # A command has raised one of these. Its node fails, and the loop must tell the callers.
-                    with contextlib.suppress(KeyboardInterrupt, SystemExit):
-                        self._loop.run_until_complete(main)
-        finally:
-            self._has_ended.set_result(None)
+        with asyncio.Runner(loop_factory=lambda: self._loop) as runner:
+            main = runner.get_loop().create_task(self._serve())
+            while not main.done():
+                # A command has raised one of these. Its node fails, and the loop must tell the callers.
+                with contextlib.suppress(KeyboardInterrupt, SystemExit):
+                    self._loop.run_until_complete(main)
 
     async def _serve(self) -> None:
         await self._must_close.wait()

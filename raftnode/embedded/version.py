@@ -252,7 +252,7 @@ def _unannotated_containers(cls: type) -> list[str]:
     return [
         name
         for base in cls.__mro__
-        # From Python 3.14 on, reading the annotations adds an attribute to the class.
+        # Reading the annotations adds an attribute to the class.
         for name, value in list(vars(base).items())
         if isinstance(value, MutableMapping | MutableSequence | MutableSet)
         and not (name.startswith("__") or name.isupper() or name in inspect.get_annotations(base))

@@ -156,6 +156,6 @@ class RenewalStream:
 
 
 async def _wait(batch: asyncio.Task[Answer], timeout: float | None = None) -> None:
-    # From Python 3.14 on, `shield()` would log a traceback if the caller ends before the batch fails.
+    # `shield()` would log a traceback if the caller ends before the batch fails.
     if not batch.done():
         await asyncio.wait([batch], timeout=timeout)

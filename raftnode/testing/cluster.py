@@ -21,7 +21,7 @@ SETTINGS: Final = {"raft": {"election_timeout_min": "500ms", "election_timeout_m
 class ProxyProcess:
     """A process with a proxy in front of each node of a cluster.
 
-    With a thread instead, Python 3.12 would warn at every `os.fork()` of a test, and a forked child would keep the
+    With a thread instead, Python would warn at every `os.fork()` of a test, and a forked child would keep the
     connections open that a proxy closes.
 
     `ports` are the proxies' ports, `target_ports` the nodes' own, both in the order of the nodes' numbers.

@@ -94,7 +94,7 @@ def test_a_mirror_goes_on_in_a_forked_process(tmp_path: Path) -> None:
     with running_cluster(tmp_path, 1) as cluster:
         environment = {"PYTHONPATH": str(Path(raftnode.__file__).parents[1]), "ENDPOINTS": cluster.endpoints[0]}
         done = subprocess.run(
-            # Python 3.12 warns of every fork beside a thread.
+            # Python warns of every fork beside a thread.
             [sys.executable, "-W", "ignore:This process:DeprecationWarning", "-c", textwrap.dedent(program)],
             env=os.environ | environment,
             capture_output=True,

@@ -54,7 +54,7 @@ def unpack(name: str, target: Path) -> Path:
     release, _, folder = name.partition("/")
     with tarfile.open(HERE / release / ARCHIVE) as tar:
         assert tar.getmember(folder).isdir(), f"{name} is not a folder"
-        # extractall() would date the files to 1970. It also warns without a filter, which Python 3.11.2 lacks.
+        # extractall() would date the files to 1970.
         for member in tar:
             if not PurePosixPath(member.name).is_relative_to(folder):
                 continue

@@ -15,7 +15,7 @@ MISSING = {
     "fcntl": "F_ADD_SEALS F_GETPIPE_SZ F_SETPIPE_SZ F_OFD_GETLK F_OFD_SETLK F_OFD_SETLKW",
     "resource": "prlimit",
 }
-"""What Debian's Python 3.11 has and conda-forge's 3.11.0 lacks, as far as a server could use it."""
+"""What such a build may lack, as far as a server could use it."""
 
 NAMES = [(module, name) for module, names in MISSING.items() for name in names.split()]
 

@@ -50,7 +50,7 @@ class ConnectionHandler(Protocol):
 class FramedConnection(asyncio.Protocol):
     """The common part of both kinds of connections: framing, joined writes, and limits for the buffers."""
 
-    # With over 30 attributes in a dict, Python 3.11 takes a slow way to each attribute and method.
+    # With over 30 attributes in a dict, Python takes a slow way to each attribute and method.
     __slots__ = (
         "_bytes_given", "_deadline", "_decoder", "_frames", "_frames_bytes", "_transport", "fd", "handler", "is_open",
         "remote", "tls", "version",

@@ -14,14 +14,12 @@ from tests.support.processes import neighboring_ports
 
 @pytest.fixture(autouse=True)
 def secured(cli: Cli, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A stopped cluster with TLS in the directory c. `Path` looks files up as in Python 3.14, which hides denials."""
+    """A stopped cluster with TLS in the directory c."""
     monkeypatch.chdir(tmp_path)
     port = neighboring_ports(1)
     monkeypatch.setenv("RAFTCTL_ENDPOINTS", f"127.0.0.1:{port}")
     assert cli(f"cluster init c --nodes 1 --tls --base-port {port}").code == 0
     Path("c/data/n1/events").mkdir()
-    monkeypatch.setattr(Path, "exists", lambda path: os.path.exists(path))
-    monkeypatch.setattr(Path, "is_dir", lambda path: os.path.isdir(path))
 
 
 def close(monkeypatch: pytest.MonkeyPatch, place: str) -> None:
@@ -71,9 +69,6 @@ def test_doctor_does_not_blame_the_node_of_another_user(cli: Cli, monkeypatch: p
 
 
 def test_doctor_finds_certificates_that_the_node_may_not_read(cli: Cli, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Up to Python 3.13, `Path` raises the denial."""
-    monkeypatch.setattr(Path, "exists", exists)
-    monkeypatch.setattr(Path, "is_dir", is_directory)
     close(monkeypatch, "c/data/n1/tls")
     got = cli("doctor --data-dir c/data/n1")
     assert (got.code, "Permission denied" in got.out) == (3, True)

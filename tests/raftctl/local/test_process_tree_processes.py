@@ -232,7 +232,7 @@ def test_the_signals_of_the_command_are_as_they_were() -> None:
     plain = subprocess.run(["sh", "-c", fields], capture_output=True, text=True, check=True).stdout
     assert ended(0, "sh", "-c", fields)[1] == f"{plain}the end\n"
     ignored = ended(0, "grep", "^SigIgn", "/proc/self/status", shell="trap '' HUP INT; exec \"$@\"")[1].split()[1]
-    # Python 3.13 starts pytest's workers with posix_spawn(), after which they ignore a signal of the C library.
+    # Python starts pytest's workers with posix_spawn(), after which they ignore a signal of the C library.
     inherited = int(plain.split()[-1], 16)
     assert int(ignored, 16) == inherited | 1 << (signal.SIGHUP - 1) | 1 << (signal.SIGINT - 1)
 
