@@ -450,3 +450,19 @@ def test_an_own_dump_that_calls_super_is_checked_too() -> None:
     call(adapter, Own.add)
     with pytest.raises(StateNotSaved, match="callback"):
         adapter.digest()
+
+
+def test_a_lazy_import_counts_once_a_command_has_used_it(tmp_path, monkeypatch) -> None:
+    """Until then, its proxy refers to all builtins, with which a command could find any listener."""
+    (tmp_path / "late_rules.py").write_text("def free(price): return 0")
+    monkeypatch.syspath_prepend(tmp_path)
+    names = {"__name__": __name__, "is_due": False}
+    exec("lazy from late_rules import free\nbody = lambda prices: is_due and prices.rules.append(free)", names)
+    adapter = shop(names["body"])
+    adapter.machine.prices.on_change = adding(1)
+    adapter.digest()
+    names["is_due"] = True
+    call(adapter, adapter.cls.run)
+    del sys.modules["late_rules"]
+    with pytest.raises(StateNotSaved, match=r"prices\.rules holds a callback"):
+        adapter.digest()
