@@ -2,12 +2,9 @@
 
 import io
 import sys
-from typing import TYPE_CHECKING
+from collections.abc import Buffer
 
 import pytest
-
-if TYPE_CHECKING:
-    from _typeshed import WriteableBuffer
 
 
 class Endless(io.RawIOBase):
@@ -21,7 +18,7 @@ class Endless(io.RawIOBase):
     def readable(self) -> bool:
         return True
 
-    def readinto(self, buffer: "WriteableBuffer") -> int:
+    def readinto(self, buffer: Buffer) -> int:
         if self._room < 0:
             pytest.fail("the command still reads its input")
         view = memoryview(buffer)
