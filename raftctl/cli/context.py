@@ -6,7 +6,7 @@ import time
 from collections.abc import Collection, Iterator, Sequence
 from functools import cached_property, partial
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from raftctl.cli import registry
 from raftctl.cli.command import BUNDLE_PARAM, CONNECT_PARAMS, Arg, Command, check_bundle_option
@@ -25,15 +25,21 @@ from raftnode.cli_common.advice import Advice, Arguments, advise, completed, joi
 from raftnode.cli_common.errors import CommandError, Unreachable, UsageError, access_error
 from raftnode.cli_common.text import printable
 from raftnode.config.values import format_duration
-
-if TYPE_CHECKING:
-    from raftctl.bundle.recording import Recording
-    from raftctl.cluster.connection import Cluster
-    from raftctl.cluster.patience import Patience
-    from raftctl.output.progress import ProgressReporter
-    from raftnode.client.connections.tls import TlsConfig
-    from raftnode.config.cluster_file import ClusterFile
-    from raftnode.wire.client import NodeStatus
+lazy from raftctl.bundle.recording import Recording
+lazy from raftctl.cli.target_advice import mismatch_advice
+lazy from raftctl.cluster.connection import Cluster
+lazy from raftctl.cluster.errors import ONE_CLUSTER
+lazy from raftctl.cluster.fetch import former_members
+lazy from raftctl.cluster.patience import Patience
+lazy from raftctl.local.credentials import load_credentials
+lazy from raftctl.local.deployment import deployment_of
+lazy from raftctl.output.progress import ProgressReporter, progress_reporter
+lazy from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.client.deadline import Deadline
+lazy from raftnode.client.errors import NoLeader, NoNodeAnswers
+lazy from raftnode.config.cluster_file import ClusterFile
+lazy from raftnode.provisioning.ownership import denials_explained
+lazy from raftnode.wire.client import NodeStatus
 
 _ISSUING: Final = ("tls client", "tls gateway", "tls init", "tls node", "tls renew", "tls revoke", "tls token")
 """The commands that work in the authority's directory. Only tls revoke needs the nodes, and can do without it."""
@@ -77,7 +83,6 @@ class CommandContext:
 
     def patience(self) -> "Patience":
         """Return a deadline in `timeout` seconds, which progress moves unless --timeout was given."""
-        from raftctl.cluster.patience import Patience
 
         return Patience(self.timeout, is_fixed=self.has_timeout)
 
@@ -135,8 +140,6 @@ class CommandContext:
 
     def context_advice(self, error: CommandError) -> str:
         """Return the advice for a context that does not fit the nodes; "" if it may fit."""
-        from raftctl.cli.target_advice import mismatch_advice
-        from raftnode.client.errors import NoLeader, NoNodeAnswers
 
         if not self.command.connects:
             return ""
@@ -192,7 +195,6 @@ class CommandContext:
         name = self.target.origin.context
         if not name:
             return
-        from raftctl.cluster.fetch import former_members
 
         former, members = former_members(self.target.origin.read().endpoints, self._cluster.asked)
         if former:
@@ -216,7 +218,6 @@ class CommandContext:
         """The credentials for TLS connections to the endpoints; None: no TLS. Raises CommandError."""
         if not self.target.credentials:
             return None
-        from raftctl.local.credentials import load_credentials
 
         trust = load_credentials(self.target.credentials, self.target.token_file)
         trust.on_expired, trust.renew_command = self.note, partial(raftctl, "tls renew")
@@ -234,7 +235,6 @@ class CommandContext:
         file = self.common.get("bundle")
         if file is None:
             return None
-        from raftctl.bundle.recording import Recording
 
         recording = Recording(file)
         self.note(f"as of {shown_time(recording.created_at)}, from {file}")
@@ -253,8 +253,6 @@ class CommandContext:
 
         Raises CommandError.
         """
-        from raftctl.cluster.connection import Cluster
-        from raftnode.client.deadline import Deadline
 
         if self.recording is not None:
             return Cluster(self.recording.endpoints, Deadline(self.timeout), recording=self.recording)
@@ -382,7 +380,6 @@ class CommandContext:
         """The cluster file of `raftctl deploy`, if the credentials in use show it; empty: not known."""
         if not self._used_target.credentials:
             return ""
-        from raftctl.local.deployment import deployment_of
 
         return deployment_of(self.target.credentials)
 
@@ -392,7 +389,6 @@ class CommandContext:
 
     def progress(self) -> "ProgressReporter":
         """Return the progress reporter: it updates one line on a terminal, else it prints a line every five seconds."""
-        from raftctl.output.progress import progress_reporter
 
         return progress_reporter()
 
@@ -412,8 +408,6 @@ def run_command(command: Command, values: dict[str, Any]) -> None:
         ctx.offer_new_endpoints()
     except CommandError as error:
         if advice := ctx.context_advice(error):
-            from raftctl.cluster.errors import ONE_CLUSTER
-
             # The context's advice already says where the endpoints come from.
             error.next_step = advice if error.next_step is ONE_CLUSTER else advice + "; or " + error.next_step
         error.why, error.next_step = (completed(text, ctx.complete) for text in (error.why, error.next_step))
@@ -421,7 +415,6 @@ def run_command(command: Command, values: dict[str, Any]) -> None:
     except PermissionError as error:
         if error.filename is None:
             raise
-        from raftnode.provisioning.ownership import denials_explained
 
         with denials_explained():
             raise access_error(error) from error

@@ -22,6 +22,7 @@ from raftctl.cli.parser import fill_bare, parse, sort_words
 from raftctl.cli.tasks import TASKS, delete_cluster, scale_cluster
 from raftctl.cli.translation import command_first, may_be_member, take_option, translate_command, valid_arguments
 from raftnode.cli_common.advice import advise
+lazy from raftctl.cli.named_file import asking_advice
 
 _OVERVIEWS: Final = ("doctor", "top", "cluster health", "member list", "log info")
 """The commands that always show all members. `status MEMBER` shows one."""
@@ -96,7 +97,6 @@ def _take_cluster_file(path: str, given: list[str]) -> str:
 
 def _show_cluster(path: str, file: str, given: list[str]) -> str:
     """Return the advice for a command that only reads, and has a cluster file where it takes none."""
-    from raftctl.cli.named_file import asking_advice
 
     command = registry.load(path)
     if any(param.name in ("path", "cluster_file") for param in command.own_params):

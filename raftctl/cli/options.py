@@ -13,6 +13,7 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.interrupts import Interrupted
 from raftnode.cli_common.text import path_word
 from raftnode.wire.files import expand_home
+lazy from raftctl.output.shell_commands import terminal_width, wrap_lines
 
 
 def cluster_file_at(text: str) -> str:
@@ -107,7 +108,6 @@ def require_yes(yes: bool, what: str, what_next: str) -> None:
 
 def confirm(question: str) -> None:
     """Ask the person at the terminal. Raises UsageError unless the answer is yes, Interrupted."""
-    from raftctl.output.shell_commands import terminal_width, wrap_lines
 
     sys.stderr.write(wrap_lines(f"{question} [y/N]", terminal_width(sys.stderr)) + " ")
     sys.stderr.flush()

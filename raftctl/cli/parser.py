@@ -7,6 +7,7 @@ the mistake (typer_app.py).
 import os
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
+lazy from shutil import which
 
 from raftctl.cli import registry
 from raftctl.cli.command import COMMON_PARAMS, Arg, Command, Opt, Param, RawValue
@@ -144,8 +145,6 @@ def check_program_words(command: Command, words: list[str]) -> None:
         what = f"{command.path} takes one {name}" if before else f"{command.path} needs {name} before --"
         raise UsageError(what, f"a program to run follows {name} and --", f"{form}; for all keys, {name} is ''")
     elif len(given) == 1 and not before:
-        from shutil import which
-
         if which(given[0]) or ("/" in given[0] and os.path.isfile(given[0])):
             note(f"watching the prefix {quote(given[0])}; to run that program, put {name} before --")
 

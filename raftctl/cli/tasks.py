@@ -13,6 +13,7 @@ from raftnode.cli_common.advice import advise, advise_shell, join
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import quote_path
 from raftnode.config import data_files
+lazy from raftctl.local.cluster_files import load_cluster_file
 
 
 def _create_snapshot(given: list[str], literal: Sequence[str]) -> str:
@@ -104,7 +105,6 @@ def delete_cluster(given: list[str], literal: Sequence[str]) -> str:
 
 def _show_logs(given: list[str], _literal: Sequence[str]) -> str:
     """Return the advice for `cluster logs`, in which -f may mean --follow."""
-    from raftctl.local.cluster_files import load_cluster_file
 
     file, names = _file_and_nodes(given)
     try:

@@ -33,6 +33,7 @@ from raftctl.cli.time_range import parse_range
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import misspelled
 from raftnode.wire.address import correct_address
+lazy from raftctl.local.cluster_files import load_cluster_file
 
 _NEEDS_ONE_OF: Final = {
     "kv put": {"value", "file"},
@@ -201,7 +202,6 @@ def _translate_options(command: Command, given: Sequence[str], literal: Sequence
 
 def _may_be_nodes(words: Sequence[str]) -> bool:
     """Return whether words in the place of FILE can be nodes of the cluster file in the working directory."""
-    from raftctl.local.cluster_files import load_cluster_file
 
     try:
         file = load_cluster_file("cluster.toml", data_dirs=False, warn=lambda *_: None)

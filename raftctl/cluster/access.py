@@ -5,7 +5,8 @@ and is judged by its whole file. None of these problems makes a cluster degraded
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
+lazy from pathlib import Path
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.problems import Problem
@@ -14,11 +15,9 @@ from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import UsageError
 from raftnode.wire.revocations import RevocationStatus, digest_of, subject_of, summary_of
-
-if TYPE_CHECKING:
-    from raftctl.cluster.gateway_health import Gateway
-    from raftctl.cluster.revocations import Survey
-    from raftnode.config.access_file import AccessList
+lazy from raftctl.cluster.gateway_health import Gateway
+lazy from raftctl.cluster.revocations import Survey, carry_over, survey
+lazy from raftnode.config.access_file import ACCESS_FILE, AccessList
 
 FILE_DIFFERS: Final = "access.differs"
 GATEWAY_FILE_DIFFERS: Final = "gateway.access-differs"
@@ -33,9 +32,9 @@ UNSHARED: Final = "revocations.unshared"
 class KnownAccess(NamedTuple):
     """What a command knows besides the nodes' statuses."""
 
-    of_authority: "AccessList | None" = None
+    of_authority: "AccessList | None" = None  # noqa: UP037
     """The CA's access.toml; None: it is not at hand."""
-    lists: "Survey | None" = None
+    lists: "Survey | None" = None  # noqa: UP037
     """The nodes' revocations; None: their digests say enough, or they cannot be asked."""
     failure: str = ""
     """Why the CA's access.toml cannot be read."""
@@ -57,9 +56,6 @@ def read_access(authority: str) -> KnownAccess:
     """Read the access.toml in the CA's directory, if one is given."""
     if not authority:
         return KnownAccess()
-    from pathlib import Path
-
-    from raftnode.config.access_file import ACCESS_FILE, AccessList
 
     try:
         found = AccessList.load(Path(authority, ACCESS_FILE))
@@ -75,7 +71,6 @@ def look_at_access(cluster: Cluster, view: View, authority: str) -> KnownAccess:
     may_have_more = any(s.unshared_count or (known.in_file and s.shared != digest_of(known.in_file)) for s in statuses)
     if not may_have_more or cluster.is_recorded:
         return known
-    from raftctl.cluster.revocations import survey
 
     lists = survey(cluster, view)
     return known._replace(lists=lists if lists.answers else None)
@@ -196,7 +191,6 @@ def _unshared_problems(nodes: Mapping[str, _InUse], known: KnownAccess) -> Itera
 
 
 def _listed_unshared_problems(lists: "Survey", in_file: frozenset[str]) -> Iterator[Problem]:
-    from raftctl.cluster.revocations import carry_over
 
     unshared, _ = carry_over(lists, in_file | lists.unshared)
     if not unshared:

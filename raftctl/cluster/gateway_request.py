@@ -9,7 +9,7 @@ gateway. `http.client` cannot do that, because it sends the certificate as soon 
 import os
 import socket
 import time
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import h11
 
@@ -19,9 +19,7 @@ from raftnode.wire.address import parse_address
 from raftnode.wire.identity import Identity
 from raftnode.wire.tls import TlsError, TlsStream
 from raftnode.wire.traffic import RUN_HEADER
-
-if TYPE_CHECKING:
-    from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.client.connections.tls import TlsConfig
 
 BODY_BYTES_MAX: Final = 4 << 20
 

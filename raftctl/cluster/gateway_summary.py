@@ -1,15 +1,14 @@
 """The gateways in the reports of `status`, `tls status` and `top`."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.view import HEALTHY, View
 from raftctl.output.report import Report
 from raftnode.wire.counted import counted
-
-if TYPE_CHECKING:
-    from raftctl.cluster.gateway_health import Gateway
+lazy from raftctl.cluster.gateway_health import Gateway
+lazy from raftctl.cluster.gateway_probe import ask_gateways
 
 GATEWAYS_S: Final = 1.0
 """How long to wait for the gateways."""
@@ -19,7 +18,6 @@ def gateways_of(cluster: Cluster, view: View, within_s: float = GATEWAYS_S) -> l
     """Ask the cluster's gateways, if it has any."""
     if not view.gateway_urls or cluster.is_recorded:
         return []
-    from raftctl.cluster.gateway_probe import ask_gateways
 
     return ask_gateways(view, cluster.authorities, within_s)
 

@@ -18,6 +18,7 @@ from raftnode.client.errors import failed_error
 from raftnode.wire.client import ErrorCode, Failed, GetClients
 from raftnode.wire.gateway import gateway_identity
 from raftnode.wire.traffic import CLIENTS_PATH, Traffic, TrafficPage, decode_page
+lazy from raftctl.cluster.gateway_request import get
 
 OWN_PROGRAM: Final = "raftctl clients"
 """The name of the asker's row, which a server shows only to others."""
@@ -119,7 +120,6 @@ def read_gateways(cluster: Cluster, view: View, members: Sequence[Member], timeo
 
 def _read_gateway(cluster: Cluster, view: View, listing: Listing, deadline: Deadline) -> None:
     """Read all pages. Raises OSError, ValueError."""
-    from raftctl.cluster.gateway_request import get
 
     if serves_only_its_machine(view, listing.url):
         raise ValueError(ONLY_LOCAL)

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, Self, TypeVar
+from typing import Final, NamedTuple, Self, TypeVar
 
 from raftctl.cli import registry
 from raftctl.cli.command import BUNDLE_PARAM, COMMON_PARAMS, CONNECT_PARAMS, FILES, Arg, Command, Opt, Param, RawValue
@@ -22,9 +22,10 @@ from raftctl.output.text import common_prefix, duration
 from raftnode.cli_common.errors import CommandError
 from raftnode.config import data_files
 from raftnode.config.event_types import EVENT_PATTERNS
-
-if TYPE_CHECKING:
-    from raftnode.wire.client import Request
+lazy from raftctl.store.search import list_keys, readable_prefixes
+lazy from raftctl.store.values import decode_text
+lazy from raftnode.config.cluster_file import ClusterFile
+lazy from raftnode.wire.client import GetStatus, Request
 
 
 def _option(flag: str, metavar: str = "") -> Param:
@@ -107,7 +108,6 @@ def _contexts(_line: Line, _begun: str) -> Iterable[str]:
 
 def _nodes(line: Line, _begun: str) -> Iterable[str]:
     """Return the nodes of the cluster file that the line names."""
-    from raftnode.config.cluster_file import ClusterFile
 
     path = cluster_file_at(line.text("cluster_file"))
     if line.arguments and line.command and any(param.declaration is FILE_ARGUMENT for param in line.command.params):
@@ -187,7 +187,6 @@ class _Nodes:
 
 
 def _members(line: Line, _begun: str) -> Iterable[str]:
-    from raftnode.wire.client import GetStatus
 
     with _Nodes(line) as nodes:
         return [member.name for member in nodes.ask(GetStatus(0)).status.members]
@@ -195,8 +194,6 @@ def _members(line: Line, _begun: str) -> Iterable[str]:
 
 def _keys(line: Line, begun: str) -> Iterable[str]:
     """Return the first keys that begin like this, in hexadecimal where the line says so."""
-    from raftctl.store.search import readable_prefixes
-    from raftctl.store.values import decode_text
 
     hex_ = bool(line.raw.get("hex_"))
     typed = decode_text(begun[: len(begun) // 2 * 2] if hex_ else begun, hex_=hex_, what="key")
@@ -214,8 +211,6 @@ def _keys_below(nodes: _Nodes, prefix: bytes, begun: str, *, hex_: bool) -> list
     Shells insert the common beginning of all offered words. If there are more keys than are offered, some others are
     added, so that the common beginning is that of all keys.
     """
-    from raftctl.store.search import list_keys
-    from raftctl.store.values import decode_text
 
     def key(text: str, half: str) -> bytes:
         """Return a key; `half` completes the last byte if only one of its digits was typed."""

@@ -7,7 +7,6 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from raftctl.deploy.clocks import check_signing_clock
 from raftctl.deploy.facts import Facts, IssuedFiles, MachineReport, Wishes, place_of
@@ -26,9 +25,8 @@ from raftnode.wire import pem
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import CLIENT, NODE, Caller, Identity
 from raftnode.wire.tls import Certificate, TlsError
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.certificates import hosts_of, read_certificates, subjects_of
+lazy from raftctl.pki.directory import Pki
 
 
 def files_of(pki: "Pki", name: str) -> dict[str, bytes]:
@@ -95,13 +93,12 @@ def key_advice(pki: "Pki", path: Path, host: str) -> Advice:
 
 def _is_newer(pki: "Pki", name: str, text: str) -> bool:
     """Return whether a machine's certificate comes from another copy of the directory, which has renewed it."""
-    from raftctl.pki.certificates import read_certificates
 
     try:
         found = read_certificates(text.encode())[0]
         if found.identity.name != name or pki.is_revoked(found) or found.issuer not in pki.authority_names:
             return False
-    except (ValueError, TlsError):
+    except ValueError, TlsError:
         return False
     if (own := pki.current.get(name)) is None:
         return not (pki.directory / name).exists()
@@ -204,7 +201,6 @@ def shares_authority(pki: "Pki", authorities: str) -> bool:
 
 def authorities_except(authorities: str, names: Collection[str]) -> list[str]:
     """Return the other certificates in the text of a ca.crt; none if it is damaged."""
-    from raftctl.pki.certificates import subjects_of
 
     try:
         return [text for text in pem.certificates(authorities) if subjects_of(text.encode())[0] not in names]
@@ -214,7 +210,6 @@ def authorities_except(authorities: str, names: Collection[str]) -> list[str]:
 
 def authority_names_in(authorities: str) -> list[str]:
     """Return the CAs in the text of a ca.crt, the newest last; none if it is empty or damaged."""
-    from raftctl.pki.certificates import subjects_of
 
     try:
         return subjects_of(authorities.encode())
@@ -224,7 +219,6 @@ def authority_names_in(authorities: str) -> list[str]:
 
 def untrusted_by(pki: "Pki", authorities: str) -> list[Certificate]:
     """Return the CAs of pki/ that the text of another ca.crt lacks."""
-    from raftctl.pki.certificates import read_certificates
 
     own = pem.certificates(pki.read(pki.authorities_file).decode("ascii", "replace"))
     return [read_certificates(text.encode())[0] for text in own if not _blocks(text) & _blocks(authorities)]
@@ -232,7 +226,6 @@ def untrusted_by(pki: "Pki", authorities: str) -> list[Certificate]:
 
 def recorded_certificates(record: Deployment) -> list[tuple[Certificate, str]]:
     """Return each intact certificate that a record lists as issued, with its text."""
-    from raftctl.pki.certificates import read_certificates
 
     found = []
     for text in record.issued.values():
@@ -240,7 +233,7 @@ def recorded_certificates(record: Deployment) -> list[tuple[Certificate, str]]:
             certificate = read_certificates(text.encode())[0]
             if certificate.identity.name:
                 found.append((certificate, text))
-        except (ValueError, TlsError):
+        except ValueError, TlsError:
             # One damaged certificate must not hide the others, or prevent a restore.
             continue
     return found
@@ -248,7 +241,6 @@ def recorded_certificates(record: Deployment) -> list[tuple[Certificate, str]]:
 
 def recorded_clients(record: Deployment) -> list[tuple[Certificate, str]]:
     """Return a record's valid certificates of clients. A gateway's is left out, because it is lost with its machine."""
-    from raftctl.pki.certificates import hosts_of
 
     return [(found, text) for found, text in _valid_clients(record) if not hosts_of(text.encode())]
 
@@ -261,7 +253,6 @@ def recorded_services(record: Deployment) -> list[tuple[Certificate, str]]:
 
 def recorded_gateway_hosts(record: Deployment) -> set[str]:
     """Return the hosts in a record's valid certificates of gateways."""
-    from raftctl.pki.certificates import hosts_of
 
     return {host for _, text in _valid_clients(record) for host in hosts_of(text.encode())}
 
@@ -283,7 +274,6 @@ def valid_certificates(record: Deployment) -> list[tuple[Certificate, str]]:
 
 def installed_serials(report: MachineReport, node: str) -> dict[str, str]:
     """Return the intact certificates that a machine has for this node and its gateway, by name."""
-    from raftctl.pki.certificates import read_certificates
 
     serials = {}
     for name, service in ((node, report.node), (node + GATEWAY_SUFFIX, report.gateway)):

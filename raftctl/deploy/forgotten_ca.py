@@ -10,8 +10,6 @@ never seen it. So a CA that a record lacks counts as forgotten only in these cas
 - The record lies beside the backup, and may continue this deployment although it has another lineage.
 """
 
-from typing import TYPE_CHECKING
-
 from raftctl.deploy.certificates import authority_names_in, recorded_certificates, untrusted_by
 from raftctl.deploy.facts import Facts
 from raftctl.deploy.inheritance import BESIDE_BACKUP, other_records
@@ -22,9 +20,7 @@ from raftnode.config.access_file import ACCESS_FILE
 from raftnode.config.values import rfc3339
 from raftnode.wire.identity import BACKDATED_S
 from raftnode.wire.tls import Certificate
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 
 def find_forgotten_ca(pki: "Pki", facts: Facts, beside_backup: Deployment | None) -> RefusedError | None:

@@ -7,7 +7,7 @@ The revocations in the backup to restore count like those in such a record.
 """
 
 from collections.abc import Iterable, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftctl.deploy.certificates import installed_serials, shares_authority, valid_certificates
 from raftctl.deploy.facts import Facts, Inheritance, RecordedCertificate
@@ -16,9 +16,7 @@ from raftctl.deploy.standing import binding_records, related_reports
 from raftctl.deploy.state import Deployment, decode_deployment
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.revocations import by_serial
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 BESIDE_BACKUP: Final = "beside the backup"
 

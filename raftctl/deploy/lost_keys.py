@@ -6,7 +6,7 @@ adds the lost keys that the directory knows, also in a recovery.
 """
 
 from collections.abc import Collection, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftctl.deploy.certificates import installed_serials, recorded_certificates, recorded_services
 from raftctl.deploy.facts import Facts, MachineReport
@@ -17,9 +17,7 @@ from raftctl.deploy.state import Deployment, LostKey, Placement
 from raftnode.cli_common.advice import advise
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.tls import Certificate
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 ROTATE: Final = "see ROTATE THE CA in raft-operations(7)"
 NO_RECORD: Final = (

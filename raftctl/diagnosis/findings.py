@@ -5,7 +5,7 @@ import os
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from raftctl.cluster.access import KnownAccess
 from raftctl.cluster.fetch import UNKNOWN_DIR, UNKNOWN_TLS_DIR, NodeReport, known_directories, known_tls_directories
@@ -23,9 +23,7 @@ from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.client import EventRecord, Failed, NodeStatus
 from raftnode.wire.counted import counted
 from raftnode.wire.details import NodeDetails
-
-if TYPE_CHECKING:
-    from raftctl.cluster.gateway_health import Gateway
+lazy from raftctl.cluster.gateway_health import Gateway
 
 UNKNOWN_TIME: Final = "1970-01-01T00:00:00.000Z"
 """The time of an event of unknown age. It counts as long ago."""
@@ -115,7 +113,7 @@ class Facts:
     """The ids of removed nodes that were refused a moment ago but no longer run."""
     cluster_file: ClusterFile | None = None
     access: KnownAccess = field(default_factory=KnownAccess)
-    gateways: Sequence["Gateway"] = ()
+    gateways: Sequence["Gateway"] = ()  # noqa: UP037
     replaced: Mapping[str, NodeStatus] = field(default_factory=dict)
     """The running nodes of a cluster that this one has replaced, by their addresses."""
     replaced_unchecked: Sequence[str] = ()

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftctl.cluster.fetch import NodeReport
 from raftctl.cluster.health import build_view
@@ -72,9 +72,7 @@ from raftnode.wire.hello import (
     REJECT_TLS_NOT_YET,
 )
 from raftnode.wire.versions import is_too_old
-
-if TYPE_CHECKING:
-    from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.client.connections.tls import TlsConfig
 
 ASK_S: Final = 1.0
 """How long a node on this machine has for an answer."""

@@ -26,6 +26,8 @@ from raftnode.storage.revocation_file import read_revocations
 from raftnode.wire.files import open_regular
 from raftnode.wire.revocations import by_serial
 from raftnode.wire.tls import Certificate, Credentials, CredentialsError
+lazy from raftnode.daemon.reload import request_reload
+lazy from raftnode.daemon.start_check import check_security, check_start
 
 
 @dataclass(frozen=True)
@@ -54,7 +56,7 @@ def find_process(data_dir: str, *, checks_data: bool = True) -> NodeProcess | No
     """Return the process on a data directory; None if it is not a data directory, or is unreadable. Locks nothing."""
     try:
         identity = read_identity(data_dir)
-    except (DataDirError, StorageError):
+    except DataDirError, StorageError:
         return None
     process = locked_by(data_dir)
     try:
@@ -184,7 +186,6 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
 
 
 def _ask_waiting_node(data_dir: str) -> tuple[str, str, bool] | None:
-    from raftnode.daemon.reload import request_reload
 
     try:
         answer = request_reload(Path(data_dir), PEER_QUERY_TIMEOUT_S)
@@ -207,7 +208,6 @@ def _check_readable(data_dir: str) -> None:
 
 def _find_obstacle(data_dir: str, *, with_ports: bool) -> CommandError | None:
     """Return why a node could not start, in the words of `raftnode run`. `with_ports`: try its ports and lock."""
-    from raftnode.daemon.start_check import check_security, check_start
 
     try:
         with denials_explained(data_dir):

@@ -3,7 +3,6 @@
 import os
 from collections.abc import Collection, Mapping, Sequence, Set
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from raftctl.cli.context import CommandContext
 from raftctl.launcher.settings import settings_text, write_settings
@@ -24,10 +23,8 @@ from raftnode.storage.data_dir import read_boots
 from raftnode.wire.gateway import gateway_identity
 from raftnode.wire.identity import CLIENT, NODE, Identity
 from raftnode.wire.revocations import by_serial
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
-    from raftnode.wire.tls import Certificate
+lazy from raftctl.pki.directory import Pki
+lazy from raftnode.wire.tls import Certificate
 
 
 def issue_all(pki: "Pki", plan: ClusterFile, revocations: Collection[str] = ()) -> None:

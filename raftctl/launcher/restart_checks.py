@@ -24,6 +24,10 @@ from raftnode.config.memory_budget import memory_budget
 from raftnode.config.memory_limit import memory_limit
 from raftnode.config.settings import NodeSettings
 from raftnode.provisioning.peer_records import readable_identity
+lazy from raftnode.daemon.start_check import check_security
+lazy from raftnode.gateway.no_grpc import install_advice
+lazy from raftnode.gateway.server import HAS_GRPC
+lazy from raftnode.gateway.tls import gateway_files
 
 
 def check_file(file: ClusterFile) -> None:
@@ -49,7 +53,6 @@ def check_disks(nodes: Sequence[ClusterNode], advice: FileAdvice) -> None:
 
 def check_node(node: ClusterNode) -> None:
     """Refuse a node that would start in another way than it runs, or that would reject its settings or TLS files."""
-    from raftnode.daemon.start_check import check_security
 
     if difference := other_start(node.data_path):
         raise RefusedError(
@@ -71,7 +74,6 @@ def _settings_of(node: ClusterNode) -> NodeSettings:
 
 def check_gateway_files(file: ClusterFile, node: ClusterNode) -> None:
     """Refuse a node's gateway that would reject its TLS files."""
-    from raftnode.gateway.tls import gateway_files
 
     name, pki = gateway_of(file, node).name, open_pki_beside(str(file.path))
     pki.check_exists()
@@ -89,8 +91,6 @@ def check_gateway_files(file: ClusterFile, node: ClusterNode) -> None:
 
 def check_grpc(gateway: ClusterNode) -> list[str]:
     """Refuse a gateway that would lose gRPC. Return a warning if its log does not show whether it had gRPC."""
-    from raftnode.gateway.no_grpc import install_advice
-    from raftnode.gateway.server import HAS_GRPC
 
     if HAS_GRPC or (has_served := has_served_grpc(gateway)) is False:
         return []

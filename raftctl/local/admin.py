@@ -7,6 +7,7 @@ from typing import Final
 from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.settings import SettingsError
 from raftnode.wire.identity import Caller
+lazy from raftnode.wire.tls import Credentials, CredentialsError
 
 ADMIN: Final = "admin"
 
@@ -24,11 +25,10 @@ def admin_in(pki: Path) -> str:
 
 
 def _is_admitted(directory: Path) -> bool:
-    from raftnode.wire.tls import Credentials, CredentialsError
 
     try:
         certificate = Credentials(directory).certificate
         access = AccessList.load(directory.parent / ACCESS_FILE)
-    except (CredentialsError, SettingsError):
+    except CredentialsError, SettingsError:
         return False
     return not access.is_revoked(Caller(certificate.identity, serial=certificate.serial))

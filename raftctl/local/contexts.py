@@ -24,6 +24,8 @@ from raftnode.client.variables import EndpointSource as EndpointSource
 from raftnode.client.variables import config_path as config_path
 from raftnode.wire.address import correct_address, parse_address, parse_member_address, same_address, split_endpoints
 from raftnode.wire.files import QUOTATION_MARKS, decode_text, expand_home, load_toml, read_limited
+lazy from raftctl.local.atomic_write import locked, whole_file
+lazy from raftctl.local.toml_edit import change_toml
 
 _TEXTS: Final = ("cluster_id", "credentials", "token_file")
 """The optional keys of a context."""
@@ -205,9 +207,6 @@ def changing_contexts(path: str, *, dry_run: bool, wait_s: float | None = None) 
     if dry_run:
         yield load_contexts(path)
         return
-    # tomlkit is slow to import, and most commands only read contexts.
-    from raftctl.local.atomic_write import locked, whole_file
-    from raftctl.local.toml_edit import change_toml
 
     with locked(path, wait_s):
         contexts = load_contexts(path)

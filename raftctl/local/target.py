@@ -33,6 +33,7 @@ from raftnode.client.variables import (
     read_cluster,
 )
 from raftnode.wire.files import expand_home
+lazy from raftctl.local.cluster_files import source_of_node
 
 DEFAULT_ENDPOINT: Final = "127.0.0.1:7001"
 
@@ -180,7 +181,7 @@ def _credentials_fallback(flags: Flags, origin: Origin) -> Origin:
         node = _local_node(data_dir)
         try:
             return node if share_address(node.read().endpoints, source.endpoints) else ABSENT
-        except (CommandError, PermissionError):
+        except CommandError, PermissionError:
             # The file names the cluster, so a broken local node must not stop the command.
             return ABSENT
     return ABSENT
@@ -214,7 +215,5 @@ def _context(name: str, context: str) -> Origin:
 
 
 def _local_node(data_dir: str) -> Origin:
-    # Reading a data directory needs modules that are slow to import.
-    from raftctl.local.cluster_files import source_of_node
 
     return Origin(f"local node in {data_dir}", cache(lambda: source_of_node(data_dir)), data_dir=data_dir)

@@ -1,7 +1,7 @@
 """Reads the committed log of a running member."""
 
 from collections.abc import Generator, Iterator
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
@@ -15,10 +15,8 @@ from raftnode.cli_common.errors import InternalError, Unreachable
 from raftnode.client.deadline import Deadline
 from raftnode.wire.client import GetLog, ListSnapshots, LogEntryView, LogResult, SnapshotInfo, TimeSpan
 from raftnode.wire.entries import FEATURE_LEVEL
-
-if TYPE_CHECKING:
-    from raftnode.storage.snapshot_file import StoredSnapshot
-
+lazy from raftctl.snapshots.download import read_chunks
+lazy from raftnode.storage.snapshot_file import StoredSnapshot
 
 SILENT_S: Final = 3.0
 """How long to wait for the log of a member that did not give its status, unless --timeout is shorter."""
@@ -72,7 +70,6 @@ class MemberSource(LogSource):
         return tuple((each.index, each.created_at) for each in self.log.snapshots())
 
     def snapshot_chunks(self, index: int) -> Generator[bytes, None, "StoredSnapshot"]:
-        from raftctl.snapshots.download import read_chunks
 
         # If the snapshot is gone, the member answers that it has none of term 0.
         term = next((each.term for each in self.log.snapshots() if each.index == index), 0)

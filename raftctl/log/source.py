@@ -2,14 +2,12 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import Final, TypeVar
 
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import CommandError, NotFound
 from raftnode.wire.client import LogEntryView, TimeSpan
-
-if TYPE_CHECKING:
-    from raftnode.storage.snapshot_file import StoredSnapshot
+lazy from raftnode.storage.snapshot_file import StoredSnapshot
 
 ROUNDS: Final = 3
 """How often to start again because entries were discarded while they were read."""

@@ -4,7 +4,7 @@ import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
@@ -38,9 +38,7 @@ from raftnode.config.cluster_file import join_command
 from raftnode.wire.address import parse_node_name, same_address
 from raftnode.wire.client import GetStatus, MemberAction, MemberOperation
 from raftnode.wire.counted import counted
-
-if TYPE_CHECKING:
-    from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.client.connections.tls import TlsConfig
 
 SLICE_S: Final = 1.0
 """How long the leader waits per request, so that progress can be shown in between."""
@@ -213,7 +211,7 @@ def change_when_caught_up(
                     return member, changed or lost is not None or member.id != first_id
             except UnknownOutcomeError as error:
                 lost = error
-            except (NotCaughtUpError, NotFound, NoLeaderError, Unreachable):
+            except NotCaughtUpError, NotFound, NoLeaderError, Unreachable:
                 # The next status shows the reason.
                 pass
             except RefusedError as error:
@@ -292,7 +290,7 @@ def _look_again(cluster: Cluster, member: Member) -> tuple[View, Member] | None:
     """
     try:
         view = as_leader_sees(cluster)
-    except (NoLeaderError, Unreachable):
+    except NoLeaderError, Unreachable:
         return None
     for found in view.members:
         if found.id == member.id or (found.name == member.name and same_address(found.address, member.address)):

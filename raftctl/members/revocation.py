@@ -7,7 +7,7 @@ pki/ adds the name's other certificates. A revocation cannot be undone, so a nam
 import os
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
@@ -30,9 +30,7 @@ from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.hello import Waiting
 from raftnode.wire.identity import CLIENT, NODE
 from raftnode.wire.revocations import by_serial
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 KEEP: Final = Opt("--keep-certificate", "Do not revoke: the member is to return.")
 KEEP_REASON: Final = "--keep-certificate was given"

@@ -6,13 +6,11 @@ earlier error leaves no output.
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from json import dumps
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from raftctl.output.report import Json, StreamedList
 from raftnode.cli_common.text import printable
-
-if TYPE_CHECKING:
-    from raftctl.output.table import TableWriter
+lazy from raftctl.output.table import TableWriter
 
 
 def json_text(value: Any) -> str:

@@ -9,16 +9,25 @@ import stat
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, redirect_stdout, suppress
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 from raftnode.cli_common.streams import ReaderGone
 from raftnode.cli_common.text import printable
-
-if TYPE_CHECKING:
-    from raftctl.output.report import Column, Json, Report, StreamedList
-    from raftctl.output.screen import Screen
-    from raftctl.output.table import TableWriter
-    from raftctl.output.terminal import FlowingTable
+lazy from raftctl.output.formats import (
+    json_lines,
+    json_pieces,
+    json_text,
+    name_lines,
+    table_lines,
+    with_schema,
+    yaml_pieces,
+    yaml_text,
+)
+lazy from raftctl.output.report import Column, Json, Report, StreamedList
+lazy from raftctl.output.screen import Screen, full_screen
+lazy from raftctl.output.shell_commands import terminal_width, wrap_lines, wrap_message
+lazy from raftctl.output.table import TableWriter, painted_title, terminal_columns
+lazy from raftctl.output.terminal import FlowingTable, whole_table
 
 T = TypeVar("T")
 
@@ -107,8 +116,6 @@ class Output:
                 for item in report.data[report.items] if report.items else [{**report.data, **self._take_warnings()}]:
                     _line(_json(report.item_schema or report.schema, item))
             case "yaml":
-                from raftctl.output.formats import with_schema, yaml_text
-
                 _line(yaml_text(with_schema(report.schema, {**report.data, **self._closing_fields()})))
             case "name":
                 for name in report.names:
@@ -134,7 +141,6 @@ class Output:
         return True
 
     def _pieces(self, listing: "StreamedList[T]", parts: "Iterable[Sequence[T]]") -> Iterator[str]:
-        from raftctl.output.formats import json_lines, json_pieces, name_lines, table_lines, yaml_pieces
 
         match self.format:
             case "json":
@@ -176,7 +182,6 @@ class Output:
 
     def flowing_table(self, header: Sequence[str], widths: Sequence[int] = ()) -> "FlowingTable":
         """Return a table for a terminal. Print its lines with `emit_lines()`."""
-        from raftctl.output.terminal import FlowingTable
 
         return FlowingTable(header, color=self._wants_color(), widths=widths)
 
@@ -211,7 +216,6 @@ class Output:
         """Return the screen on which tables replace each other; None if they are printed one after the other."""
         if not self.is_terminal_table or os.environ.get("TERM") == "dumb":
             return None
-        from raftctl.output.screen import full_screen
 
         return full_screen(color=self._wants_color())
 
@@ -219,13 +223,8 @@ class Output:
         if report.title:
             title = printable(report.title, keep="\n")
             if self.is_terminal_table and not report.is_wrapped:
-                from raftctl.output.shell_commands import wrap_lines
-                from raftctl.output.table import terminal_columns
-
                 title = wrap_lines(title, terminal_columns())
             if self._wants_color():
-                from raftctl.output.table import painted_title
-
                 title = painted_title(title, report.highlights)
             _line(title)
         if report.columns:
@@ -236,12 +235,10 @@ class Output:
         writer = self._writer(report.columns)
         if not self.is_terminal_table or not writer.header:
             return writer.lines(report.rows)
-        from raftctl.output.terminal import whole_table
 
         return whole_table(writer.header, [writer.cells(row) for row in report.rows], color=self._wants_color())
 
     def _writer(self, columns: "Sequence[Column]", *, is_stream: bool = False) -> "TableWriter":
-        from raftctl.output.table import TableWriter
 
         return TableWriter(
             columns,
@@ -260,7 +257,6 @@ class Output:
 
 
 def _json(schema: str, data: "Json") -> str:
-    from raftctl.output.formats import json_text, with_schema
 
     return json_text(with_schema(schema, data))
 
@@ -269,8 +265,6 @@ def note(*lines: str) -> None:
     """Print a message for people on standard error, one or more lines. Never data. A terminal gets them wrapped."""
     wipe_progress()
     if sys.stderr.isatty():
-        from raftctl.output.shell_commands import terminal_width, wrap_message
-
         lines = tuple(part for line in lines for part in wrap_message(line, terminal_width(sys.stderr)))
     print(*map(printable, lines), sep="\n", file=sys.stderr, flush=True)
 

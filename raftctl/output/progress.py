@@ -13,6 +13,8 @@ from contextlib import contextmanager
 from types import TracebackType
 from typing import Final, Protocol, Self
 
+lazy from rich.cells import cell_len, set_cell_size
+
 from raftctl.output.output import draw_progress, wipe_progress
 from raftctl.output.text import format_bytes, human_duration
 from raftnode.cli_common.text import printable
@@ -117,7 +119,6 @@ def _cut(text: str, width: int) -> str:
     """Return the part of the text that fits on one line, because a second line could not be removed."""
     if text.isascii():
         return text[:width]
-    from rich.cells import cell_len, set_cell_size
 
     return set_cell_size(text, min(width, cell_len(text)))
 

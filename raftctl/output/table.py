@@ -4,16 +4,16 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import zip_longest
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+lazy from rich.cells import cell_len
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from raftctl.output.report import Column, Highlight, Report
 from raftctl.output.text import local_time
 from raftnode.cli_common.text import printable
 from raftnode.config.values import parse_whole
-
-if TYPE_CHECKING:
-    from rich.table import Table
-
 
 CELL_WHOLE: Final = 26
 """A cell of at most this many characters is never broken on a terminal: a time has 24."""
@@ -164,7 +164,6 @@ def cell_width(text: str) -> int:
     """Return a text's width on a terminal, where a wide character takes two cells."""
     if text.isascii():
         return len(text)
-    from rich.cells import cell_len
 
     return cell_len(text)
 
@@ -267,8 +266,6 @@ def _column_width(cells: list[int]) -> int:
 
 def rich_table(header: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int], gap: int) -> "Table":
     """Return the table with its states in color, for a screen."""
-    from rich.table import Table
-    from rich.text import Text
 
     table = Table(box=None, pad_edge=False, padding=(0, gap, 0, 0), header_style="bold")
     for name, width in zip(header, widths, strict=True):

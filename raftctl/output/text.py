@@ -11,6 +11,7 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import escape_character, escape_parts
 from raftnode.config.values import parse_duration, parse_positive_duration
 from raftnode.wire.counted import format_bytes as format_bytes
+lazy from raftctl.output.lookalikes import lookalikes
 
 _DATE: Final = r"(?:19|20)[0-9]{2}(?:0[1-9]|1[0-2])(?:0[1-9]|[12][0-9]|3[01])"
 
@@ -104,8 +105,6 @@ def escape_key(key: bytes) -> str:
     text = key.decode("utf-8", "surrogateescape")
     if text.isascii() and text.isprintable() and "\\" not in text and text.strip() == text:
         return text
-    # Loaded here because it takes time, and most keys are plain.
-    from raftctl.output.lookalikes import lookalikes
 
     parts, begin = [], 0
     for at in sorted(lookalikes(text)):
@@ -129,7 +128,7 @@ def key_shown_as(word: bytes) -> bytes | None:
     text = word.decode("utf-8", "surrogateescape")
     try:
         key = re.sub(_KEY_ESCAPE, _character, text).encode("utf-8", "surrogateescape")
-    except (KeyError, ValueError, OverflowError):
+    except KeyError, ValueError, OverflowError:
         return None
     return key if escape_key(key) == text else None
 
@@ -146,7 +145,7 @@ def local_time(ts: str) -> str:
     """Return a time from `rfc3339()` in the local zone: 2026-11-23T03:10:12.677Z becomes 2026-11-23 04:10:12."""
     try:
         return datetime.fromisoformat(ts).astimezone().strftime("%Y-%m-%d %H:%M:%S")
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         # A node may send an impossible time.
         return escape_text(ts)
 

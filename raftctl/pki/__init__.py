@@ -9,10 +9,7 @@ rotation.py           the steps that replace the CA
 
 import os
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 
 def pki_beside(cluster_file: str) -> str:
@@ -30,6 +27,5 @@ def open_pki(directory: str, lost_authorities: Callable[[], Collection[str]] = t
 
     `lost_authorities` returns the names of the CAs that must not sign.
     """
-    from raftctl.pki.directory import Pki
 
     return Pki(directory, lost_authorities)

@@ -3,14 +3,11 @@
 from collections.abc import Collection
 from itertools import chain, count
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from raftctl.local.admin import ADMIN
 from raftnode.config.paths import exists
 from raftnode.wire.revocations import by_name, by_serial
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 
 def admin_name(pki: "Pki", revocations: Collection[str] = ()) -> str:

@@ -2,13 +2,11 @@
 
 import ipaddress
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import RefusedError
-
-if TYPE_CHECKING:
-    from raftnode.wire.tls import Certificate
+lazy from raftnode.wire.tls import Certificate
 
 NODE_DAYS: Final = 365
 CLIENT_DAYS: Final = 90

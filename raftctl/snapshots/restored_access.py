@@ -3,7 +3,6 @@
 import os
 from collections.abc import Collection
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from raftctl.cli.context import CommandContext
 from raftctl.local.admin import ADMIN
@@ -22,9 +21,7 @@ from raftnode.wire.files import expand_home
 from raftnode.wire.identity import CLIENT, NODE, Identity
 from raftnode.wire.revocations import by_name, by_serial
 from raftnode.wire.tls import CA_FILE, Credentials, CredentialsError
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 
 def check_certificate(file: ClusterFile, node: ClusterNode, data_dir: str, revocations: Collection[str]) -> None:

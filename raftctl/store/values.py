@@ -1,7 +1,5 @@
 """Keys and values between the command line and bytes: shared by the kv commands."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

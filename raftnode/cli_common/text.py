@@ -8,6 +8,7 @@ visible effect, so two different texts would look the same. There they are shown
 import re
 from collections.abc import Callable, Iterable
 from typing import Final
+lazy from difflib import get_close_matches
 
 from raftnode.quoting import quote as quote
 
@@ -58,8 +59,6 @@ def quote_path(path: object) -> str:
 
 def nearest(name: str, known: Iterable[str]) -> str | None:
     """Return the known name that is most similar to `name`; None if none is similar."""
-    # Loaded only after a mistake, because loading takes time.
-    from difflib import get_close_matches
 
     by_folded = {text.casefold(): text for text in known}
     found = get_close_matches(name.casefold(), by_folded, n=1)

@@ -1,7 +1,5 @@
 """Checks the arguments of a client's callers: a mistake raises an error at once, which names the argument."""
 
-from __future__ import annotations
-
 import inspect
 import math
 from collections.abc import Callable, Iterable

@@ -7,8 +7,6 @@ This module loads everything that a call needs. If the first call did so, a proc
 loads a module would wait for that module forever.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable
 from functools import partial

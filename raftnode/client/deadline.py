@@ -32,8 +32,6 @@ A watch, in seconds after its node's last progress report. Each report begins th
 The last row is for the default SILENCE_S. Without reports, the comparisons and the probes come once a second.
 """
 
-from __future__ import annotations
-
 import time
 from typing import Final
 

@@ -21,8 +21,6 @@ ClientError
   ConnectionFailed    one connection failed; a client handles it, or wraps it in one of the above
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Self, TypeVar
 

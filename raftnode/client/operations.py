@@ -1,7 +1,5 @@
 """The operations of a key-value client, over any network."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from typing import TypeVar

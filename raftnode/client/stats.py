@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable
 from typing import Final
+lazy import logging
 
 from raftnode.client.errors import ClientError, Conflict, NotDone, OutcomeUnknown
 
@@ -84,6 +85,5 @@ class ClientStats:
 
 def log_warning(text: str, error: BaseException | None = None) -> None:
     """Log a warning, with the traceback of `error`. If the program has not set up logging, it goes to stderr."""
-    import logging
 
     logging.getLogger(LOGGER).warning("%s", text, exc_info=error)

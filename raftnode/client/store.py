@@ -1,7 +1,5 @@
 """Sends commands and queries to the key-value store. Each call needs a permit, and ends within its timeout."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial

@@ -12,8 +12,6 @@ A signal handler can interrupt a thread at any point, also in this module. What 
 - The exception interrupts the handover to a waiter. The waiter is woken first, and queues again if it has no permit.
 """
 
-from __future__ import annotations
-
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from functools import partial

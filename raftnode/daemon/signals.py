@@ -10,10 +10,8 @@ process at once, as a crash would. The data on disk is safe at any time.
 import signal
 from collections.abc import Callable
 from types import FrameType
-from typing import TYPE_CHECKING, Final
-
-if TYPE_CHECKING:
-    import asyncio
+from typing import Final
+lazy import asyncio
 
 STOP: Final = frozenset({signal.SIGTERM, signal.SIGINT, signal.SIGQUIT})
 

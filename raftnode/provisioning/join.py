@@ -11,7 +11,7 @@ import contextlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -72,9 +72,8 @@ from raftnode.wire.codes import Refusal
 from raftnode.wire.hello import DENIED_CERTIFICATE
 from raftnode.wire.peer import encode_member_context
 from raftnode.wire.revocations import digest_of
-
-if TYPE_CHECKING:
-    from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.wire.tls import CredentialsError
 
 RETRY_PAUSE_S: Final = 0.2
 CHANGE_TIMEOUT_S: Final = 5.0
@@ -213,7 +212,6 @@ def _trust(request: JoinRequest) -> "TlsConfig | None":
     """Return the node's credentials; None: there are none, so the cluster must have no TLS. Raises CommandError."""
     if (directory := request.tls) is None:
         return None
-    from raftnode.wire.tls import CredentialsError
 
     try:
         return load_tls_config(directory)

@@ -3,6 +3,8 @@
 from collections.abc import Iterable
 from typing import Any
 
+lazy from raftnode.testing.machine_trials import run_trials
+
 
 def check_machine(
     machine: type[Any],
@@ -34,6 +36,5 @@ def check_machine(
         AssertionError: With the first command and field that differ, and the shortest sequence that was found.
         TypeError: The class cannot be replicated, or no arguments were found for a command.
     """
-    from raftnode.testing.machine_trials import run_trials
 
     run_trials(machine, seed, runs, steps, list(examples), processes=processes)

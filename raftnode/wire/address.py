@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Sequence
 from typing import Final
+lazy import ipaddress
 
 ADDRESS_RULE: Final = 'must be "host:port" with a port from 1 to 65535, such as {}'
 _EXAMPLES: Final = '"10.0.0.1:7001" or "[::1]:7001"'
@@ -78,9 +79,6 @@ def normal_address(address: str) -> tuple[str, int]:
     host, port = parse_address(address)
     host = host.lower().removesuffix(".")
     if ":" in host:
-        # Every command loads this module, and few compare addresses.
-        import ipaddress
-
         try:
             ip = ipaddress.IPv6Address(host)
         except ValueError:
@@ -110,7 +108,6 @@ def same_address(one: str, other: str) -> bool:
 
 def is_loopback(host: str) -> bool:
     """Return whether only this machine reaches a host. A name other than localhost is not looked up."""
-    import ipaddress
 
     try:
         ip = ipaddress.ip_address(host)

@@ -8,6 +8,8 @@ from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from functools import cache
 from shlex import quote
 from typing import Any, BinaryIO, Final
+lazy import logging
+lazy import tomllib
 
 
 def expand_home(path: str, base: str = "") -> str:
@@ -37,7 +39,6 @@ def _holds_data(path: str) -> bool:
 @cache
 def _warn(literal: str, expanded: str) -> None:
     """Log the warning once per process. Without a logging handler it goes to standard error."""
-    import logging
 
     logging.getLogger("raftnode.paths").warning(
         "warning: %s is used, because it exists; to use %s instead, move it there", literal, expanded
@@ -93,8 +94,6 @@ def read_limited(file: BinaryIO) -> bytes:
 
 def load_toml(data: bytes) -> dict[str, Any]:
     """Return the TOML document in a file's bytes. Raises ValueError, which says what is wrong with the file."""
-    # Every command loads this module, and few find such a file.
-    import tomllib
 
     text = decode_text(data)
     try:

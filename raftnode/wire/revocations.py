@@ -6,6 +6,7 @@ The members share one list of them, which only grows: see `raftnode.replica.revo
 import re
 from collections.abc import Collection, Iterable
 from typing import Annotated, Final
+lazy import hashlib
 
 import msgspec
 
@@ -99,7 +100,5 @@ def summary_of(revocations: Collection[str]) -> str:
 
 def digest_of(lines: Iterable[str]) -> str:
     """Return a digest that does not depend on the order."""
-    # Clients import this module, and do not need hashlib.
-    import hashlib
 
     return hashlib.sha256("\n".join(sorted(lines)).encode()).hexdigest()[:32]

@@ -4,8 +4,6 @@ A range has the keys from `key` up to but not including `end`. An empty `end` is
 Ranges leave out the gateways' own keys.
 """
 
-from __future__ import annotations
-
 from enum import IntEnum
 from typing import Final, final
 

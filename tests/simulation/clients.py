@@ -1,19 +1,14 @@
 """Clients that ask for every kind of operation through the client protocol, and keep what they saw as a history."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from raftnode.wire import client as wire
 from raftnode.wire.client import NOT_DONE, Answer, Consistency, ErrorCode, Failed
 from raftnode.wire.kv import ConflictResult, Get, GetResult, decode_result, encode
 from tests.simulation.commands import command_of, output_of
 from tests.simulation.history import Operation, OperationName, Outcome
-
-if TYPE_CHECKING:
-    from tests.simulation.world import World
+lazy from tests.simulation.world import World
 
 REGISTERS = ("r0", "r1", "r2")
 COUNTERS = ("n0", "n1")

@@ -1,10 +1,7 @@
 """What goes wrong. Each fault is a function of the world that says whether it found something to break."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from raftnode.config import data_files
 from raftnode.core.errors import StorageError
@@ -16,9 +13,7 @@ from raftnode.storage.filesystem import PART_SUFFIX
 from raftnode.wire.peer import PeerMessage
 from tests.support.filesystem import SECTOR_BYTES, Fault
 from tests.support.replicas import DATA
-
-if TYPE_CHECKING:
-    from tests.simulation.world import World
+lazy from tests.simulation.world import World
 
 STRANGER = 2**40
 """The id of a node that no cluster has had."""
@@ -213,7 +208,7 @@ def bit_rot(world: World) -> bool:
     world.flipped.add(victim)
     try:
         world.boot(victim)
-    except (StorageError, DataDirError):
+    except StorageError, DataDirError:
         world.happened["bit rot refused"] += 1
         if lasting:
             world.happened["bit rot for good"] += 1

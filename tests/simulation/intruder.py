@@ -1,9 +1,6 @@
 """Clients with certificates, and one of them that asks for what it may not do. Nothing of that is ever in a log."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
 
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.wire import client as wire
@@ -12,9 +9,7 @@ from raftnode.wire.entries import OpenEntry, decode_entry
 from raftnode.wire.identity import CLIENT, Caller, Identity
 from raftnode.wire.kv import Get, Increment, Put, decode_command, encode
 from tests.support.replicas import CLUSTER_NAME, remove
-
-if TYPE_CHECKING:
-    from tests.simulation.world import World
+lazy from tests.simulation.world import World
 
 NAME = "intruder"
 OWN = b"own/"

@@ -1,9 +1,6 @@
 """An operator who changes the members, hands leadership over and takes snapshots while everything fails."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from raftnode.core.membership import Configuration
 from raftnode.replica.membership.address_book import drained_voters, member_context
@@ -11,9 +8,7 @@ from raftnode.replica.replica import Replica
 from raftnode.wire import client as wire
 from raftnode.wire.client import Answer, MemberAction, MemberOperation
 from tests.support.replicas import CLUSTER_NAME
-
-if TYPE_CHECKING:
-    from tests.simulation.world import World
+lazy from tests.simulation.world import World
 
 MEMBERS_MAX = 7
 JOINED_LATER = 0.4

@@ -1,15 +1,9 @@
 """A client that has many writes of one session under way at once, and counts at the end."""
 
-from __future__ import annotations
-
-from typing import TYPE_CHECKING
-
 from raftnode.wire import client as wire
 from raftnode.wire.client import Answer, ErrorCode, Failed
 from raftnode.wire.kv import Increment, IncrementResult, decode_result, encode
-
-if TYPE_CHECKING:
-    from tests.simulation.world import World
+lazy from tests.simulation.world import World
 
 RETRY_SECONDS = 0.06
 

@@ -3,11 +3,8 @@
 Every answer is compared at once with the log as the checks know it.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
-from typing import TYPE_CHECKING
 
 import msgspec
 from msgspec.structs import replace
@@ -23,9 +20,7 @@ from raftnode.wire.client import Answer, Consistency, ErrorCode, Failed, MemberS
 from raftnode.wire.kv import Changes, ChangesResult, List, ListResult, decode_result, encode
 from tests.simulation.faults import STRANGER
 from tests.support.filesystem import SimulatedFilesystem
-
-if TYPE_CHECKING:
-    from tests.simulation.world import World
+lazy from tests.simulation.world import World
 
 COPIES = "/copies"
 

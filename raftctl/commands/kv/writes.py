@@ -1,7 +1,7 @@
 """raftctl kv put, delete, cas and incr."""
 
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import Annotated, Any, TypeVar
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -15,9 +15,9 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import quote
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
-
-if TYPE_CHECKING:
-    from raftnode.client.locks.fencing import KeyWrite
+lazy from raftctl.commands.kv.delete_prefix import delete_prefix
+lazy from raftctl.locks.environment import write_locked
+lazy from raftnode.client.locks.fencing import KeyWrite
 
 R = TypeVar("R")
 
@@ -106,8 +106,6 @@ def delete(
             "delete each key with --locked, or omit --locked",
         )
     if prefix:
-        from raftctl.commands.kv.delete_prefix import delete_prefix
-
         delete_prefix(ctx, key, all_=all_, yes=yes, hex_=hex_, dry_run=dry_run)
         return
     if all_:
@@ -197,7 +195,6 @@ def _refuse_file_name(ctx: CommandContext, value: str | None) -> None:
 def _write(ctx: CommandContext, change: "KeyWrite", expected: type[R], *, locked: bool, dry_run: bool) -> R:
     if not locked:
         return write(ctx, change.key, change, expected, dry_run=dry_run)
-    from raftctl.locks.environment import write_locked
 
     return write_locked(ctx, change, expected, dry_run=dry_run)
 

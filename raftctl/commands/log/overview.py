@@ -15,6 +15,8 @@ from raftctl.output.report import Column, Report, list_report
 from raftctl.output.text import escape_text, format_bytes, shown_time
 from raftnode.cli_common.text import printable
 from raftnode.wire.counted import counted
+lazy from raftctl.log.directory_log import DirectorySource
+lazy from raftctl.offline.data_dir import open_log
 
 INFO_COLUMNS: Final = (
     Column("NAME", of="node"),
@@ -53,8 +55,6 @@ def info(ctx: CommandContext, *, data_dir: Annotated[str | None, DATA_DIR] = Non
 
 def _show_directory(ctx: CommandContext, data_dir: str) -> None:
     """Show where a data directory's log begins and ends. Raises CommandError."""
-    from raftctl.log.directory_log import DirectorySource
-    from raftctl.offline.data_dir import open_log
 
     with open_log(data_dir, checks_snapshots=True) as log:
         past_index, past_at = min(DirectorySource(log).bases().items(), default=(None, ""))

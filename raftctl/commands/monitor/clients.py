@@ -2,7 +2,7 @@
 
 import time
 from contextlib import AbstractContextManager
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
@@ -18,9 +18,7 @@ from raftctl.output.report import Report
 from raftctl.output.table import terminal_columns
 from raftnode.cli_common.errors import Unreachable
 from raftnode.client.deadline import Deadline
-
-if TYPE_CHECKING:
-    from raftctl.output.screen import Screen
+lazy from raftctl.output.screen import Page, Screen
 
 SAMPLE_S: Final = 2.0
 """The time between the two samples, in which a client that works once a second must show."""
@@ -138,7 +136,6 @@ def _print_again(ctx: CommandContext, sampler: _Sampler) -> None:
 
 def _draw(on: "AbstractContextManager[Screen]", sampler: _Sampler, every: float) -> None:
     """Show each sample on the whole terminal, until the user quits."""
-    from raftctl.output.screen import Page
 
     with on as screen:
         while True:

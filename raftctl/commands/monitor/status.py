@@ -4,7 +4,7 @@ Once the leader and a majority have answered, the command waits only briefly for
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Annotated, NamedTuple
+from typing import Annotated, NamedTuple
 
 from raftctl.cli.command import Arg, command
 from raftctl.cli.context import CommandContext
@@ -24,9 +24,11 @@ from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError
-
-if TYPE_CHECKING:
-    from raftctl.cluster.gateway_health import Gateway
+lazy from raftctl.cli.named_file import asking_advice
+lazy from raftctl.cluster.gateway_health import Gateway, gateway_problems
+lazy from raftctl.commands.monitor.live_screen import draw_live
+lazy from raftctl.commands.monitor.member import show_member
+lazy from raftctl.diagnosis.remedies import ask_remedies
 
 
 @command("status", connects=True, from_bundle=True, timeout=2.0)
@@ -112,19 +114,14 @@ def _file_advice(ctx: CommandContext, member: str | None) -> str:
     """Return the advice for a cluster file in the place of MEMBER, or "". A member may have the same name."""
     if not member or not names_cluster_file(member):
         return ""
-    from raftctl.cli.named_file import asking_advice
 
     return asking_advice(ctx, member, member=None)
 
 
 def _show_status(ctx: CommandContext, member: str | None, watch: float | None) -> None:
     if watch is not None and (screen := ctx.output.screen()) is not None:
-        from raftctl.commands.monitor.live_screen import draw_live
-
         draw_live(ctx, screen, watch, member)
     elif member is not None:
-        from raftctl.commands.monitor.member import show_member
-
         show_member(ctx, member, watch)
     elif watch is None:
         show(ctx, fetch(ctx), ctx.output.emit)
@@ -136,7 +133,7 @@ class Fetched(NamedTuple):
     """What `status` has found."""
 
     view: View
-    gateways: list["Gateway"]
+    gateways: list["Gateway"]  # noqa: UP037
     access: KnownAccess
     report: Report
 
@@ -176,15 +173,12 @@ def show(ctx: CommandContext, fetched: Fetched, emit: Callable[[Report], None]) 
             if problem.subject != ctx.owner:
                 ctx.note("warning: " + problem.text)
         if gateways:
-            from raftctl.cluster.gateway_health import gateway_problems
-
             for problem in gateway_problems(gateways):
                 ctx.note("warning: " + problem.text)
 
 
 def _explain(ctx: CommandContext, view: View, warnings: list[Problem]) -> None:
     """Print why the cluster is not healthy, with the remedies in the form for this cluster."""
-    from raftctl.diagnosis.remedies import ask_remedies
 
     remedies = ask_remedies(ctx, view, (*view.problems, *warnings))
     for reason in view._replace(problems=tuple(map(remedies.adapt, view.problems))).reasons:

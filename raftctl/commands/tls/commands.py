@@ -7,7 +7,7 @@ import re
 import secrets
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -37,9 +37,7 @@ from raftnode.wire.address import parse_node_name
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import NODE, Identity
 from raftnode.wire.tls import Certificate
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 
 @command("tls node", connects=True)

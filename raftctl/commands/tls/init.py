@@ -1,7 +1,7 @@
 """raftctl tls init: the authority that signs a cluster's certificates."""
 
 from contextlib import nullcontext
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
@@ -14,9 +14,8 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
+lazy from raftctl.pki.rotation import forget, sign, trust
 
 STEPS = ("trust", "sign", "forget")
 
@@ -93,8 +92,6 @@ def _cluster_name(ctx: CommandContext, cluster_file: str, name: str | None, auth
 def _rotate(
     ctx: CommandContext, authority: "Pki", step: str, cluster_file: str, *, installs: bool, dry_run: bool
 ) -> None:
-    # This import loads `cryptography`, which help and completion do not need.
-    from raftctl.pki.rotation import forget, sign, trust
 
     authority.check_exists()
     option = install_options(ctx, authority) if installs else authority.option

@@ -4,7 +4,7 @@ import os
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
@@ -25,9 +25,7 @@ from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import CLIENT, NODE, Identity
 from raftnode.wire.rights import includes
 from raftnode.wire.tls import Certificate
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 DIRECTORY: Final = Opt("--pki", "The CA's directory.", "DIR", default_text="pki next to the cluster file")
 DRY_RUN: Final = Opt("--dry-run", "Show what would be done, and do nothing.")

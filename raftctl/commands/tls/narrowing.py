@@ -6,7 +6,7 @@ directory records every certificate, so a repetition finds them again, and finis
 
 import time
 from collections.abc import Collection, Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.issued import Issued, check_holder, holders_report, say_whose, write_certificates
@@ -21,9 +21,7 @@ from raftnode.wire.identity import CLIENT, Caller, Identity
 from raftnode.wire.revocations import by_serial
 from raftnode.wire.rights import includes
 from raftnode.wire.tls import Certificate
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 
 def wider_certificates(pki: "Pki", identity: Identity) -> list[Certificate]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -19,9 +19,7 @@ from raftnode.cli_common.advice import Advice, advise
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.cli_common.text import name_list
 from raftnode.wire.revocations import by_name, subject_of
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 
 @command("tls revoke", connects=True, from_file=True, timeout=15.0)

@@ -4,7 +4,7 @@ import re
 import time
 from collections.abc import Callable, Collection, Iterable
 from difflib import get_close_matches
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftctl.cluster.revocations import Survey
 from raftctl.pki.rules import SERIAL_DIGITS_MIN
@@ -14,9 +14,7 @@ from raftnode.wire.address import parse_node_name
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import NODE, Caller, parse_serial
 from raftnode.wire.revocations import SERIAL_DIGITS_MAX, by_name, by_serial, key_and_value
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 SIMILAR: Final = 0.8
 """Random serial numbers are never as similar as this."""

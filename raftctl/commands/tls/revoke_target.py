@@ -9,7 +9,7 @@ from collections.abc import Iterator, Set
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftctl.cli.context import CommandContext
 from raftctl.cli.named_file import check_answering_cluster, open_cluster_file
@@ -47,9 +47,7 @@ from raftnode.wire.address import parse_address
 from raftnode.wire.client import GetCaller, GetStatus
 from raftnode.wire.hello import REJECT_TLS_CA
 from raftnode.wire.identity import NODE, Caller, parse_identity, revocations_of
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 TO_TLS: Final = "see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)"
 
@@ -57,7 +55,7 @@ TO_TLS: Final = "see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)"
 class Home(NamedTuple):
     """The files on this machine that describe the cluster. Either may be missing."""
 
-    pki: "Pki | None"
+    pki: "Pki | None"  # noqa: UP037
     file: ClusterFile | None
 
 

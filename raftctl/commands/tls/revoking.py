@@ -6,7 +6,7 @@ and only then are the nodes told. After an interruption, the next run carries th
 
 from collections.abc import Collection, Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.gateway_probe import ask_gateways
@@ -34,9 +34,7 @@ from raftnode.cli_common.text import name_list
 from raftnode.client.deadline import Deadline
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.revocations import by_name, by_serial, key_and_value, subject_of, summary_of
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 
 class Order(Protocol):

@@ -1,7 +1,7 @@
 """The options of `tls client` and `tls token` that give a client its rights."""
 
 import os
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
@@ -11,9 +11,7 @@ from raftnode.cli_common.text import quote
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.identity import CLIENT, ROLES, Identity, Right, check_prefixes
 from raftnode.wire.rights import KEY_ROLES, other_roles, with_keys
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 ROLE: Final = Opt("--role", "The role to grant; may be repeated.", "ROLE", choices=tuple(ROLES))
 READ: Final = Opt("--read", "Allow reading the keys that begin with PREFIX. May be repeated.", "PREFIX")

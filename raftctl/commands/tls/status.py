@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
+from typing import Annotated, Any, NamedTuple
 
 from raftctl.cli.command import Opt, command
 from raftctl.cli.context import CommandContext
@@ -21,9 +21,7 @@ from raftctl.output.text import escape_text
 from raftctl.pki import open_pki
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import TlsStatus
-
-if TYPE_CHECKING:
-    from raftctl.pki.directory import Pki
+lazy from raftctl.pki.directory import Pki
 
 COLUMNS = (
     *map(Column, ("NAME", "MODE", "UNTIL", "LINKS", "CLIENTS", "PLAIN")),

@@ -1,7 +1,5 @@
 """One connection in an asyncio event loop, which many calls share."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os

@@ -1,7 +1,5 @@
 """Looks up names and connects for an event loop. The loop's own lookups can delay its end by a minute."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """A connection to one node over a non-blocking socket."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import math
@@ -194,7 +192,7 @@ class Connection:
             if is_opening or self._pending or protocol.has_requests:
                 self._flush(sock)
             data = sock.recv(RECEIVE_BYTES)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return []
         except OSError as error:
             raise self._failure(error) from error
@@ -218,7 +216,7 @@ class Connection:
         while data := self._pending or self._protocol.data_to_send():
             try:
                 count = sock.send(data)
-            except (BlockingIOError, InterruptedError):
+            except BlockingIOError, InterruptedError:
                 self._pending = data
                 return
             if self._pending:

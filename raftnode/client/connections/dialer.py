@@ -7,8 +7,6 @@ With one dead name server, each search succeeds, but takes longer than a dial ma
 its addresses at once, while the next search runs in the background. So a name that moves is still followed.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import select
@@ -296,7 +294,7 @@ def _ip_address(host: str) -> list[Target] | None:
     for family in (socket.AF_INET, socket.AF_INET6):
         try:
             socket.inet_pton(family, host)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         return [(family, (host, 0))]
     return None

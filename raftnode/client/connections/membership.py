@@ -1,7 +1,5 @@
 """The members of a client's cluster, according to the newest status that the client has seen."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from typing import Final, NamedTuple
 

@@ -7,8 +7,6 @@ restored cluster beside a running member may be a drill.
 A short call sees only a part of this, so the findings add up until a member answers.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterable
 from typing import Final

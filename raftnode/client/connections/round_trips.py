@@ -6,8 +6,6 @@ A node ends the wait of a watch one round trip early, so that its answer arrives
                                                                              deadline
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

@@ -3,8 +3,6 @@
 Loaded only by clients with credentials, because loading `ssl` takes longer than a typical command.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

@@ -1,7 +1,5 @@
 """The blocking network: a call returns when all of its work is done."""
 
-from __future__ import annotations
-
 import errno
 import os
 import select

@@ -4,15 +4,12 @@ Another node may not know yet that the node has joined.
 """
 
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
 
 from raftnode.client.connections.membership import find_leader
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.wire.client import GetStatus, NodeStatus
-
-if TYPE_CHECKING:
-    from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.client.connections.tls import TlsConfig
 
 
 def ask_up_to_leader(endpoints: Sequence[str], seconds: float, trust: "TlsConfig | None") -> dict[str, NodeStatus]:

@@ -1,7 +1,5 @@
 """The recent changes of one key: the result of `history()`."""
 
-from __future__ import annotations
-
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """The conditions and operations of `txn()`. They take str or bytes."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple, SupportsInt, TypeVar
 

@@ -1,7 +1,5 @@
 """The results of `lock()`, `lease()` and `keep()` of the asyncio client."""
 
-from __future__ import annotations
-
 import asyncio
 from functools import partial
 from types import TracebackType

@@ -5,8 +5,6 @@ But anyio cancels a task again at every await, and `asyncio.run()` cancels all t
 acquisition runs in a task that accepts one cancellation, and a release in a task that accepts none. Deadlines end both.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Writes that attach keys to leases. Only a Txn can do that, so the client's transaction is translated into one."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import SupportsInt
 

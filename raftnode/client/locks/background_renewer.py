@@ -1,14 +1,12 @@
 """The background work for a client's locks, leases and kept keys: renewals, the stop timer, and releases."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Coroutine
 from contextlib import closing
 from functools import partial
 from threading import Thread
-from typing import TYPE_CHECKING, Any, Final, Self, TypeAlias, TypeVar
+from typing import Any, Final, Self, TypeAlias, TypeVar
 
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, run
@@ -18,9 +16,7 @@ from raftnode.client.locks.lease import now
 from raftnode.client.locks.renewer import LAST_TRY_S, GrantedLease, HeldKey, LeaseRenewer
 from raftnode.client.stats import log_warning
 from raftnode.client.store import Store
-
-if TYPE_CHECKING:
-    from raftnode.client.dispatch.async_network import AsyncioNetwork
+lazy from raftnode.client.dispatch.async_network import AsyncioNetwork
 
 CLOCK_POLL_S: Final = 1.0
 """How often to look at the clock: timers do not count the time in which the machine was suspended."""

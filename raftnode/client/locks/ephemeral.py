@@ -1,7 +1,5 @@
 """The result of `keep()`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial

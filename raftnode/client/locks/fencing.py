@@ -4,8 +4,6 @@ Such a transaction does not read the keys to explain why it failed, because a tr
 caller reads them afterwards. A token never returns, so a lock that has it then also had it during the transaction.
 """
 
-from __future__ import annotations
-
 from typing import TypeAlias, TypeVar
 
 from msgspec.structs import replace

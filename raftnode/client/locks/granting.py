@@ -1,7 +1,5 @@
 """The result of `lease()`."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from typing import Self

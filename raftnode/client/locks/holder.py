@@ -1,7 +1,5 @@
 """What locks and leases have in common: the steps from the acquisition to the release, and the report of a loss."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from typing import Generic, TypeVar

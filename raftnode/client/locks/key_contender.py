@@ -3,8 +3,6 @@
 That is all that `keep()` needs. Locks build on it: see `contender.py`.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Container
 from contextlib import suppress

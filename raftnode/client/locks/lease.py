@@ -7,8 +7,6 @@ The leader starts a key's time again when a renewal arrives, so the holder count
 difference of 5% allows for clocks that run at different speeds. All moments are those of `now()`.
 """
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

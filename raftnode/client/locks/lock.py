@@ -1,7 +1,5 @@
 """The result of `lock()`."""
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Renews the keys and leases that a client holds, over any network."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress

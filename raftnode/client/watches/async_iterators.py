@@ -1,7 +1,5 @@
 """What `list()`, `watch()` and `mirror()` return for asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import weakref

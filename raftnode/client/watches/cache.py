@@ -1,7 +1,5 @@
 """Caches the keys that begin with a prefix: reads them, then follows their changes, over any network."""
 
-from __future__ import annotations
-
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable

@@ -1,7 +1,5 @@
 """The iterators that `list()` and `watch()` return. A watch can wait for a limited time, and can be stopped."""
 
-from __future__ import annotations
-
 import math
 from abc import abstractmethod
 from collections import deque

@@ -1,7 +1,5 @@
 """The mapping that `mirror()` returns. It follows the store."""
 
-from __future__ import annotations
-
 import math
 import weakref
 from collections.abc import Callable, ItemsView, Iterator, KeysView, Mapping, ValuesView

@@ -1,7 +1,5 @@
 """Reads the changes for a watch or a mirror, which must neither become stale silently nor report a needless gap."""
 
-from __future__ import annotations
-
 import math
 from typing import Final
 

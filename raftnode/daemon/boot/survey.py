@@ -1,7 +1,7 @@
 """Asks the nodes of a cluster file, and the members that they name, whether they have data."""
 
 from collections.abc import Iterable
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.deadline import Deadline
@@ -12,9 +12,7 @@ from raftnode.daemon.boot.decision import Survey
 from raftnode.provisioning.join import revoked_by
 from raftnode.wire.client import STATUS_PROBE_S, GetStatus, StatusResult
 from raftnode.wire.hello import REJECT_TLS_EXPIRED, REJECT_TLS_NOT_YET
-
-if TYPE_CHECKING:
-    from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.client.connections.tls import TlsConfig
 
 SURVEY_SECONDS: Final = STATUS_PROBE_S + 2.0
 """How long to wait for silent nodes. A longer silence would prove no more."""

@@ -12,7 +12,7 @@ import time
 import uuid
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple, assert_never
+from typing import Final, NamedTuple, assert_never
 
 from msgspec.structs import replace
 
@@ -49,9 +49,7 @@ from raftnode.wire.client import MemberStatus, NodeStatus
 from raftnode.wire.files import open_regular
 from raftnode.wire.hello import REJECT_WAITING, Hello, Rejected, Waiting
 from raftnode.wire.tls import CredentialsError
-
-if TYPE_CHECKING:
-    from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.client.connections.tls import TlsConfig
 
 ROUND_PAUSE_S: Final = 0.5
 REFUSAL_PAUSE_S: Final = 2.0

@@ -10,6 +10,7 @@ from raftnode.replica.replica import Replica
 from raftnode.wire.client import LAGGING_ENTRIES
 from raftnode.wire.counted import counted
 from raftnode.wire.details import NodeDetails
+lazy from raftnode.metrics import NodeFigures, metrics_text
 
 PATHS: Final = "/livez, /readyz, /readyz?lag=ENTRIES, /leader, /metrics"
 
@@ -50,8 +51,6 @@ class Probes:
             case "/leader":
                 return self._leads()
             case "/metrics":
-                from raftnode.metrics import NodeFigures, metrics_text
-
                 figures = NodeFigures(self._replica.status_with_health(), self._details(0))
                 return Response(200, *metrics_text([figures], accept))
         return _answer(404, f"the paths are: {PATHS}")

@@ -2,16 +2,13 @@
 
 import asyncio
 import errno
-from typing import TYPE_CHECKING
 
 from raftnode.cli_common.errors import CommandError
 from raftnode.daemon.http.probes import Answer
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.network.listener import Listener, listen_problem
 from raftnode.wire.address import parse_address
-
-if TYPE_CHECKING:
-    from raftnode.daemon.http.connection import HttpConnection
+lazy from raftnode.daemon.http.connection import HttpConnection
 
 
 class HttpServer:
@@ -104,6 +101,5 @@ class HttpServer:
 def _load() -> "type[HttpConnection]":
     """Load the libraries for HTTP only if needed, because they take a fifth of the time of a node's start."""
     import raftnode.metrics  # noqa: F401  # for the first answer
-    from raftnode.daemon.http.connection import HttpConnection
 
     return HttpConnection
