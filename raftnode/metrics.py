@@ -182,7 +182,7 @@ class NodeMetrics(Collector):
         yield self._histogram("raftnode_fsync_seconds", "Duration of each log write and fsync.", lambda d: d.sync)
         yield self._histogram("raftnode_turn_seconds", "Duration of each busy event loop turn.", lambda d: d.turn)
 
-    def _gauge(self, name: str, text: str, labels: tuple[str, ...], samples: "Samples") -> Metric:
+    def _gauge(self, name: str, text: str, labels: tuple[str, ...], samples: Samples) -> Metric:
         family = GaugeMetricFamily(name, text, labels=LABELS + labels)
         for node in self._nodes:
             for values, value in samples(node.status, node.details):

@@ -36,7 +36,7 @@ class Place:
         assert process.returncode == code, said
         return said
 
-    def start(self, line: str) -> AbstractContextManager["subprocess.Popen[str]"]:
+    def start(self, line: str) -> AbstractContextManager[subprocess.Popen[str]]:
         """Start a line of shell, in which $E is the directory of the scripts."""
         environment = self.environment | {"E": str(ROOT / "examples" / "clusters")}
         return started(["bash", "-o", "pipefail", "-c", line], environment, self.path)

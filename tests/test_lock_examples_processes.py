@@ -193,7 +193,7 @@ def test_a_virtual_address_leaves_a_host_that_is_cut_off(tmp_path: Path) -> None
             machines.start(host)
         wait_until(lambda: machines.type(1, f"raftctl wait --leader -e {endpoints} && echo led", check=False))
 
-        def elect(host: int) -> "subprocess.Popen[str]":
+        def elect(host: int) -> subprocess.Popen[str]:
             return stack.enter_context(started(["ip", "netns", "exec", machines.name(host), *words], environment))
 
         first = elect(1)

@@ -44,7 +44,7 @@ class Rights(NamedTuple):
     read: list[bytes]
     write: list[bytes]
 
-    def allow(self, uses: "Uses") -> bool:
+    def allow(self, uses: Uses) -> bool:
         def within(keys: set[bytes], prefixes: list[bytes]) -> bool:
             return any(all(key.startswith(prefix) for key in keys) for prefix in prefixes)
 

@@ -59,7 +59,7 @@ class Network:
                         data = await queue.get()
                         writer.write(len(data).to_bytes(4, "big") + data)
                         await writer.drain()
-            except (OSError, KeyError):  # down, or no member any longer
+            except OSError, KeyError:  # down, or no member any longer
                 self.unreachable(peer)
                 await asyncio.sleep(0.1)
                 while not queue.empty():

@@ -191,7 +191,7 @@ class Command:
         self.prints = prints
         self.timeout = timeout
 
-    def __call__(self, function: Callable[..., None]) -> "Command":
+    def __call__(self, function: Callable[..., None]) -> Command:
         """Decorate the command's function. It is called with a CommandContext, and its parameters by name."""
         self.function = function
         return self

@@ -81,7 +81,7 @@ class CommandContext:
         """Whether --timeout was given."""
         return self.common.get("timeout") is not None
 
-    def patience(self) -> "Patience":
+    def patience(self) -> Patience:
         """Return a deadline in `timeout` seconds, which progress moves unless --timeout was given."""
 
         return Patience(self.timeout, is_fixed=self.has_timeout)
@@ -90,7 +90,7 @@ class CommandContext:
         """Return the value of one of the command's own options; None if the command has no such option."""
         return self._values.get(name)
 
-    def use_cluster_file(self, file: "ClusterFile", credentials: str) -> None:
+    def use_cluster_file(self, file: ClusterFile, credentials: str) -> None:
         """Make a cluster file an origin of the target, with these credentials. Call it before anything is asked."""
         if self._file is None and self.common.get("bundle") is None:
             addresses = tuple(node.address for node in file.nodes)
@@ -162,7 +162,7 @@ class CommandContext:
             return False
         return target.endpoints == target.origin.read().endpoints
 
-    def _save_cluster_id(self, status: "NodeStatus") -> None:
+    def _save_cluster_id(self, status: NodeStatus) -> None:
         """Save the id of the first cluster that answers in the context, as ssh saves a host key."""
         self.saves_id = False
         # A node of `raftnode run --dev` has a new id at each start.
@@ -214,7 +214,7 @@ class CommandContext:
         return next(endpoint_origins(self.flags, self._file)) is not DEFAULT
 
     @cached_property
-    def trust(self) -> "TlsConfig | None":
+    def trust(self) -> TlsConfig | None:
         """The credentials for TLS connections to the endpoints; None: no TLS. Raises CommandError."""
         if not self.target.credentials:
             return None
@@ -230,7 +230,7 @@ class CommandContext:
         return "" if trust is None else trust.owner
 
     @cached_property
-    def recording(self) -> "Recording | None":
+    def recording(self) -> Recording | None:
         """The bundle of --bundle; None: nodes are asked. Raises CommandError."""
         file = self.common.get("bundle")
         if file is None:
@@ -246,7 +246,7 @@ class CommandContext:
         """The time to which "10m ago" refers, in seconds since the epoch; with a bundle, when it was made."""
         return time.time() if self.recording is None else self.recording.as_of
 
-    def cluster(self, endpoints: Sequence[str] = (), *, asks_once: bool = False) -> "Cluster":
+    def cluster(self, endpoints: Sequence[str] = (), *, asks_once: bool = False) -> Cluster:
         """Return the cluster at the endpoints, or in the bundle, under a deadline that starts now.
 
         The caller closes it. `endpoints`: ask only these. `asks_once`: ask even if --timeout is 0.
@@ -387,7 +387,7 @@ class CommandContext:
         """Return the end of an advice: where to run a command that needs the authority, and the command."""
         return (": " if self.authority else ", on the machine that has the CA: ") + command
 
-    def progress(self) -> "ProgressReporter":
+    def progress(self) -> ProgressReporter:
         """Return the progress reporter: it updates one line on a terminal, else it prints a line every five seconds."""
 
         return progress_reporter()

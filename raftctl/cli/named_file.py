@@ -29,7 +29,7 @@ def _credentials_beside(file: ClusterFile) -> str:
         return of_admin
     try:
         return local_credentials(file)
-    except (PermissionError, SettingsError):
+    except PermissionError, SettingsError:
         # The data directories do not show whether the nodes use TLS. The nodes will say so if they do not.
         return of_admin
 

@@ -198,7 +198,7 @@ def _parse(
         if found := _AGO.fullmatch(text.lower()):
             return now - parse_duration(_UNIT_WORD.sub(r"\1\2\3\4", found[1]).replace(" ", ""))
         return now - parse_duration(text)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         cursor = ", or the cursor of an event" if cursors else ""
         raise UsageError(
             f"{option} cannot be {text!r}", f"it must be a duration or a time{cursor}", f"write {WHEN}{cursor}"

@@ -76,7 +76,7 @@ def look_at_access(cluster: Cluster, view: View, authority: str) -> KnownAccess:
     return known._replace(lists=lists if lists.answers else None)
 
 
-def access_problems(view: View, gateways: Sequence["Gateway"], known: KnownAccess) -> list[Problem]:
+def access_problems(view: View, gateways: Sequence[Gateway], known: KnownAccess) -> list[Problem]:
     """Return the problems of the nodes, and then those of the gateways that have answered."""
     nodes = _of_nodes(view)
     if not nodes:
@@ -190,7 +190,7 @@ def _unshared_problems(nodes: Mapping[str, _InUse], known: KnownAccess) -> Itera
         yield Problem(UNSHARED, "", fact, "see them as an admin", raftctl("status"))
 
 
-def _listed_unshared_problems(lists: "Survey", in_file: frozenset[str]) -> Iterator[Problem]:
+def _listed_unshared_problems(lists: Survey, in_file: frozenset[str]) -> Iterator[Problem]:
 
     unshared, _ = carry_over(lists, in_file | lists.unshared)
     if not unshared:

@@ -90,7 +90,7 @@ def _start(task: Callable[[int], None], node: int) -> threading.Thread:
 def _accepts_connections(address: str) -> bool:
     try:
         socket.create_connection(parse_address(address), ASK_S).close()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

@@ -25,7 +25,7 @@ BODY_BYTES_MAX: Final = 4 << 20
 
 
 def get(
-    url: str, path: str, agent: str, identity: Identity, trust: "TlsConfig | None", deadline: Deadline
+    url: str, path: str, agent: str, identity: Identity, trust: TlsConfig | None, deadline: Deadline
 ) -> tuple[int, bytes]:
     """Return the status and the body of the answer. An http:// URL gets no credentials. Raises OSError, ValueError."""
     address = gateway_address(url)

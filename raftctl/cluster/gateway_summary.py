@@ -14,7 +14,7 @@ GATEWAYS_S: Final = 1.0
 """How long to wait for the gateways."""
 
 
-def gateways_of(cluster: Cluster, view: View, within_s: float = GATEWAYS_S) -> list["Gateway"]:
+def gateways_of(cluster: Cluster, view: View, within_s: float = GATEWAYS_S) -> list[Gateway]:
     """Ask the cluster's gateways, if it has any."""
     if not view.gateway_urls or cluster.is_recorded:
         return []
@@ -22,7 +22,7 @@ def gateways_of(cluster: Cluster, view: View, within_s: float = GATEWAYS_S) -> l
     return ask_gateways(view, cluster.authorities, within_s)
 
 
-def with_gateways(report: Report, gateways: Sequence["Gateway"]) -> Report:
+def with_gateways(report: Report, gateways: Sequence[Gateway]) -> Report:
     """Return a report with the gateways in its title and its JSON."""
     if states := [each.state for each in gateways if each.member and each.state != "unknown"]:
         report = report._replace(title=f"{report.title}, {states.count(HEALTHY)}/{counted(len(states), 'gateway')} up")

@@ -177,7 +177,7 @@ class _Nodes:
     def __exit__(self, *_: object) -> None:
         self._cluster.close()
 
-    def ask(self, request: "Request[T]") -> T:
+    def ask(self, request: Request[T]) -> T:
         """Return the first node's answer. Raises ValueError without one."""
         deadline = self._cluster.deadline
         found = self._cluster.ask(self._endpoints, request, deadline, enough=lambda asked: bool(asked.answers))

@@ -29,12 +29,12 @@ lazy from raftctl.pki.certificates import hosts_of, read_certificates, subjects_
 lazy from raftctl.pki.directory import Pki
 
 
-def files_of(pki: "Pki", name: str) -> dict[str, bytes]:
+def files_of(pki: Pki, name: str) -> dict[str, bytes]:
     """Return the TLS files for the machine of a node or gateway."""
     return {file: pki.read(path) for file, path in pki.files_of(name).items()}
 
 
-def with_admin(pki: "Pki", facts: Facts, wishes: Wishes) -> Facts:
+def with_admin(pki: Pki, facts: Facts, wishes: Wishes) -> Facts:
     """Return the facts with the operator's name. Only a new cluster or directory gets an admin for a revoked one."""
     name = admin_name(pki, facts.backup_revocations | facts.shared_revocations)
     current = pki.current
@@ -43,7 +43,7 @@ def with_admin(pki: "Pki", facts: Facts, wishes: Wishes) -> Facts:
     return facts
 
 
-def with_certificates(pki: "Pki", facts: Facts) -> Facts:
+def with_certificates(pki: Pki, facts: Facts) -> Facts:
     """Return the facts with what pki/ has, and how the machines differ from it."""
     facts = replace(facts, cannot_sign=_signing_obstacle(pki, facts))
     if not pki.exists:
@@ -66,7 +66,7 @@ def with_certificates(pki: "Pki", facts: Facts) -> Facts:
     )
 
 
-def _signing_obstacle(pki: "Pki", facts: Facts) -> CommandError | None:
+def _signing_obstacle(pki: Pki, facts: Facts) -> CommandError | None:
     """Return why no certificate can be issued now, and how to go on."""
     try:
         check_signing_clock(facts.listed_reports)
@@ -81,7 +81,7 @@ def _signing_obstacle(pki: "Pki", facts: Facts) -> CommandError | None:
     return None
 
 
-def key_advice(pki: "Pki", path: Path, host: str) -> Advice:
+def key_advice(pki: Pki, path: Path, host: str) -> Advice:
     """Return how to get a key that may sign. `host` is a machine to adopt; "": none has the cluster's record."""
     remove = f"delete {pki.key_file}, and " if os.path.lexists(pki.key_file) else ""
     reason = f"copy the CA's current key to {pki.key_file}; if no copy is left, {remove}make a new CA"
@@ -91,7 +91,7 @@ def key_advice(pki: "Pki", path: Path, host: str) -> Advice:
     return f"{reason}: " + join("; ", steps)
 
 
-def _is_newer(pki: "Pki", name: str, text: str) -> bool:
+def _is_newer(pki: Pki, name: str, text: str) -> bool:
     """Return whether a machine's certificate comes from another copy of the directory, which has renewed it."""
 
     try:
@@ -105,7 +105,7 @@ def _is_newer(pki: "Pki", name: str, text: str) -> bool:
     return found.not_before > own.not_before or pki.is_revoked(own) or pki.has_forgotten_ca(own)
 
 
-def fetch(pki: "Pki", machines: Machines, facts: Facts) -> list[str]:
+def fetch(pki: Pki, machines: Machines, facts: Facts) -> list[str]:
     """Copy the newer certificates and their keys from the machines. Return warnings about those that are unusable."""
     warnings = []
     for name, place in facts.newer.items():
@@ -121,7 +121,7 @@ def fetch(pki: "Pki", machines: Machines, facts: Facts) -> list[str]:
     return warnings
 
 
-def rotation_advice(pki: "Pki", state: State, path: Path) -> list[str]:
+def rotation_advice(pki: Pki, state: State, path: Path) -> list[str]:
     """Return how to finish the rotation after the loss of a CA's key; nothing once that CA is no longer trusted."""
     if not pki.exists or set(state.lost_authorities).isdisjoint(pki.authority_names):
         return []
@@ -138,7 +138,7 @@ def rotation_advice(pki: "Pki", state: State, path: Path) -> list[str]:
     ]
 
 
-def issued_files(pki: "Pki", lost_authorities: Collection[str] = (), admin: str = ADMIN) -> dict[str, IssuedFiles]:
+def issued_files(pki: Pki, lost_authorities: Collection[str] = (), admin: str = ADMIN) -> dict[str, IssuedFiles]:
     """Return the current certificates of nodes, gateways and the administrator, by name."""
 
     def needs_renewal(found: Certificate) -> bool:
@@ -174,7 +174,7 @@ def issued_files(pki: "Pki", lost_authorities: Collection[str] = (), admin: str 
     }
 
 
-def check_authority(pki: "Pki", file: ClusterFile, reports: Mapping[str, MachineReport]) -> None:
+def check_authority(pki: Pki, file: ClusterFile, reports: Mapping[str, MachineReport]) -> None:
     """Raise CommandError unless this is the CA of the machines' nodes, or a first CA can be made.
 
     Files of another CA would lock the nodes out.
@@ -194,7 +194,7 @@ def check_authority(pki: "Pki", file: ClusterFile, reports: Mapping[str, Machine
     raise UsageError(f"{pki.directory} does not belong to cluster {file.name}", why, advice, code="E_TLS_FILES")
 
 
-def shares_authority(pki: "Pki", authorities: str) -> bool:
+def shares_authority(pki: Pki, authorities: str) -> bool:
     """Return whether the text of a ca.crt has a CA that pki/ trusts."""
     return not _authorities(pki).isdisjoint(_blocks(authorities))
 
@@ -217,7 +217,7 @@ def authority_names_in(authorities: str) -> list[str]:
         return []
 
 
-def untrusted_by(pki: "Pki", authorities: str) -> list[Certificate]:
+def untrusted_by(pki: Pki, authorities: str) -> list[Certificate]:
     """Return the CAs of pki/ that the text of another ca.crt lacks."""
 
     own = pem.certificates(pki.read(pki.authorities_file).decode("ascii", "replace"))
@@ -285,7 +285,7 @@ def installed_serials(report: MachineReport, node: str) -> dict[str, str]:
     return serials
 
 
-def _authorities(pki: "Pki") -> set[str]:
+def _authorities(pki: Pki) -> set[str]:
     return _blocks(pki.read(pki.authorities_file).decode(errors="replace")) if pki.exists else set()
 
 
@@ -293,7 +293,7 @@ def _blocks(text: str) -> set[str]:
     return {"".join(part.partition("-----")[0].split()) for part in text.split("-----BEGIN CERTIFICATE-----")[1:]}
 
 
-def admin_credentials(pki: "Pki") -> str:
+def admin_credentials(pki: Pki) -> str:
     """Return a directory with valid credentials that have every right; "" if there is none."""
     trusted = pki.authority_names if pki.exists else []
     able = [
@@ -304,7 +304,7 @@ def admin_credentials(pki: "Pki") -> str:
     return os.path.abspath(pki.directory / min(able)[-1]) if able else ""
 
 
-def check_names(pki: "Pki", names: Iterable[str]) -> None:
+def check_names(pki: Pki, names: Iterable[str]) -> None:
     """Raise CommandError if a damaged certificate or another file is in the way of a new certificate."""
     current = pki.current
     for name in names:
@@ -312,7 +312,7 @@ def check_names(pki: "Pki", names: Iterable[str]) -> None:
             pki.check_name(name)
 
 
-def issue(pki: "Pki", file: ClusterFile, names: Collection[str]) -> None:
+def issue(pki: Pki, file: ClusterFile, names: Collection[str]) -> None:
     """Issue new certificates, and make the CA if there is none."""
     hosts: Mapping[str, str] = {node.name: certificate_host(place_of(node).host) for node in file.nodes}
     with pki.changing():

@@ -23,7 +23,7 @@ from raftnode.wire.tls import Certificate
 lazy from raftctl.pki.directory import Pki
 
 
-def find_forgotten_ca(pki: "Pki", facts: Facts, beside_backup: Deployment | None) -> RefusedError | None:
+def find_forgotten_ca(pki: Pki, facts: Facts, beside_backup: Deployment | None) -> RefusedError | None:
     """Return the refusal for a restore from this directory; None if no record shows a forgotten CA."""
     if not pki.exists:
         return None
@@ -43,7 +43,7 @@ def find_forgotten_ca(pki: "Pki", facts: Facts, beside_backup: Deployment | None
     return None
 
 
-def _doubt(record: Deployment, pki: "Pki", facts: Facts) -> str:
+def _doubt(record: Deployment, pki: Pki, facts: Facts) -> str:
     """Return why a record may have dropped a CA of pki/, although it has no trace of that CA; else ""."""
     unknown = untrusted_by(pki, record.authorities)
     if unknown and facts.state == State():
@@ -64,7 +64,7 @@ def _is_older(authority: Certificate, record: Deployment) -> bool:
     return rfc3339(authority.not_before + BACKDATED_S) <= record.state.stamp.at
 
 
-def _forgotten_by(record: Deployment, pki: "Pki", state: State) -> list[str]:
+def _forgotten_by(record: Deployment, pki: Pki, state: State) -> list[str]:
     """Return the CAs of pki/ that a record has dropped."""
     known = {found.issuer for found, _ in recorded_certificates(record)} | set(record.state.lost_authorities)
     dropped = known.difference(authority_names_in(record.authorities))
@@ -76,7 +76,7 @@ def _forgotten_by(record: Deployment, pki: "Pki", state: State) -> list[str]:
     return names
 
 
-def _way_out(pki: "Pki", facts: Facts, record: Deployment) -> str:
+def _way_out(pki: Pki, facts: Facts, record: Deployment) -> str:
     """Return how to restore with the record's CA, or with a new one."""
     if facts.has_leader:
         return "the cluster that runs trusts it too, so replace it first: see ROTATE THE CA in raft-operations(7)"

@@ -89,7 +89,7 @@ class Forwards:
         self._missing: list[str] = []
         """The addresses for which `require_routes()` has failed."""
 
-    def __enter__(self) -> "Forwards":
+    def __enter__(self) -> Forwards:
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:

@@ -30,7 +30,7 @@ def other_records(facts: Facts, beside_backup: Deployment | None) -> list[tuple[
     return sorted(records, key=lambda found: found[1].state.stamp.at, reverse=True)
 
 
-def related_records(pki: "Pki", facts: Facts, beside_backup: Deployment | None) -> list[Deployment]:
+def related_records(pki: Pki, facts: Facts, beside_backup: Deployment | None) -> list[Deployment]:
     """Return those of the records that have the directory's lineage, or one of its CAs."""
     related = []
     for _, record in other_records(facts, beside_backup):
@@ -40,7 +40,7 @@ def related_records(pki: "Pki", facts: Facts, beside_backup: Deployment | None) 
 
 
 def find_inheritance(
-    pki: "Pki", facts: Facts, beside_backup: Deployment | None = None, *, restores: bool = False
+    pki: Pki, facts: Facts, beside_backup: Deployment | None = None, *, restores: bool = False
 ) -> Inheritance:
     """Return what these records have, and the directory lacks."""
     records = [record for _, record in other_records(facts, beside_backup)]
@@ -75,7 +75,7 @@ def _foreign_records(facts: Facts) -> Iterator[tuple[str, Deployment | None]]:
             yield f"on {host}", spare
 
 
-def serials_in_use(pki: "Pki", facts: Facts) -> dict[str, str]:
+def serials_in_use(pki: Pki, facts: Facts) -> dict[str, str]:
     """Return the holders of the members' certificates, by serial; for a silent machine of a live cluster, from pki/."""
     is_live = any(report.cluster_id == facts.cluster_id for report in related_reports(facts).values())
     current = pki.current
@@ -91,7 +91,7 @@ def serials_in_use(pki: "Pki", facts: Facts) -> dict[str, str]:
     return serials
 
 
-def add_certificates(pki: "Pki", certificates: Iterable[RecordedCertificate]) -> None:
+def add_certificates(pki: Pki, certificates: Iterable[RecordedCertificate]) -> None:
     """List these certificates as issued, so that a rotation and `tls revoke` know their owners. Raises CommandError."""
     for certificate in certificates:
         with pki.changing():

@@ -18,7 +18,7 @@ class Locks:
         self._cluster_file, self._machines = cluster_file, machines
         self._held = ExitStack()
 
-    def __enter__(self) -> "Locks":
+    def __enter__(self) -> Locks:
         # Without a directory, reading the cluster file gives the better error.
         if self._cluster_file.parent.is_dir():
             self._held.enter_context(only_run(self._cluster_file))

@@ -34,7 +34,7 @@ LATER_RECORD: Final = (
 )
 
 
-def find_lost_keys(pki: "Pki", facts: Facts, beside_backup: Deployment | None) -> tuple[LostKey, ...]:
+def find_lost_keys(pki: Pki, facts: Facts, beside_backup: Deployment | None) -> tuple[LostKey, ...]:
     """Return the certificates that a restore must still revoke."""
     if not pki.exists:
         return ()
@@ -69,7 +69,7 @@ def missing_keys(facts: Facts, place: Placement) -> list[str]:
     return [name for name in names if name in facts.certificates and name not in installed]
 
 
-def _admitted(pki: "Pki", record: Deployment) -> Iterator[tuple[Certificate, Placement | None]]:
+def _admitted(pki: Pki, record: Deployment) -> Iterator[tuple[Certificate, Placement | None]]:
     """Give a record's certificates of nodes and gateways that pki/ accepts, each with its machine if that is known."""
     state, trusted = record.state, pki.authority_names
     leaving = [removal.place for removal in state.removals]
@@ -127,7 +127,7 @@ def silence_warning(place: Placement) -> str:
 
 
 def lost_key_warnings(
-    pki: "Pki", facts: Facts, beside_backup: Deployment | None, issued: Collection[str], *, is_complete: bool = False
+    pki: Pki, facts: Facts, beside_backup: Deployment | None, issued: Collection[str], *, is_complete: bool = False
 ) -> list[str]:
     """Name the keys that may be lost, and that the records do not let a restore revoke.
 
@@ -182,7 +182,7 @@ def _recorded_keys(facts: Facts, record: Deployment) -> set[str]:
     return names
 
 
-def _unplaced_serials(pki: "Pki", facts: Facts, records: list[Deployment]) -> dict[str, str]:
+def _unplaced_serials(pki: Pki, facts: Facts, records: list[Deployment]) -> dict[str, str]:
     """Describe the certificates that belong to no known node, such as a gateway's that was set up by hand."""
     members = {place.name + suffix for place in facts.members for suffix in ("", GATEWAY_SUFFIX)}
     listed = {place.name + suffix for place in facts.places for suffix in ("", GATEWAY_SUFFIX)}

@@ -41,7 +41,7 @@ def members_of(machines: Machines, place: Placement, report: MachineReport) -> l
             machines.forwards.reach(endpoints)
             with Cluster(endpoints, Deadline(machines.timeout), report.cluster_id, trust) as cluster:
                 return [ClusterNode(m.id, m.name, m.address, None, m.kind) for m in view_when_led(cluster).members]
-        except (Unreachable, NotAllowedError):
+        except Unreachable, NotAllowedError:
             return list(nodes)
 
 

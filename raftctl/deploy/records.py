@@ -152,5 +152,5 @@ def _node_targets(content: bytes) -> list[str]:
     """Return the nodes in a file of targets; none if it is missing or damaged."""
     try:
         return [str(target) for target in json.loads(content)[0]["targets"]]
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return []

@@ -75,7 +75,7 @@ class Runner:
         """Take one step. If it fails, put any former version back. Raises CommandError."""
         try:
             self._take(step)
-        except (Interrupted, LockedOut):
+        except Interrupted, LockedOut:
             raise
         except CommandError as error:
             if step.former:
@@ -284,7 +284,7 @@ class Runner:
                     self.say(f"warning: {path.name}: {warning}")
             else:
                 backups.rescue(site, self.facts, path)
-        except (Interrupted, LockedOut):
+        except Interrupted, LockedOut:
             raise
         except CommandError as error:
             if is_live:

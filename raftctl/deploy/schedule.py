@@ -37,7 +37,7 @@ class Schedule(NamedTuple):
     def has_default_times(self) -> bool:
         return self.schedule == Schedule().schedule
 
-    def in_folder(self, folder: str) -> "Schedule":
+    def in_folder(self, folder: str) -> Schedule:
         """Return the schedule that copies into a folder of the remote."""
         if not self.remote or not folder:
             return self

@@ -75,7 +75,7 @@ class Ssh:
     @contextmanager
     def started(
         self, host: str, script: str, output: IO[bytes] | int, options: Sequence[str] = ()
-    ) -> Iterator["SshCall"]:
+    ) -> Iterator[SshCall]:
         """Start a script, and end its connection after the block."""
         command = unattended_ssh(host, self._user, script, options)
         with tempfile.TemporaryFile() as errors:
@@ -118,7 +118,7 @@ class Ssh:
             process.kill()
 
 
-def _end_jump(process: "subprocess.Popen[bytes]") -> None:
+def _end_jump(process: subprocess.Popen[bytes]) -> None:
     """End the second ssh of a ProxyJump. While it connects to a silent machine, it does not end with the first one."""
     if process.poll() is not None:
         return
@@ -132,7 +132,7 @@ def _end_jump(process: "subprocess.Popen[bytes]") -> None:
 class SshCall:
     """A script that has been started."""
 
-    def __init__(self, process: "subprocess.Popen[bytes]", errors: IO[bytes]) -> None:
+    def __init__(self, process: subprocess.Popen[bytes], errors: IO[bytes]) -> None:
         assert process.stdin is not None, "it is a pipe"
         self.process, self.input, self._errors = process, process.stdin, errors
 

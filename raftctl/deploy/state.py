@@ -134,26 +134,26 @@ class State(msgspec.Struct, frozen=True, omit_defaults=True):
         places = (*self.members, *self.removed, *self.unstopped, *(removal.place for removal in self.removals))
         return {place.address for place in places}.union(self.former_addresses)
 
-    def with_addresses(self, addresses: Iterable[str]) -> "State":
+    def with_addresses(self, addresses: Iterable[str]) -> State:
         """Return a state whose `addresses` include these."""
         missing = set(addresses) - self.addresses
         return msgspec.structs.replace(self, former_addresses=tuple(sorted(missing.union(self.former_addresses))))
 
-    def with_package(self, version: str) -> "State":
+    def with_package(self, version: str) -> State:
         """Return the state after all members have run this version."""
         if version == self.package:
             return self
         return msgspec.structs.replace(self, package=version, former_package=self.package)
 
-    def after_stop(self, disabled_hosts: Collection[str], still_enabled: Iterable[Placement]) -> "State":
+    def after_stop(self, disabled_hosts: Collection[str], still_enabled: Iterable[Placement]) -> State:
         """Return the state after the services of these machines were stopped."""
         others = [place for place in self.unstopped if place.host not in disabled_hosts]
         return msgspec.structs.replace(self, unstopped=tuple(dict.fromkeys((*others, *still_enabled))))
 
-    def with_lost_authorities(self, names: Iterable[str]) -> "State":
+    def with_lost_authorities(self, names: Iterable[str]) -> State:
         return msgspec.structs.replace(self, lost_authorities=tuple(dict.fromkeys((*self.lost_authorities, *names))))
 
-    def with_founding(self, founding: Founding) -> "State":
+    def with_founding(self, founding: Founding) -> State:
         """Return the state with this new cluster, which replaces an unfinished one."""
         dropped = {self.founding.cluster_id} - {founding.cluster_id} if self.founding else set()
         return msgspec.structs.replace(self, founding=founding, old_ids=(*self.old_ids, *dropped))
@@ -175,7 +175,7 @@ def decode_deployment(text: str | bytes) -> Deployment | None:
     """Return a record; None if it is missing or damaged."""
     try:
         return msgspec.json.decode(text, type=Deployment)
-    except (ValueError, RecursionError, msgspec.DecodeError):
+    except ValueError, RecursionError, msgspec.DecodeError:
         return None
 
 

@@ -166,7 +166,7 @@ def _figures(view: View) -> list[str]:
     ]
 
 
-def ask_cluster(ctx: CommandContext, examine: Callable[["Cluster"], Facts]) -> Facts:
+def ask_cluster(ctx: CommandContext, examine: Callable[[Cluster], Facts]) -> Facts:
     """Return the facts of `examine`, even if an endpoint now belongs to another cluster. Raises CommandError.
 
     Other commands refuse such endpoints, because they could ask the wrong cluster. Here, that is a finding.
@@ -220,7 +220,7 @@ def look(cluster: Cluster) -> Facts:
 
 def run_check(
     ctx: CommandContext,
-    examine: Callable[["Cluster"], Facts],
+    examine: Callable[[Cluster], Facts],
     checks: Sequence[Check] = CHECKS,
     file: ClusterFile | None = None,
 ) -> NoReturn:

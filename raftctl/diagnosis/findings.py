@@ -246,19 +246,19 @@ class Finding(NamedTuple):
     next_lines: tuple[NextLine, ...] = ()
     """Only from `merge_shared()`: the steps that take the place of `next`."""
 
-    def shared(self, headline: str, detail: str | None = None) -> "Finding":
+    def shared(self, headline: str, detail: str | None = None) -> Finding:
         """Return the finding with a headline, under which a terminal shows it once for all members that have it."""
         return self._replace(headline=headline, detail=detail)
 
-    def with_step(self, step: Step) -> "Finding":
+    def with_step(self, step: Step) -> Finding:
         """Return the finding with this next step."""
         return self._replace(next=step.command, on=step.on, evidence=(*self.evidence, *step.instructions))
 
-    def placed(self, remedies: Manual) -> "Finding":
+    def placed(self, remedies: Manual) -> Finding:
         """Return the finding with a command that reaches the member's machine, if the setup has such a command."""
         return self.with_step(remedies.on_member(Step(self.next, self.on)))
 
-    def completed(self, complete: Callable[[Arguments], Arguments]) -> "Finding":
+    def completed(self, complete: Callable[[Arguments], Arguments]) -> Finding:
         """Return the finding with the options that its commands need. `complete` adds them to a command."""
         evidence = tuple(completed(line, complete) for line in self.evidence)
         return self._replace(next=render(self.next, complete), evidence=evidence)

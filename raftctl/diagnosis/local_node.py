@@ -235,7 +235,7 @@ def _with_own_failure(found: RunningNode, node: int, failure: str, told: Sequenc
     return replace(found, unconfirmed=failure)
 
 
-def _has_lost_address(directory: NodeDirectory, process: NodeProcess, address: str, trust: "TlsConfig | None") -> bool:
+def _has_lost_address(directory: NodeDirectory, process: NodeProcess, address: str, trust: TlsConfig | None) -> bool:
     """Return whether the address at which a silent node listens is gone. A node in a container has other addresses."""
     if is_of_this_machine(address):
         return False

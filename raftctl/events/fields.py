@@ -23,7 +23,7 @@ def time_of(value: object) -> float | None:
     """Return an RFC 3339 time in seconds since the epoch, or None if it is invalid."""
     try:
         return datetime.fromisoformat(str(value)).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return None
 
 

@@ -86,7 +86,7 @@ class Incident:
         """Return whether it overlaps a period, or misses it by at most `slack` seconds."""
         return self.begun - slack <= ended and begun <= self.ended + slack
 
-    def absorb(self, other: "Incident") -> None:
+    def absorb(self, other: Incident) -> None:
         """Take over the events and effects of another incident, and extend to its times."""
         self.begun, self.ended = min(self.begun, other.begun), max(self.ended, other.ended)
         self.events += other.events

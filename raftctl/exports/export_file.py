@@ -208,7 +208,7 @@ class ExportReader:
             raise self._cut("it is empty")
         try:
             head = _heads.decode(line)
-        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
             head = FirstLine("")
         if head.schema.partition("/")[0] != SCHEMA.partition("/")[0]:
             raise NotAsWritten(
@@ -243,7 +243,7 @@ class ExportReader:
             raise self._changed("lines before it were moved or replaced: they do not match its SHA-256")
         self.revision = end.revision
 
-    def _decoded(self, decoder: "msgspec.json.Decoder[T]", line: bytes) -> T:
+    def _decoded(self, decoder: msgspec.json.Decoder[T], line: bytes) -> T:
         try:
             return decoder.decode(line)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

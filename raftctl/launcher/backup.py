@@ -33,7 +33,7 @@ from raftnode.wire.limits import nearly_fills
 
 
 @contextmanager
-def verified_backup(ctx: CommandContext, file: str) -> Iterator["Backup"]:
+def verified_backup(ctx: CommandContext, file: str) -> Iterator[Backup]:
     """Yield a backup of keys that was read completely. Raises CommandError."""
     with snapshot_file(file) as path:
         read = read_snapshot(ctx, path)

@@ -27,7 +27,7 @@ lazy from raftctl.pki.directory import Pki
 lazy from raftnode.wire.tls import Certificate
 
 
-def issue_all(pki: "Pki", plan: ClusterFile, revocations: Collection[str] = ()) -> None:
+def issue_all(pki: Pki, plan: ClusterFile, revocations: Collection[str] = ()) -> None:
     """Make the authority, an admin's certificate, and a certificate in each node's data directory.
 
     `revocations` are those of a backup, which may have the name admin.
@@ -42,7 +42,7 @@ def issue_all(pki: "Pki", plan: ClusterFile, revocations: Collection[str] = ()) 
             pki.install(node.name, plan.path.parent / node.data_dir / data_files.TLS)
 
 
-def _issue_node(pki: "Pki", node: ClusterNode) -> None:
+def _issue_node(pki: Pki, node: ClusterNode) -> None:
     pki.issue(Identity(pki.cluster, NODE, node.name), NODE_DAYS, pki.signer, node.address.rpartition(":")[0])
 
 
@@ -80,20 +80,20 @@ def needs_certificate(file: ClusterFile, node: ClusterNode, revocations: Set[str
     return True
 
 
-def _is_revoked(pki: "Pki", certificate: "Certificate", revocations: Set[str]) -> bool:
+def _is_revoked(pki: Pki, certificate: Certificate, revocations: Set[str]) -> bool:
     return pki.is_revoked(certificate) or by_serial(certificate.serial) in revocations
 
 
-def _has_revoked_gateway(pki: "Pki", node: ClusterNode, revocations: Set[str]) -> bool:
+def _has_revoked_gateway(pki: Pki, node: ClusterNode, revocations: Set[str]) -> bool:
     current = pki.gateways.get(gateway_identity(pki.cluster, node.name).name)
     return current is not None and _is_revoked(pki, current, revocations)
 
 
-def _issue_gateway(pki: "Pki", node: ClusterNode) -> None:
+def _issue_gateway(pki: Pki, node: ClusterNode) -> None:
     pki.issue(gateway_identity(pki.cluster, node.name), NODE_DAYS, pki.signer, node.address.rpartition(":")[0])
 
 
-def _is_issued(pki: "Pki", node: ClusterNode, revocations: Set[str]) -> bool:
+def _is_issued(pki: Pki, node: ClusterNode, revocations: Set[str]) -> bool:
     """Return whether the CA's directory has a usable certificate for a node. Raises if another holder has its name."""
     current = pki.current.get(node.name)
     if current is None:

@@ -88,7 +88,7 @@ def _number_in(path: Path) -> int | None:
     """Return the number at the end of a gateway's file; None if it is missing or damaged."""
     try:
         return int(path.read_text(encoding="utf-8").rpartition(":")[2])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -218,7 +218,7 @@ def other_start(data_dir: str) -> str:
             return f"its process {pid} belongs to the user with the id {user}"
         words = os.fsdecode((process / "cmdline").read_bytes()).split("\0")[:-1]
         is_ours = words[1:-1] == raftnode_command("run", "--data-dir")[1:] and (process / "cwd").samefile(data_dir)
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return ""  # It has just ended.
     return "" if is_ours else f"cluster up has not started its process {pid}: {shlex.join(words)}"
 

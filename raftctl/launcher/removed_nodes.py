@@ -56,7 +56,7 @@ def outlives_removal(node: ClusterNode) -> bool:
         return False
     try:
         arguments = Path(f"/proc/{pid}/cmdline").read_bytes()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     # A process that has just exited has no arguments.
     return bool(arguments) and b"\0--cluster-file" not in arguments

@@ -88,7 +88,7 @@ def _committed_roster(data_dir: str) -> Roster | None:
         with DataDirReader(data_dir) as reader:
             committed = committed_to(reader)
             found = reader.members_before(committed + 1)
-    except (DataDirError, SerializationError, StorageError):
+    except DataDirError, SerializationError, StorageError:
         # The node reports the damage when it starts.
         return None
     if found is None:

@@ -33,7 +33,7 @@ def started_gateways(file: ClusterFile) -> dict[str, LocalGateway]:
     for path in parent.glob(f"*/{URL_FILE}"):
         try:
             url = path.read_text(encoding="utf-8").strip()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             # Nothing is known about this gateway, so it gets the general advice.
             continue
         directory = path.parent

@@ -23,7 +23,7 @@ def is_unused(node: ClusterNode) -> bool:
                 return False
             entries = reader.entries(1, reader.wal.last_index)
             return all(entry.kind.name in ("NOOP", "LEVEL") for entry in entries)
-    except (DataDirError, SerializationError, StorageError):
+    except DataDirError, SerializationError, StorageError:
         return False
 
 

@@ -117,7 +117,7 @@ def wait_for_start(
     """
     try:
         wait_for_answers(nodes, cluster_id, children, deadline.capped(SETTLE_S), trust)
-    except (NotAllowedError, UnknownOutcomeError):
+    except NotAllowedError, UnknownOutcomeError:
         # A node may refuse this command's credentials. On a busy machine, it may still be loading.
         _wait_for_launch(children, deadline)
         check_alive(children)

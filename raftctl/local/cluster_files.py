@@ -154,7 +154,7 @@ def listening_address(node: ClusterNode) -> str:
         identity = existing_identity(node.data_dir)
         own = node.address if identity is None else own_address(identity, read_overrides(node.data_path))
         listen = NodeSettings.load(node.data_dir / data_files.SETTINGS).listen
-    except (CommandError, DataDirError):
+    except CommandError, DataDirError:
         # The node will not start, and will report the reason itself.
         return node.address
     if listen is None:
@@ -240,7 +240,7 @@ def holder_of(data_dir: str) -> tuple[str, str] | None:
         return None
     try:
         identity = read_identity(data_dir)
-    except (DataDirError, StorageError):
+    except DataDirError, StorageError:
         return NO_HOLDER
     return identity.cluster_name, identity.node_name
 

@@ -352,7 +352,7 @@ def _read(path: str) -> bytes:
     try:
         with open(path, "rb", buffering=0) as file:
             return file.read()
-    except (FileNotFoundError, ProcessLookupError, PermissionError):
+    except FileNotFoundError, ProcessLookupError, PermissionError:
         return b""
 
 
@@ -363,7 +363,7 @@ def _send(processes: Iterable[int], number: int) -> bool:
     for pid in filter(None, processes):
         try:
             os.kill(pid, number)
-        except (ProcessLookupError, PermissionError):
+        except ProcessLookupError, PermissionError:
             continue
         is_sent = True
     return is_sent

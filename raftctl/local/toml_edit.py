@@ -22,7 +22,7 @@ def change_toml(text: str, wanted: Mapping[str, Any]) -> str:
         _update(document, wanted)
         changed = tomlkit.dumps(document)
         is_right = tomllib.loads(changed) == wanted
-    except (TOMLKitError, LookupError, ValueError):
+    except TOMLKitError, LookupError, ValueError:
         is_right = False
     if not is_right:
         changed = tomli_w.dumps(wanted)

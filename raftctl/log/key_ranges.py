@@ -20,17 +20,17 @@ class KeyRange(NamedTuple):
     end: bytes
 
     @classmethod
-    def of_key(cls, key: bytes) -> "KeyRange":
+    def of_key(cls, key: bytes) -> KeyRange:
         return cls(key, key + b"\0")
 
     @classmethod
-    def of_prefix(cls, prefix: bytes) -> "KeyRange":
+    def of_prefix(cls, prefix: bytes) -> KeyRange:
         return cls(prefix, kv.prefix_end(prefix))
 
     def has(self, key: bytes) -> bool:
         return self.start <= key and (key < self.end or not self.end)
 
-    def overlaps(self, other: "KeyRange") -> bool:
+    def overlaps(self, other: KeyRange) -> bool:
         first = max(self.start, other.start)
         return self.has(first) and other.has(first)
 

@@ -69,7 +69,7 @@ class MemberSource(LogSource):
     def snapshots(self) -> tuple[tuple[int, str], ...]:
         return tuple((each.index, each.created_at) for each in self.log.snapshots())
 
-    def snapshot_chunks(self, index: int) -> Generator[bytes, None, "StoredSnapshot"]:
+    def snapshot_chunks(self, index: int) -> Generator[bytes, None, StoredSnapshot]:
 
         # If the snapshot is gone, the member answers that it has none of term 0.
         term = next((each.term for each in self.log.snapshots() if each.index == index), 0)

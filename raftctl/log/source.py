@@ -46,7 +46,7 @@ class LogSource(ABC):
         """Return each snapshot's last entry and when it was taken, newest first."""
 
     @abstractmethod
-    def snapshot_chunks(self, index: int) -> Generator[bytes, None, "StoredSnapshot"]:
+    def snapshot_chunks(self, index: int) -> Generator[bytes, None, StoredSnapshot]:
         """Give the machine's chunks in the snapshot of entry `index`, and return its head. Raises CommandError."""
 
     def segments(self) -> tuple[tuple[str, int], ...] | None:

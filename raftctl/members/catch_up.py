@@ -115,7 +115,7 @@ def _removed(what: str) -> ConflictError:
     return ConflictError(what, "someone else changed the membership", advise("list the members", "member list"))
 
 
-def check_newcomer(view: View, name: str, address: str, trust: "TlsConfig | None") -> None:
+def check_newcomer(view: View, name: str, address: str, trust: TlsConfig | None) -> None:
     """Raise UsageError for an invalid name, and RefusedError if another node answers at `address`."""
     check_name(name)
     check_foreign_node(view, address, trust)
@@ -129,7 +129,7 @@ def check_name(name: str) -> None:
         raise UsageError(f"{name!r} cannot be a member's name", f"it {error}", "choose another one") from error
 
 
-def check_foreign_node(view: View, address: str, trust: "TlsConfig | None", member: int = 0) -> None:
+def check_foreign_node(view: View, address: str, trust: TlsConfig | None, member: int = 0) -> None:
     """Raise RefusedError if a node answers at `address` that is not the member with the id `member`.
 
     It may be a node of another cluster, a removed node, or another member. `trust` is used to connect to it.

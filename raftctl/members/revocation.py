@@ -391,7 +391,7 @@ def _recorded(found: Survey, name: str) -> Serials:
     )
 
 
-def _issued_to(pki: "Pki", name: str) -> Serials:
+def _issued_to(pki: Pki, name: str) -> Serials:
     """Return the certificates of a node and its gateway, unless they have expired without a revocation."""
     gateway = name + GATEWAY_SUFFIX
     issued = [found for found in pki.issued if pki.is_valid(found) or pki.is_revoked(found)]
@@ -404,7 +404,7 @@ def _issued_to(pki: "Pki", name: str) -> Serials:
     return Serials(of(NODE, name), of(CLIENT, gateway) if is_gateway else frozenset())
 
 
-def _own_pki(ctx: CommandContext, view: View, directory: str) -> "Pki | None":
+def _own_pki(ctx: CommandContext, view: View, directory: str) -> Pki | None:
     """Return the CA's directory if it is that of this cluster. A restored copy of a cluster may share its CA."""
     if not directory or not (pki := open_pki(directory)).exists:
         return None

@@ -140,7 +140,7 @@ class _PastReader:
                 for view in describe_entries(look.entries(first, last), None, look.members_before):
                     first = view.entry.index + 1
                     yield view
-            except (WalDamaged, LogCompacted):
+            except WalDamaged, LogCompacted:
                 look.check_past()
                 self.warn()
                 self._require(first)
@@ -315,7 +315,7 @@ def read_again(read: Callable[[], T], holds: Callable[[T], bool] = lambda found:
     for _ in range(READ_ATTEMPTS - 1):
         try:
             found = read()
-        except (MissingFileError, NotFound):
+        except MissingFileError, NotFound:
             continue
         if holds(found):
             return found

@@ -277,7 +277,7 @@ def rates(snapshots: Sequence[tuple[int, str]]) -> list[Rate]:
     for (first, begun), (last, ended) in pairwise(sorted(snapshots)):
         try:
             seconds = (datetime.fromisoformat(ended) - datetime.fromisoformat(begun)).total_seconds()
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             # A snapshot may have a time that cannot be parsed.
             continue
         if seconds > 0:

@@ -40,7 +40,7 @@ class Weight:
     def total_bytes(self) -> int:
         return self.key_bytes + self.value_bytes
 
-    def add(self, other: "Weight") -> None:
+    def add(self, other: Weight) -> None:
         self.keys += other.keys
         self.key_bytes += other.key_bytes
         self.value_bytes += other.value_bytes

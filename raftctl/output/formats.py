@@ -112,7 +112,7 @@ def name_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]]) -> Iterat
             yield printable(listing.name(item)) + "\n"
 
 
-def table_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]], table: "TableWriter") -> Iterator[str]:
+def table_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]], table: TableWriter) -> Iterator[str]:
     """Give the lines of a table. An empty table still has its header."""
     is_empty = True
     for part in parts:

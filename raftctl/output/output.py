@@ -85,11 +85,11 @@ class Output:
         else:
             note(*lines)
 
-    def _closing_fields(self) -> "Json":
+    def _closing_fields(self) -> Json:
         """Return the fields that end a document in JSON or YAML."""
         return {**self.origin, **self._take_warnings()}
 
-    def _take_warnings(self) -> "Json":
+    def _take_warnings(self) -> Json:
         warnings, self._warnings = self._warnings, []
         return {"warnings": [text.removeprefix("warning: ") for text in warnings]} if warnings else {}
 
@@ -98,7 +98,7 @@ class Output:
         while self._warnings:
             note(self._warnings.pop(0))
 
-    def emit(self, report: "Report") -> None:
+    def emit(self, report: Report) -> None:
         """Print the whole report. Raises OutputFailed if it cannot be written.
 
         If the reader closes the pipe, the rest is dropped and the command continues: its exit code still counts.
@@ -106,7 +106,7 @@ class Output:
         with suppress(ReaderGone):
             self._print(report)
 
-    def _print(self, report: "Report") -> None:
+    def _print(self, report: Report) -> None:
         """Print the whole report. Raises OutputFailed, ReaderGone."""
         wipe_progress()
         match self.format:
@@ -125,7 +125,7 @@ class Output:
         sys.stdout.flush()
         self.flush_warnings()
 
-    def emit_list(self, listing: "StreamedList[T]", parts: "Iterable[Sequence[T]]") -> bool:
+    def emit_list(self, listing: StreamedList[T], parts: Iterable[Sequence[T]]) -> bool:
         """Print a long list part by part, each as soon as it arrives. Raises OutputFailed, and the errors of `parts`.
 
         Returns False if the reader closed the pipe before the end. No further parts are read then.
@@ -140,7 +140,7 @@ class Output:
         self.flush_warnings()
         return True
 
-    def _pieces(self, listing: "StreamedList[T]", parts: "Iterable[Sequence[T]]") -> Iterator[str]:
+    def _pieces(self, listing: StreamedList[T], parts: Iterable[Sequence[T]]) -> Iterator[str]:
 
         match self.format:
             case "json":
@@ -154,12 +154,12 @@ class Output:
             case _:
                 return table_lines(listing, parts, self._writer(listing.around.columns))
 
-    def emit_beside(self, report: "Report") -> None:
+    def emit_beside(self, report: Report) -> None:
         """Print a report on standard error, because standard output has the file that the report describes."""
         with redirect_stdout(sys.stderr):
             self.emit(report)
 
-    def emit_record(self, schema: str, record: "Json", line: str, name: str = "") -> None:
+    def emit_record(self, schema: str, record: Json, line: str, name: str = "") -> None:
         """Print one record of a stream at once: `line` on a terminal or with -o table, else a line of JSON.
 
         `name` is for -o name; a record without a name, such as a gap, then goes to standard error. Raises OutputFailed,
@@ -171,7 +171,7 @@ class Output:
             _line(_json(schema, record) if self._streams_json else printable(line))
         sys.stdout.flush()
 
-    def emit_row(self, schema: str, record: "Json", columns: "Sequence[Column]", row: Sequence[str], name: str) -> None:
+    def emit_row(self, schema: str, record: Json, columns: Sequence[Column], row: Sequence[str], name: str) -> None:
         """Print one record of a stream like `emit_record`; if it is a line, in aligned columns below a header."""
         if self._streams_json or self.format == "name":
             self.emit_record(schema, record, "", name)
@@ -180,7 +180,7 @@ class Output:
             self._stream = self._writer(columns, is_stream=True)
         self.emit_lines(self._stream.lines([row]))
 
-    def flowing_table(self, header: Sequence[str], widths: Sequence[int] = ()) -> "FlowingTable":
+    def flowing_table(self, header: Sequence[str], widths: Sequence[int] = ()) -> FlowingTable:
         """Return a table for a terminal. Print its lines with `emit_lines()`."""
 
         return FlowingTable(header, color=self._wants_color(), widths=widths)
@@ -204,7 +204,7 @@ class Output:
             _line(text)
             sys.stdout.flush()
 
-    def emit_again(self, report: "Report") -> None:
+    def emit_again(self, report: Report) -> None:
         """Print a report again with new data; in a pipe, as one JSON object a line. See also `screen()`.
 
         Raises OutputFailed, and ReaderGone to end the stream.
@@ -212,14 +212,14 @@ class Output:
         output = Output("jsonl") if not self._chosen and self._streams_json else self
         output._print(report)
 
-    def screen(self) -> "AbstractContextManager[Screen] | None":
+    def screen(self) -> AbstractContextManager[Screen] | None:
         """Return the screen on which tables replace each other; None if they are printed one after the other."""
         if not self.is_terminal_table or os.environ.get("TERM") == "dumb":
             return None
 
         return full_screen(color=self._wants_color())
 
-    def _table(self, report: "Report") -> None:
+    def _table(self, report: Report) -> None:
         if report.title:
             title = printable(report.title, keep="\n")
             if self.is_terminal_table and not report.is_wrapped:
@@ -231,14 +231,14 @@ class Output:
             for text in self._table_lines(report):
                 _line(text)
 
-    def _table_lines(self, report: "Report") -> Iterator[str]:
+    def _table_lines(self, report: Report) -> Iterator[str]:
         writer = self._writer(report.columns)
         if not self.is_terminal_table or not writer.header:
             return writer.lines(report.rows)
 
         return whole_table(writer.header, [writer.cells(row) for row in report.rows], color=self._wants_color())
 
-    def _writer(self, columns: "Sequence[Column]", *, is_stream: bool = False) -> "TableWriter":
+    def _writer(self, columns: Sequence[Column], *, is_stream: bool = False) -> TableWriter:
 
         return TableWriter(
             columns,
@@ -256,7 +256,7 @@ class Output:
         return sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
-def _json(schema: str, data: "Json") -> str:
+def _json(schema: str, data: Json) -> str:
 
     return json_text(with_schema(schema, data))
 
@@ -286,7 +286,7 @@ def wipe_progress() -> None:
         sys.stderr.flush()
 
 
-def _flushed(parts: "Iterable[T]") -> "Iterator[T]":
+def _flushed(parts: Iterable[T]) -> Iterator[T]:
     """Give each part, and flush the output before waiting for the next one."""
     for part in parts:
         yield part

@@ -57,7 +57,7 @@ class Report(NamedTuple):
     is_wrapped: bool = False
     """Whether the title is already laid out for the terminal."""
 
-    def after(self, text: str) -> "Report":
+    def after(self, text: str) -> Report:
         """Return the report with `text` at the start of its title."""
         moved = [Highlight(text + before, word) for before, word in self.highlights]
         return self._replace(title=text + self.title, highlights=moved)

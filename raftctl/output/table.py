@@ -264,7 +264,7 @@ def _column_width(cells: list[int]) -> int:
     return cells[-1]
 
 
-def rich_table(header: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int], gap: int) -> "Table":
+def rich_table(header: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int], gap: int) -> Table:
     """Return the table with its states in color, for a screen."""
 
     table = Table(box=None, pad_edge=False, padding=(0, gap, 0, 0), header_style="bold")

@@ -17,15 +17,14 @@ def pki_beside(cluster_file: str) -> str:
     return os.path.join(os.path.dirname(cluster_file), "pki")
 
 
-def open_pki_beside(cluster_file: str, lost_authorities: Callable[[], Collection[str]] = tuple) -> "Pki":
+def open_pki_beside(cluster_file: str, lost_authorities: Callable[[], Collection[str]] = tuple) -> Pki:
     """Return the pki directory of a cluster file. See `open_pki()`."""
     return open_pki(pki_beside(cluster_file), lost_authorities)
 
 
-def open_pki(directory: str, lost_authorities: Callable[[], Collection[str]] = tuple) -> "Pki":
+def open_pki(directory: str, lost_authorities: Callable[[], Collection[str]] = tuple) -> Pki:
     """Return the pki directory, which need not exist yet. This loads `cryptography`, which is slow.
 
     `lost_authorities` returns the names of the CAs that must not sign.
     """
-
     return Pki(directory, lost_authorities)

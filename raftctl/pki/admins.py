@@ -10,7 +10,7 @@ from raftnode.wire.revocations import by_name, by_serial
 lazy from raftctl.pki.directory import Pki
 
 
-def admin_name(pki: "Pki", revocations: Collection[str] = ()) -> str:
+def admin_name(pki: Pki, revocations: Collection[str] = ()) -> str:
     """Return the first of admin, admin2, admin3... that is free, or has a certificate that is not revoked.
 
     `revocations` count like those in access.toml.
@@ -31,7 +31,7 @@ def admin_name(pki: "Pki", revocations: Collection[str] = ()) -> str:
     return next(filter(is_usable, chain([ADMIN], (f"{ADMIN}{number}" for number in count(2)))))
 
 
-def revoked_admins(pki: "Pki") -> list[Path]:
+def revoked_admins(pki: Pki) -> list[Path]:
     """Return the resolved directories of those admins that are revoked. Their contexts move on to `admin_name()`."""
     own = {name: found for name, found in pki.current.items() if name.rstrip("0123456789") == ADMIN}
     return [(pki.directory / name).resolve() for name, found in own.items() if pki.is_revoked(found)]

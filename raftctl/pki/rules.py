@@ -17,12 +17,12 @@ SERIAL_DIGITS_MIN: Final = 8
 """Fewer hexadecimal digits, such as db01, are a name, unless a certificate with that serial number is known."""
 
 
-def lifetime_days(certificate: "Certificate") -> int:
+def lifetime_days(certificate: Certificate) -> int:
     """Return how long a certificate lasts. Its renewal lasts as long."""
     return max(1, int((certificate.not_after - certificate.not_before) // DAY_S))
 
 
-def is_due(certificate: "Certificate", authorities: Collection["Certificate"], now: float) -> bool:
+def is_due(certificate: Certificate, authorities: Collection[Certificate], now: float) -> bool:
     """Return whether to renew a certificate now, which is no later than a node would warn of it.
 
     No certificate outlasts the CA, so a renewal would not help one that ends with it.

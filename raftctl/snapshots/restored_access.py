@@ -79,7 +79,7 @@ def update_authority(ctx: CommandContext, file: ClusterFile, revocations: Collec
         ctx.output.warn(f"warning: {pki.directory} is not up to date with the backup: {error.what}: {error.why}")
 
 
-def _add_revocations(ctx: CommandContext, pki: "Pki", revocations: Collection[str], *, dry_run: bool) -> None:
+def _add_revocations(ctx: CommandContext, pki: Pki, revocations: Collection[str], *, dry_run: bool) -> None:
     missing = set(revocations) - pki.access.revocations
     gateways = pki.gateways
     for name, found in pki.current.items():
@@ -97,7 +97,7 @@ def _add_revocations(ctx: CommandContext, pki: "Pki", revocations: Collection[st
         ctx.note(f"{verb} {counted(len(missing), 'revocation')} of the backup to {pki.access_file}")
 
 
-def _replace_admin(ctx: CommandContext, pki: "Pki", revocations: Collection[str], *, dry_run: bool) -> None:
+def _replace_admin(ctx: CommandContext, pki: Pki, revocations: Collection[str], *, dry_run: bool) -> None:
     name = admin_name(pki, revocations)
     if name == ADMIN:
         return

@@ -46,7 +46,7 @@ class Backups:
     keep: int | None
 
     @classmethod
-    def of(cls, view: View, directory: str, keep: int | None) -> "Backups":
+    def of(cls, view: View, directory: str, keep: int | None) -> Backups:
         """Return the backups of this cluster. Raises UsageError if its name cannot be part of a file name."""
         try:
             return cls(directory, parse_node_name(view.name), view.cluster_id, keep)
@@ -57,7 +57,7 @@ class Backups:
                 "pass FILE instead of --to",
             ) from error
 
-    def keeping_all(self) -> "Backups":
+    def keeping_all(self) -> Backups:
         """Return the same backups, of which none is removed."""
         return replace(self, keep=None)
 

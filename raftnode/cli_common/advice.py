@@ -28,16 +28,16 @@ class Advice(str):
 
     parts: tuple[str | Arguments, ...]
 
-    def __new__(cls, *parts: str | Arguments) -> "Advice":
+    def __new__(cls, *parts: str | Arguments) -> Advice:
         flat = tuple(inner for part in parts for inner in (part.parts if isinstance(part, Advice) else [part]))
         advice = super().__new__(cls, "".join(map(_text, flat)))
         advice.parts = flat
         return advice
 
-    def __add__(self, other: str) -> "Advice":
+    def __add__(self, other: str) -> Advice:
         return Advice(self, other)
 
-    def __radd__(self, other: str) -> "Advice":
+    def __radd__(self, other: str) -> Advice:
         return Advice(other, self)
 
 

@@ -91,12 +91,12 @@ class AccessList:
     """The names in the [[token]] sections that repeat a SHA-256, and have no effect."""
 
     @classmethod
-    def load(cls, path: Path) -> "AccessList":
+    def load(cls, path: Path) -> AccessList:
         """Read the file; without one, the list is empty. Raises SettingsError."""
         return cls.parse(path, read_file(path, missing_ok=True, opener=open_regular))
 
     @classmethod
-    def parse(cls, path: Path, data: bytes | None) -> "AccessList":
+    def parse(cls, path: Path, data: bytes | None) -> AccessList:
         """Parse the content of the file at `path`; None: it is missing. Raises SettingsError."""
         document = parse_toml(path, data or b"")
         for section, entries in document.items():

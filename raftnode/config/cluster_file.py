@@ -77,7 +77,7 @@ class ClusterFile:
     @classmethod
     def load(
         cls, path: Path, *, data_dirs: bool = False, tolerate: Callable[[SettingsError], None] | None = None
-    ) -> "ClusterFile":
+    ) -> ClusterFile:
         """Read `path`; with `data_dirs`, each node must have a data_dir. Raises SettingsError with the line.
 
         `tolerate` is for the file of an existing cluster. It is called with each error that matters only for a new
@@ -86,7 +86,7 @@ class ClusterFile:
         return cls.parse(path, read_file(path) or b"", data_dirs=data_dirs, tolerate=tolerate)
 
     @classmethod
-    def load_for_boot(cls, path: Path) -> "ClusterFile":
+    def load_for_boot(cls, path: Path) -> ClusterFile:
         """Read `path` as `load()` does, but number the nodes in their order, because the leader gives the ids.
 
         The boot line reads the file repeatedly, so it must be a regular file.
@@ -102,7 +102,7 @@ class ClusterFile:
         data_dirs: bool = False,
         tolerate: Callable[[SettingsError], None] | None = None,
         ignore_ids: bool = False,
-    ) -> "ClusterFile":
+    ) -> ClusterFile:
         """Check `data` as the content of `path`. See `load()`."""
         flaws: list[SettingsError] = []
 
@@ -127,7 +127,7 @@ class ClusterFile:
         return file
 
     @classmethod
-    def _checked(cls, path: Path, document: dict[str, Any], flawed: _Flawed, *, data_dirs: bool) -> "ClusterFile":
+    def _checked(cls, path: Path, document: dict[str, Any], flawed: _Flawed, *, data_dirs: bool) -> ClusterFile:
         _check_keys(path, "", document, ("cluster", "node"), (), flawed)
         cluster = document.get("cluster")
         if not isinstance(cluster, dict):

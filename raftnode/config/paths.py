@@ -12,7 +12,7 @@ def exists(path: str | os.PathLike[str]) -> bool:
         os.stat(path)
     except PermissionError:
         raise
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True
 

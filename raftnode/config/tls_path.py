@@ -15,7 +15,7 @@ def recorded_tls_dir(data_dir: str | os.PathLike[str]) -> Path | None:
     try:
         with open(Path(data_dir, data_files.TLS_PATH), "rb", opener=open_regular) as file:
             path = os.fsdecode(read_limited(file)).removesuffix("\n")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return Path(data_dir, path) if path and "\0" not in path else None
 

@@ -128,37 +128,37 @@ class ConfChange(msgspec.Struct, frozen=True, array_like=True):
     context: bytes | None = None
 
     @classmethod
-    def add_voter(cls, peer: NodeId, context: bytes | None = None) -> "ConfChange":
+    def add_voter(cls, peer: NodeId, context: bytes | None = None) -> ConfChange:
         """Add `peer` with a vote at once. Prefer a learner that is promoted when it has caught up."""
         return cls(ChangeKind.ADD_VOTER, peer, context)
 
     @classmethod
-    def add_learner(cls, peer: NodeId, context: bytes | None = None) -> "ConfChange":
+    def add_learner(cls, peer: NodeId, context: bytes | None = None) -> ConfChange:
         """Add `peer` without a vote, to catch up."""
         return cls(ChangeKind.ADD_LEARNER, peer, context)
 
     @classmethod
-    def add_observer(cls, peer: NodeId, context: bytes | None = None) -> "ConfChange":
+    def add_observer(cls, peer: NodeId, context: bytes | None = None) -> ConfChange:
         """Add `peer` as a permanent read-only replica."""
         return cls(ChangeKind.ADD_OBSERVER, peer, context)
 
     @classmethod
-    def promote(cls, peer: NodeId, context: bytes | None = None) -> "ConfChange":
+    def promote(cls, peer: NodeId, context: bytes | None = None) -> ConfChange:
         """Give the learner `peer` a vote."""
         return cls(ChangeKind.PROMOTE, peer, context)
 
     @classmethod
-    def demote(cls, peer: NodeId, context: bytes | None = None) -> "ConfChange":
+    def demote(cls, peer: NodeId, context: bytes | None = None) -> ConfChange:
         """Turn the voter `peer` into a learner."""
         return cls(ChangeKind.DEMOTE, peer, context)
 
     @classmethod
-    def remove(cls, peer: NodeId, context: bytes | None = None) -> "ConfChange":
+    def remove(cls, peer: NodeId, context: bytes | None = None) -> ConfChange:
         """Remove `peer`, whatever kind of member it is. It may never learn of it: see `Ready.removed`."""
         return cls(ChangeKind.REMOVE, peer, context)
 
     @classmethod
-    def update(cls, peer: NodeId, context: bytes | None = None) -> "ConfChange":
+    def update(cls, peer: NodeId, context: bytes | None = None) -> ConfChange:
         """Replace the context of the member `peer`. Votes and kinds stay as they are."""
         return cls(ChangeKind.UPDATE, peer, context)
 

@@ -110,7 +110,7 @@ def keeps_configuration(storage: LogStorage) -> TypeGuard[ConfigurationStorage]:
         inspect.signature(storage.compact).bind(0, 0, None)
     except TypeError:
         return False
-    except (NameError, ValueError):
+    except NameError, ValueError:
         # The signature cannot be read: an annotation is only for type checkers, or the function is in C.
         return True
     return True
@@ -182,7 +182,7 @@ class MemStorage(ConfigurationStorage):
             raise StorageError(f"append at {entries[0].index}: the log ends at {last}")
         self._entries.extend(entries)
 
-    def _show(self, other: "MemStorage") -> None:
+    def _show(self, other: MemStorage) -> None:
         """Become a copy of `other`."""
         self._entries, self._snapshot, self._hard_state = other._entries[:], other._snapshot, other._hard_state
         self._configuration = other._configuration

@@ -52,7 +52,7 @@ def _on_early_signal(number: int, frame: FrameType | None) -> None:
         raise SystemExit(0)
 
 
-def hand_over(loop: "asyncio.AbstractEventLoop", on_signal: Callable[[int], None]) -> None:
+def hand_over(loop: asyncio.AbstractEventLoop, on_signal: Callable[[int], None]) -> None:
     """From now on, let the event loop call `on_signal` for every signal. Also pass on the waiting signals."""
     for number in handled():
         loop.add_signal_handler(number, on_signal, number)
@@ -60,7 +60,7 @@ def hand_over(loop: "asyncio.AbstractEventLoop", on_signal: Callable[[int], None
         loop.call_soon(on_signal, _early.pop(0))
 
 
-def ignore_stops(loop: "asyncio.AbstractEventLoop | None" = None) -> None:
+def ignore_stops(loop: asyncio.AbstractEventLoop | None = None) -> None:
     """Keep a repeated stop from interrupting a cleanup. A `loop` would restore the default actions as it closes."""
     for number in STOP:
         if loop is not None:

@@ -98,7 +98,7 @@ def content_of(value: Any) -> object:
         return repr(value).partition(" at 0x")[0] if isinstance(value, count | repeat) else Hidden()
     try:
         reduced = value.__reduce_ex__(4)
-    except (TypeError, RuntimeError, pickle.PicklingError):
+    except TypeError, RuntimeError, pickle.PicklingError:
         if hasattr(type(value), "digest"):
             return value.digest()
         if hasattr(type(value), "qsize"):

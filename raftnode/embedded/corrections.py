@@ -64,7 +64,7 @@ class Zoned(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=1):
 def _zone_named(key: str) -> zoneinfo.ZoneInfo:
     try:
         return zoneinfo.ZoneInfo(key)
-    except (zoneinfo.ZoneInfoNotFoundError, OSError):
+    except zoneinfo.ZoneInfoNotFoundError, OSError:
         raise ZoneMissing(f"this host lacks the time zone {key[:100]}: install tzdata") from None
 
 

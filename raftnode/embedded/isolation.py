@@ -28,7 +28,7 @@ _level: Final = ContextVar("raftnode.embedded.level", default=0)
 CHECK: Final[ContextVar[SnapshotCheck | None]] = ContextVar("raftnode.embedded.check")
 """What `Machine.dump()` compares its pieces with. It is None while an entry is applied, which must lose nothing."""
 
-OWNERS: Final["weakref.WeakValueDictionary[int, Any]"] = weakref.WeakValueDictionary()
+OWNERS: Final[weakref.WeakValueDictionary[int, Any]] = weakref.WeakValueDictionary()
 """The adapter of each machine, by the machine's id(). Two adapters would run each command twice on it."""
 
 

@@ -25,7 +25,7 @@ Method = TypeVar("Method", bound=Callable[..., Any])
 _MARK: Final = "__raft_command__"
 _GUARD: Final = "__raft_guard__"
 
-CLASS_BODIES: Final["WeakKeyDictionary[type, dict[str, object]]"] = WeakKeyDictionary()
+CLASS_BODIES: Final[WeakKeyDictionary[type, dict[str, object]]] = WeakKeyDictionary()
 """The attributes of each machine's class as it was defined. The program may attach its own objects later."""
 
 
@@ -92,7 +92,7 @@ class Machine(msgspec.Struct):
 
     machine_name: ClassVar[str]
     machine_version: ClassVar[int]
-    machine_previous: ClassVar["type[Machine]"]
+    machine_previous: ClassVar[type[Machine]]
 
     def __post_init__(self) -> None:
         copy_defaults(self)

@@ -94,7 +94,7 @@ class Signature:
         found += declare(f"{self.name}() result", self.result.kind)
         return [*found, order_of(f"{self.name}() parameters", self.parameters)]
 
-    def change_since(self, earlier: "Signature", earlier_name: str, own_name: str) -> str:
+    def change_since(self, earlier: Signature, earlier_name: str, own_name: str) -> str:
         """Return why an earlier version of this command cannot take its calls; empty: it can."""
         old = {each.place: each.text for each in earlier.declarations if each.is_format}
         new = {

@@ -35,7 +35,7 @@ from raftnode.wire.frame import decode_as, encode_frame
 _declarations: Final = msgspec.msgpack.Decoder(dict[str, str])
 
 
-def piece_chunks(header: MachineHeader, pieces: Iterable[bytes]) -> Generator[bytes, None, None]:
+def piece_chunks(header: MachineHeader, pieces: Iterable[bytes]) -> Generator[bytes]:
     """Give the chunks of a snapshot with these pieces."""
     yield encode_frame(header)
     count = 0

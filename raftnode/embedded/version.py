@@ -221,7 +221,7 @@ class Version:
         except TypeError as error:
             raise TypeError(f"each field of {title} needs a default, with which all nodes begin: {error}") from None
 
-    def _check_previous(self, previous: "Version") -> None:
+    def _check_previous(self, previous: Version) -> None:
         title = self.cls.__name__
         if (previous.name, previous.number + 1) != (self.name, self.number):
             raise TypeError(
@@ -237,7 +237,7 @@ class Version:
                 if kept.get(name) != kind:
                     raise TypeError(f"{title} drops the field {name} or changes its type, so it needs migrate()")
 
-    def history(self) -> list["Version"]:
+    def history(self) -> list[Version]:
         """Return this version and those before it, the newest first."""
         return [self, *(self.previous.history() if self.previous else ())]
 

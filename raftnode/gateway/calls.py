@@ -112,7 +112,7 @@ class Calls:
         traffic: Traffic,
         requests: AsyncIterator[m.Message],
         needs_leader: bool,
-    ) -> AsyncGenerator[m.Message, None]:
+    ) -> AsyncGenerator[m.Message]:
         """Yield the responses of a streaming call. Raises EtcdError."""
         try:
             with self.service.serving(needs_leader, call.only_reads) as store:

@@ -51,7 +51,7 @@ async def campaign(store: Store, caller: Caller, request: etcd.CampaignRequest) 
         await asyncio.wait([joining])
         joining.result()
         return await candidate.wait()
-    except (asyncio.CancelledError, EtcdError):
+    except asyncio.CancelledError, EtcdError:
         # A client that cancels its call and then disconnects cancels this task twice.
         await asyncio.shield(candidate.leave(joining))
         raise
@@ -85,7 +85,7 @@ async def leader(store: Store, caller: Caller, request: etcd.LeaderRequest) -> e
 
 async def observe(
     store: Store, caller: Caller, requests: AsyncIterator[etcd.LeaderRequest]
-) -> AsyncGenerator[etcd.LeaderResponse, None]:
+) -> AsyncGenerator[etcd.LeaderResponse]:
     """Yield the leader, and then each new value or leader. As in etcd, it may skip a leader that has already gone."""
     if (request := await anext(requests, None)) is None:
         return
@@ -162,15 +162,13 @@ async def _despite_outages(store: Store, attempt: Callable[[], Awaitable[T]]) ->
     while True:
         try:
             return await attempt()
-        except (NotDone, OutcomeUnknown):
+        except NotDone, OutcomeUnknown:
             if store.is_replaced:
                 raise
         await asyncio.sleep(RETRY_S)
 
 
-async def _changes(
-    store: Store, caller: Caller, after: etcd.Response, *spans: Span
-) -> AsyncGenerator[etcd.KeyValue, None]:
+async def _changes(store: Store, caller: Caller, after: etcd.Response, *spans: Span) -> AsyncGenerator[etcd.KeyValue]:
     """Yield the keys that change after a response; a deleted key has version 0. It ends if changes were compacted."""
     with closing(Stream(store.watches, caller)) as stream:
         for span in spans:

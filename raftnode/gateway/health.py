@@ -21,7 +21,7 @@ async def check(store: Store, caller: Caller, request: HealthCheckRequest) -> He
 
 async def watch(
     store: Store, caller: Caller, requests: AsyncIterator[HealthCheckRequest]
-) -> AsyncGenerator[HealthCheckResponse, None]:
+) -> AsyncGenerator[HealthCheckResponse]:
     """Yield the status, and then each change of it."""
     request, sent = await anext(requests, HealthCheckRequest()), None
     while not store.watches.is_closed:

@@ -130,7 +130,7 @@ async def delete_range(store: Store, caller: Caller, request: etcd.DeleteRangeRe
 
 async def watch(
     store: Store, caller: Caller, requests: AsyncIterator[etcd.WatchRequest]
-) -> AsyncGenerator[etcd.WatchResponse, None]:
+) -> AsyncGenerator[etcd.WatchResponse]:
     """Serve a stream of watches. They continue after the last request, and through an outage."""
     with closing(Stream(store.watches, caller)) as stream:
         reader = asyncio.create_task(stream.read_requests(requests, store.try_sync))

@@ -58,7 +58,7 @@ async def revoke(store: Store, caller: Caller, request: etcd.LeaseRevokeRequest)
 
 async def keep_alive(
     store: Store, caller: Caller, requests: AsyncIterator[etcd.LeaseKeepAliveRequest]
-) -> AsyncGenerator[etcd.LeaseKeepAliveResponse, None]:
+) -> AsyncGenerator[etcd.LeaseKeepAliveResponse]:
     """Renew a lease for each request, without waiting for the earlier ones."""
     caller.require(Right.WRITE)
     answered = None

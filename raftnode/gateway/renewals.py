@@ -26,7 +26,7 @@ class Renewal(NamedTuple):
     """One renewal, and its position in a batch that other streams share."""
 
     lease: int
-    batch: "asyncio.Task[Answer]"
+    batch: asyncio.Task[Answer]
     position: int
 
     @property
@@ -45,7 +45,7 @@ class Answer(NamedTuple):
 class Renewals:
     """A series of batches. `call` sends a request to the leader, and `logged` takes the renewals that need the log."""
 
-    def __init__(self, call: Callable[[KeepAlive], Awaitable[KeptAlive]], logged: "Renewals | None" = None) -> None:
+    def __init__(self, call: Callable[[KeepAlive], Awaitable[KeptAlive]], logged: Renewals | None = None) -> None:
         self._call, self._logged = call, logged
         self._newest: asyncio.Task[Answer] | None = None
         self._unsent: list[tuple[int, str | None]] = []
@@ -97,7 +97,7 @@ class RenewalStream:
         self._has_short_leases = False
         self._error: Exception | None = None
 
-    async def finished(self, requests: AsyncIterator[LeaseKeepAliveRequest]) -> AsyncGenerator[Renewal, None]:
+    async def finished(self, requests: AsyncIterator[LeaseKeepAliveRequest]) -> AsyncGenerator[Renewal]:
         """Yield each renewal when its batch has ended. Raises ClientError and EtcdError."""
         reader = asyncio.create_task(self._read(requests))
         try:

@@ -203,7 +203,7 @@ class Store:
         try:
             async with asyncio.timeout(OUTAGE_WAIT_S if self.problem() else None):
                 await self.sync()
-        except (NotDone, TimeoutError):
+        except NotDone, TimeoutError:
             if self.is_replaced:
                 raise no_leader() from None
 

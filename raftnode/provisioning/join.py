@@ -208,7 +208,7 @@ def access_warning(name: str, own: AccessList, leaders: TlsStatus | None) -> tup
     )
 
 
-def _trust(request: JoinRequest) -> "TlsConfig | None":
+def _trust(request: JoinRequest) -> TlsConfig | None:
     """Return the node's credentials; None: there are none, so the cluster must have no TLS. Raises CommandError."""
     if (directory := request.tls) is None:
         return None
@@ -224,7 +224,7 @@ def _which_credentials(request: JoinRequest) -> str:
     return f"without --credentials, the files in {request.data_dir / data_files.TLS} are used"
 
 
-def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeIdentity) -> NodeStatus | None:
+def _check_same(request: JoinRequest, trust: TlsConfig | None, identity: NodeIdentity) -> NodeStatus | None:
     """Refuse a directory of another node. If the cluster answers, also one of another cluster or a removed member.
 
     Returns the status of a leader that lists the node as a member; None: no leader answered.
@@ -265,7 +265,7 @@ def _check_same(request: JoinRequest, trust: "TlsConfig | None", identity: NodeI
     return leader
 
 
-def _check_not_revoked(request: JoinRequest, trust: "TlsConfig | None") -> None:
+def _check_not_revoked(request: JoinRequest, trust: TlsConfig | None) -> None:
     """Raise NotAllowedError if the nodes give no status because the certificate is revoked."""
     if trust is None:
         return
@@ -295,7 +295,7 @@ def _check_machine(request: JoinRequest, leader: NodeStatus) -> None:
 
 
 async def _ensure_member(
-    request: JoinRequest, dispatcher: Dispatcher, deadline: Deadline, trust: "TlsConfig | None"
+    request: JoinRequest, dispatcher: Dispatcher, deadline: Deadline, trust: TlsConfig | None
 ) -> tuple[NodeStatus, Sequence[MemberStatus]]:
     """Return the leader's status and the members, including this node.
 
@@ -326,14 +326,14 @@ def has_had_data(member: MemberStatus, statuses: Iterable[NodeStatus]) -> bool:
     return any(other.instance_id or other.match_index for other in known)
 
 
-def _ask_members(leader: NodeStatus, trust: "TlsConfig | None") -> list[NodeStatus]:
+def _ask_members(leader: NodeStatus, trust: TlsConfig | None) -> list[NodeStatus]:
     """Return the statuses of the leader, and of the other members that answer."""
     addresses = [member.address for member in leader.members if member.address and member.id != leader.node_id]
     found = ask_all(addresses, GetStatus(0), Deadline(PEER_QUERY_TIMEOUT_S), trust=trust).answers.values()
     return [leader, *(answer.status for answer in found if answer.status.cluster_id == leader.cluster_id)]
 
 
-def _check_resumable(request: JoinRequest, member: MemberStatus, leader: NodeStatus, trust: "TlsConfig | None") -> None:
+def _check_resumable(request: JoinRequest, member: MemberStatus, leader: NodeStatus, trust: TlsConfig | None) -> None:
     keep = keep_option(request.name == member.name and have_certificates([leader]))
     remove = f"{raftctl('member remove', member.name, *keep)} {request.options}"
     if request.name != member.name or not same_address(request.address, member.address):

@@ -98,7 +98,7 @@ def readable_identity(path: Path) -> NodeIdentity | None:
     """Return the identity in a directory; None if it has none that can be read."""
     try:
         return read_identity(path) if (path / data_files.IDENTITY).exists() else None
-    except (DataDirError, StorageError, OSError):
+    except DataDirError, StorageError, OSError:
         # Damaged, or not readable for this user: ignore it. Commands for that directory say why.
         return None
 
@@ -109,7 +109,7 @@ def _peer_record(path: Path, identity: NodeIdentity, cluster_id: str) -> PeerRec
         known |= {node: public_instance(instance) for node, instance in read_instances(path).items()}
         with DataDirReader(path) as reader:
             has_data = reader.wal.last_index > 0 or bool(reader.snapshots)
-    except (DataDirError, StorageError):
+    except DataDirError, StorageError:
         # It was used, so some data can probably be saved.
         has_data = True
     instance, has_other_id = public_instance(identity.instance_id), identity.cluster_id != cluster_id

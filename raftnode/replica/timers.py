@@ -19,7 +19,7 @@ class Timer:
 
     __slots__ = ("_at", "_callback", "_timers")
 
-    def __init__(self, timers: "Timers", callback: Callable[[float], None]) -> None:
+    def __init__(self, timers: Timers, callback: Callable[[float], None]) -> None:
         self._timers = timers
         self._callback = callback
         self._at = NEVER

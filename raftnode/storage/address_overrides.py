@@ -29,7 +29,7 @@ class AddressOverride(msgspec.Struct, frozen=True):
     old: str
     new: str
 
-    def after(self, known: str) -> "AddressOverride | None":
+    def after(self, known: str) -> AddressOverride | None:
         """Return the override to keep if the configuration has the address `known`; None: it no longer applies."""
         if known == self.new:
             return AddressOverride("", self.new)

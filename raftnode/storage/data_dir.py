@@ -316,7 +316,7 @@ class DataDir:
         """Why starts are not counted correctly; empty if they are."""
 
     @classmethod
-    def open(cls, path: StrPath, fs: Filesystem | None = None) -> "DataDir":
+    def open(cls, path: StrPath, fs: Filesystem | None = None) -> DataDir:
         """Lock a data directory and read its identity. Raises DataDirError and StorageError."""
         fs, path = fs or RealFilesystem(), fspath(path)
         fs = guarded(fs, path, read_identity(path, fs))

@@ -49,7 +49,7 @@ class DataDirCheck:
             return error.reason
         except MissingFileError as error:
             return str(error)
-        except (DataDirError, StorageError):
+        except DataDirError, StorageError:
             # The directory cannot be read now. That is not a loss, and the next write to a failed disk ends the node.
             return ""
         return ""

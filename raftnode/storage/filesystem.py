@@ -200,7 +200,7 @@ def _mode(look: Callable[[str], os.stat_result], path: str) -> int | None:
     """Return a name's mode; None if it is missing. Raises StorageError if it may not be looked up."""
     try:
         return look(path).st_mode
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         raise storage_error("look up", path, error) from error
@@ -268,7 +268,7 @@ class RealFile:
     def is_in_place(self) -> bool:
         try:
             return os.path.samestat(os.stat(self._path), os.fstat(self._descriptor))
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
         except OSError:
             # Other errors, such as a denied permission, do not prove that the file is gone.

@@ -147,7 +147,7 @@ class DataDirReader:
                 break
             self.wal.close()
 
-    def __enter__(self) -> "DataDirReader":
+    def __enter__(self) -> DataDirReader:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -149,9 +149,7 @@ class SnapshotStore:
         newest = next((_NAME.fullmatch(posixpath.basename(path)) for path in self.paths()), None)
         return 0 if newest is None else int(newest[1])
 
-    def writer(
-        self, index: int, term: int, configuration: Configuration, *, is_exact: bool = False
-    ) -> "SnapshotWriter":
+    def writer(self, index: int, term: int, configuration: Configuration, *, is_exact: bool = False) -> SnapshotWriter:
         """Begin a snapshot of the state after entry `index`, in which `configuration` is committed.
 
         `is_exact`: it holds an embedded machine from feature level 3 on.
@@ -163,7 +161,7 @@ class SnapshotStore:
 
     def receiver(
         self, index: int, term: int, size_hint: int = 0, loader: SnapshotLoader | None = None
-    ) -> "SnapshotReceiver":
+    ) -> SnapshotReceiver:
         """Begin to receive another node's snapshot file. `size_hint` is its length if known, else 0.
 
         `loader` gets the machine's chunks as they arrive, and must finish before the snapshot counts as stored. A

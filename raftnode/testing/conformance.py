@@ -45,7 +45,7 @@ class _State:
     def last(self) -> int:
         return self.snapshot[0] + len(self.entries)
 
-    def difference(self, found: "_State") -> str:
+    def difference(self, found: _State) -> str:
         """Say where `found` differs; empty: nowhere."""
         if found.snapshot != self.snapshot:
             return f"snapshot_metadata() is {found.snapshot}, not {self.snapshot}"

@@ -53,7 +53,7 @@ class Disk(MemStorage):
         kept = list(entries)
         self._extend(kept)
 
-        def write(disk: "Disk") -> None:
+        def write(disk: Disk) -> None:
             if disk._on_durable is not None:
                 disk._on_durable(disk.durable.last_term, kept)
             disk.durable.append(kept)
@@ -87,7 +87,7 @@ class Disk(MemStorage):
         self._show(self.durable)
         self._stable = self.last_index
 
-    def copy(self) -> "Disk":
+    def copy(self) -> Disk:
         """Return another disk with the same content, durable and not."""
         other = Disk(self._on_durable)
         other._show(self)

@@ -46,7 +46,7 @@ class MachineId(msgspec.Struct, frozen=True, array_like=True):
     declarations: Declarations = ()
 
     @staticmethod
-    def of(machine: MachineTuple | None, declarations: Declarations = ()) -> "MachineId | None":
+    def of(machine: MachineTuple | None, declarations: Declarations = ()) -> MachineId | None:
         """Return the machine that the fields of a message or a directory describe; None: the key-value store."""
         return None if machine is None else MachineId(*machine, declarations)
 

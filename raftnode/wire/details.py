@@ -27,7 +27,7 @@ class Durations(msgspec.Struct, array_like=True):
     max_us: int = 0
 
     @classmethod
-    def none(cls) -> "Durations":
+    def none(cls) -> Durations:
         """Return empty buckets."""
         return cls([0] * BUCKETS)
 

@@ -115,7 +115,7 @@ def encode_frame(message: msgspec.Struct) -> bytes:
     return _pack_length(length) + body
 
 
-def decode_as(decoder: "msgspec.msgpack.Decoder[T]", data: bytes, what: str) -> T:
+def decode_as(decoder: msgspec.msgpack.Decoder[T], data: bytes, what: str) -> T:
     """Return what `decoder` reads from untrusted bytes. Raises FrameError, which names `what`."""
     try:
         return decoder.decode(data)

@@ -58,7 +58,7 @@ class SessionHeader(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=
     session_count: int
 
     @classmethod
-    def of(cls, limits: Limits, session_count: int) -> "SessionHeader":
+    def of(cls, limits: Limits, session_count: int) -> SessionHeader:
         """Return a header of the format that this program writes."""
         return cls(SESSIONS_FORMAT_VERSION, limits, session_count)
 

@@ -385,7 +385,7 @@ class TlsStream:
                 # An unknown issuer is an intermediate authority: one of the trusted ones vouches for it.
                 certificate = certificate._replace(authority_ends=ends.get(certificate.issuer, max(ends.values())))
             self.certificate = certificate
-        except (ValueError, ssl.SSLError):
+        except ValueError, ssl.SSLError:
             self.certificate = _UNREADABLE
         self.is_open, self._is_resumable = True, self._outgoing.pending <= _RESUMABLE_BYTES_MAX
         held, self._held = b"".join(self._held), []
@@ -504,7 +504,7 @@ class Credentials:
             context = self._accepting(self._certificate)
             context.verify_flags |= ssl.VerifyFlags.VERIFY_X509_PARTIAL_CHAIN
             return self._shown_to(context, verifies=False).issuer
-        except (TlsError, CredentialsError):
+        except TlsError, CredentialsError:
             return ""
 
     @cached_property
@@ -658,7 +658,7 @@ def _load_pair(context: ssl.SSLContext, certificate: str, key: str) -> None:
         raise CredentialsError(f"{certificate} and {key} cannot be read: {error.strerror}") from error
 
 
-def _certificate(found: "ssl._PeerCertRetDictType | None") -> Certificate | None:
+def _certificate(found: ssl._PeerCertRetDictType | None) -> Certificate | None:
     """Convert the result of `SSLObject.getpeercert()`."""
     if not found:
         return None

@@ -79,7 +79,7 @@ async def _be_served(address: str, guard: ClusterGuard, all_connected: asyncio.B
             writer.write(protocol.data_to_send())
             while not (answers := protocol.receive_data(await reader.read(65536))):
                 writer.write(protocol.data_to_send())
-    except (ConnectionFailed, ConnectionError):
+    except ConnectionFailed, ConnectionError:
         # On a busy machine, the time for the Hello may run out. The node must not close a connection before that.
         if time.monotonic() - begun < HELLO_TIMEOUT:
             raise

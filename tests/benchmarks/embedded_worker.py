@@ -78,7 +78,7 @@ class Tasks:
             while (mark := marks()) is not None:
                 try:
                     await self._call(mark)
-                except (NotDone, OutcomeUnknown):
+                except NotDone, OutcomeUnknown:
                     continue
                 done(mark)
 

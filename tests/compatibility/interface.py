@@ -48,7 +48,7 @@ def signature(function: Any) -> list[list[str | None]] | None:
     """Return each parameter's name, kind and default; None if Python cannot tell."""
     try:
         found = inspect.signature(function).parameters.values()
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         return None
     return [[p.name, p.kind.name, None if p.default is p.empty else shown(p.default)] for p in found]
 

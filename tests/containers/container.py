@@ -48,11 +48,11 @@ class Container(msgspec.Struct):
     restart: str = "no"
 
     @classmethod
-    def named(cls, name: str) -> "Container":
+    def named(cls, name: str) -> Container:
         return msgspec.json.decode(state("containers", name).read_bytes(), type=cls)
 
     @classmethod
-    def all(cls) -> list["Container"]:
+    def all(cls) -> list[Container]:
         return [cls.named(path.name) for path in sorted(state("containers").glob("*"))]
 
     def add_volume(self, name: str, target: str, is_read_only: bool = False) -> None:

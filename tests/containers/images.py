@@ -34,7 +34,7 @@ class Image(msgspec.Struct):
     volumes: list[str] = []
 
     @classmethod
-    def named(cls, name: str) -> "Image":
+    def named(cls, name: str) -> Image:
         return msgspec.json.decode(state("images", name).read_bytes(), type=cls)
 
 

@@ -45,7 +45,7 @@ class Host:
     def state(self) -> RaftState:
         return self.node._state
 
-    def copy(self) -> "Host":
+    def copy(self) -> Host:
         """Return a copy that shares only what never changes."""
         old, new = self.node._state, RaftState.__new__(RaftState)
         for name in RaftState.__slots__:

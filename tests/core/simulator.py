@@ -47,7 +47,7 @@ class Host(Process):
 
     chunk_bytes = CHUNK
 
-    def __init__(self, simulator: "Simulator", config: RaftConfig, rate: float) -> None:
+    def __init__(self, simulator: Simulator, config: RaftConfig, rate: float) -> None:
         super().__init__(config, clock=self.wall_clock, send=simulator.send, disk=Disk(simulator.on_durable))
         self.simulator = simulator
         self.rate = rate
@@ -358,7 +358,7 @@ class Simulator:
                 else:
                     self.proposed += 1
                     node.propose(b"%d" % self.proposed)
-            except (NotLeader, ProposalRejected):
+            except NotLeader, ProposalRejected:
                 pass
             host.turn()
 

@@ -46,7 +46,7 @@ class Crash(BaseException):
 class Run:
     """The example, on disks that lose what was not saved, with a crash at its `crash_at`th step."""
 
-    def __init__(self, crash_at: int, *, everyone: bool, keep: int, disk: type["TrapDisk"]) -> None:
+    def __init__(self, crash_at: int, *, everyone: bool, keep: int, disk: type[TrapDisk]) -> None:
         spec = importlib.util.spec_from_file_location("example", EXAMPLE)
         assert spec is not None
         assert spec.loader is not None

@@ -491,7 +491,7 @@ class Recorder(Stage):
         for process in self.processes.values():
             process.turn()
 
-    def make_process(self, node: NodeId) -> "Recorded":
+    def make_process(self, node: NodeId) -> Recorded:
         return Recorded(self, node)
 
 

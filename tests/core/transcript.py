@@ -182,7 +182,7 @@ def describe_changes(node: NodeId, before: Seen, now: Seen, storage: MemStorage)
 class Actor(Process):
     """A node of a story, which tells what happens to it."""
 
-    def __init__(self, story: "Story", node: NodeId) -> None:
+    def __init__(self, story: Story, node: NodeId) -> None:
         self.story = story
         super().__init__(story.config_of(node), clock=story.clock, send=story.send)
 

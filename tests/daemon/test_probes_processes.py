@@ -22,7 +22,7 @@ def get(port: int, target: str) -> tuple[int, str]:
     except urllib.error.HTTPError as error:
         with error:
             return error.code, error.read().decode()
-    except (urllib.error.URLError, ConnectionResetError):
+    except urllib.error.URLError, ConnectionResetError:
         # The second: the port was closed before the call was accepted.
         return 0, ""
 

@@ -42,7 +42,7 @@ class TlsWire(Wire):
     tls: TlsStream
 
     @classmethod
-    async def dial(cls, node: Node, credentials: Credentials, greeting: Hello | None = CLIENT_HELLO) -> "TlsWire":
+    async def dial(cls, node: Node, credentials: Credentials, greeting: Hello | None = CLIENT_HELLO) -> TlsWire:
         """Connect and say Hello, if any."""
         wire = cls(*await asyncio.open_connection("127.0.0.1", node.runtime.port))
         wire.tls = TlsStream(credentials.dialing)

@@ -142,7 +142,7 @@ class Machine:
         self._init = min(processes, key=int)
         return self._run("systemctl", "is-active", "ssh", "--quiet").returncode == 0
 
-    def _kill(self, process: "subprocess.Popen[bytes]") -> None:
+    def _kill(self, process: subprocess.Popen[bytes]) -> None:
         (self._group / "cgroup.kill").write_text("1")
         process.wait()
         wait_until(lambda: "populated 0" in (self._group / "cgroup.events").read_text(), f"the end of {self.address}")
@@ -154,7 +154,7 @@ class Machine:
         self._cleanup.close()
 
     @contextlib.contextmanager
-    def cut_off_from(self, *others: "Machine") -> Iterator[None]:
+    def cut_off_from(self, *others: Machine) -> Iterator[None]:
         """Drop the packets between this machine and those during the block."""
         routes = [(self._namespace, other.address) for other in others]
         routes += [(other._namespace, self.address) for other in others]
@@ -164,7 +164,7 @@ class Machine:
                 cleanup.callback(host, "ip", "-n", namespace, "route", "delete", "blackhole", address)
             yield
 
-    def _run(self, *words: str) -> "subprocess.CompletedProcess[str]":
+    def _run(self, *words: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             ["nsenter", "--target", self._init, "--all", "--root", "--wd", *words],
             env=ENVIRONMENT,

@@ -88,7 +88,7 @@ def test_a_node_does_not_start_on_macos(alone: Alone, tmp_path: Path, monkeypatc
     assert os.listdir(tmp_path) == []
 
 
-def test_calls_share_fsyncs_and_a_cancelled_one_harms_nothing(alone: Alone, disk: "Disk") -> None:
+def test_calls_share_fsyncs_and_a_cancelled_one_harms_nothing(alone: Alone, disk: Disk) -> None:
     async def main() -> None:
         async with alone() as node:
             await node.apply(Counters.add, "first")

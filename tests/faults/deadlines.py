@@ -76,7 +76,7 @@ def nothing(cluster: ProcessCluster, leader: str) -> Iterator[None]:
     yield
 
 
-def killed(choose: Callable[[ProcessCluster, str], Sequence[str]]) -> "Happening":
+def killed(choose: Callable[[ProcessCluster, str], Sequence[str]]) -> Happening:
     @contextlib.contextmanager
     def fault(cluster: ProcessCluster, leader: str) -> Iterator[None]:
         names = choose(cluster, leader)
@@ -87,7 +87,7 @@ def killed(choose: Callable[[ProcessCluster, str], Sequence[str]]) -> "Happening
     return fault
 
 
-def frozen(choose: Callable[[ProcessCluster, str], Sequence[str]]) -> "Happening":
+def frozen(choose: Callable[[ProcessCluster, str], Sequence[str]]) -> Happening:
     @contextlib.contextmanager
     def fault(cluster: ProcessCluster, leader: str) -> Iterator[None]:
         names = choose(cluster, leader)

@@ -48,7 +48,7 @@ class Candidates:
         self._errors = path / "errors"
         self.running = [self._start(number) for number in range(CANDIDATES)]
 
-    def _start(self, number: int) -> "subprocess.Popen[bytes]":
+    def _start(self, number: int) -> subprocess.Popen[bytes]:
         options = ["--ttl", f"{TTL:g}s", "--value", str(number)]
         words = python_module("raftctl", "elect", "job", *options, "--", "sh", "-c", JOB, str(self.log))
         with self._errors.open("ab") as errors:

@@ -44,7 +44,7 @@ def test_a_leader_that_stood_still_serves_no_stale_read(tmp_path: Path, seed: in
         cluster.wait_caught_up()
 
 
-def stand_still(cluster: ProcessCluster, name: str, clients: Load, reads: list["EarlyRead"]) -> None:
+def stand_still(cluster: ProcessCluster, name: str, clients: Load, reads: list[EarlyRead]) -> None:
     """Stop a node for PAUSE_SECONDS; before it goes on, the reads are there."""
     cluster.signal(name, signal.SIGSTOP)
     try:

@@ -70,7 +70,7 @@ class Script:
             context.verify_mode = ssl.CERT_NONE
             self.tls = TlsStream(context)
 
-    def say(self, *messages: msgspec.Struct) -> "Script":
+    def say(self, *messages: msgspec.Struct) -> Script:
         data = b"".join(map(encode_frame, messages))
         with contextlib.suppress(ConnectionError):
             self.socket.sendall(data if self.tls is None else self.tls.protect(data))
@@ -84,7 +84,7 @@ class Script:
                 plain = data if self.tls is None else self.tls.receive(data)
                 if self.tls is not None:
                     self.socket.sendall(self.tls.data_to_send())
-            except (ConnectionError, TlsError):
+            except ConnectionError, TlsError:
                 data = b""
             if data:
                 self.heard += plain

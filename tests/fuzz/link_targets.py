@@ -28,7 +28,7 @@ PATIENCE_S = 5.0
 class SayingNode:
     """A node that says the same to everybody and hangs up."""
 
-    def __enter__(self) -> "SayingNode":
+    def __enter__(self) -> SayingNode:
         self.says = b""
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=16)
         self.address = f"127.0.0.1:{self._listener.getsockname()[1]}"

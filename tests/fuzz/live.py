@@ -36,7 +36,7 @@ class LiveReplica:
         """With TLS, the client is an admin or a gateway, and the node's revocations must always be readable."""
         self._has_tls = has_tls
 
-    def __enter__(self) -> "LiveReplica":
+    def __enter__(self) -> LiveReplica:
         self.reset()
         return self
 

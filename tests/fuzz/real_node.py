@@ -72,7 +72,7 @@ def feed_real_node(path: Path, inputs: int, seed: int) -> Fed:
 
 
 @contextlib.contextmanager
-def real_node(path: Path, seed: int) -> Iterator["RealNode"]:
+def real_node(path: Path, seed: int) -> Iterator[RealNode]:
     """Give a node that waits to be fed. It and its companion are killed at the end."""
     cluster = ProcessCluster(path, 3, SETTINGS)
     try:
@@ -99,7 +99,7 @@ class RealNode:
         self._address = (host, int(port))
         self._responder = Responder(cluster.addresses["n3"], self._cluster_id, random.Random(self._rng.random()))
 
-    def __enter__(self) -> "RealNode":
+    def __enter__(self) -> RealNode:
         self._responder.start()
         return self
 

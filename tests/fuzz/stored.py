@@ -158,7 +158,7 @@ def start_node(fs: SimulatedFilesystem) -> bool:
     """Start a node. Return whether it started: it says why not in one of three ways."""
     try:
         replica, wal = open_node(fs)
-    except (StorageError, DataDirError, InvariantError):
+    except StorageError, DataDirError, InvariantError:
         return False
     _check_log(replica, wal)
     return True

@@ -42,7 +42,7 @@ _CALLS = {
 """For each request: its path for JSON, its gRPC name, and its response."""
 
 Json = dict[str, Any]
-Responses = Generator[Json, None, None]
+Responses = Generator[Json]
 
 
 class Failed(Exception):
@@ -130,7 +130,7 @@ class GrpcLink(Link):
     async def _connect(self) -> Channel:
         return Channel("127.0.0.1", self.port, codec=Codec())
 
-    async def _call(self, request: etcd.Message) -> AsyncGenerator[etcd.Message, None]:
+    async def _call(self, request: etcd.Message) -> AsyncGenerator[etcd.Message]:
         try:
             async with streaming(self._channel, *_CALLS[type(request)][1:]).open() as stream:
                 await stream.send_message(request, end=True)

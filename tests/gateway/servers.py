@@ -57,7 +57,7 @@ class Rig:
     async def try_sync(self):
         """The mirror never changes."""
 
-    def serving(self, needs_leader: bool, needs_copy: bool) -> AbstractContextManager["Rig"]:
+    def serving(self, needs_leader: bool, needs_copy: bool) -> AbstractContextManager[Rig]:
         return nullcontext(self)
 
     async def put(self, caller: Caller, request: m.PutRequest) -> m.PutResponse:

@@ -92,7 +92,7 @@ class Gateways:
 
     async def watch(
         self, service: Service, caller: Caller = ANONYMOUS, needs_leader: bool = False, **fields: Any
-    ) -> "Watching":
+    ) -> Watching:
         """Open a stream with one watch, and read the reply to its creation."""
         watching = Watching(service, caller, needs_leader)
         await self.stack.enter_async_context(aclosing(watching.responses))

@@ -59,7 +59,7 @@ class Shell:
             )
         self.type("trap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT")
 
-    def __enter__(self) -> "Shell":
+    def __enter__(self) -> Shell:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -62,7 +62,7 @@ class Site:
     def admits(self, gateway, directory=None, token=""):
         try:
             return gateway.post("/v3/kv/range", KEY, self.tls(directory), token)[0] == 200
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
 
     def shown_to(self, name):

@@ -133,7 +133,7 @@ def test_the_removal_of_its_ca_ends_an_open_watch(gateway: Gateway, tmp_path: Pa
     def is_admitted() -> bool:
         try:
             return gateway.post("/v3/kv/range", PUT, tls)[0] == 200
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return False
 
     trust(own, [authority(), other])

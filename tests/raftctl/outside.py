@@ -26,7 +26,7 @@ from tests.support.forwarded import ForwardedCluster, refusing
 class Stream:
     """A command that runs until it is interrupted. `file` has its standard output and error."""
 
-    def __init__(self, process: "Popen[bytes]", file: Path) -> None:
+    def __init__(self, process: Popen[bytes], file: Path) -> None:
         self.process = process
         self.file = file
 

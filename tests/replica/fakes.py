@@ -182,7 +182,7 @@ class Wire:
         self._bodies: list[bytes] = []
 
     @classmethod
-    async def open(cls, address: str, hello: Hello | None = None) -> "Wire":
+    async def open(cls, address: str, hello: Hello | None = None) -> Wire:
         """Connect, and where `hello` is given say it."""
         host, _, port = address.rpartition(":")
         wire = cls(*await asyncio.open_connection(host, int(port)))

@@ -34,7 +34,7 @@ class _Run:
     """What was seen of one run of a node's process. It stays when the process ends: its log is still on the disk."""
 
     core: RaftNode
-    last: "_Run | None" = None
+    last: _Run | None = None
     """The run before it that knew what is on the disk: this one may end before it does."""
     commit_index: int = 0
     members_index: int | None = None

@@ -20,7 +20,7 @@ WHOLE_LOG_BYTES = 1_000_000
 """No run writes this much, so a cache of this size keeps every unapplied entry."""
 
 
-def flip(world: "DamagedWorld") -> bool:
+def flip(world: DamagedWorld) -> bool:
     """A bit flips in a segment or a snapshot of a running node."""
     # A node that has just started has entries that are neither applied nor in memory. It could not heal those.
     running = [node for node in world.running() if world.cluster.replica(node).node.last_applied >= world.loaded[node]]
@@ -53,7 +53,7 @@ def _may_need_from_disk(node: Node, path: str, offset: int) -> bool:
     return False
 
 
-def crash_while_healing(world: "DamagedWorld") -> bool:
+def crash_while_healing(world: DamagedWorld) -> bool:
     """A node that has found damage loses power at one of its next changes to the disk."""
     healing = [node for node in world.running() if world.cluster.replica(node).healer.damage]
     if healing:

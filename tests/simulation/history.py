@@ -53,8 +53,8 @@ class Step(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     lease: str | None = None
     span: tuple[str, ...] = ()
     when: tuple[tuple[str, str | None], ...] = ()
-    then: "tuple[Step, ...]" = ()
-    otherwise: "tuple[Step, ...]" = ()
+    then: tuple[Step, ...] = ()
+    otherwise: tuple[Step, ...] = ()
 
     @property
     def keys(self) -> set[str]:

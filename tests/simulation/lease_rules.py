@@ -19,7 +19,7 @@ from tests.support.replicas import Cluster, Node, Observer
 class LeaseReference(Reference):
     """The sessions of `Reference` around the model of level 4."""
 
-    def __init__(self, rules: "LeaseRules") -> None:
+    def __init__(self, rules: LeaseRules) -> None:
         super().__init__()
         self._rules = rules
 

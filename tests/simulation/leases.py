@@ -29,7 +29,7 @@ STEPS = 16
 class Gateway(Caller):
     """Sends random commands, renewals and lists. Before `upgraded_at` all are those of 0.3.0, and later a few."""
 
-    def __init__(self, world: "Leases", name: str, upgraded_at: float) -> None:
+    def __init__(self, world: Leases, name: str, upgraded_at: float) -> None:
         super().__init__(world, name)
         self._upgraded_at = upgraded_at
         self._commands = Commands(self.rng, end=b"c")

@@ -31,7 +31,7 @@ MARGIN_BYTES = 6000
 """Stands for PAST_MARGIN_BYTES. Like that, it is several segments."""
 
 
-def absence(world: "PastWorld") -> bool:
+def absence(world: PastWorld) -> bool:
     """A process dies and stays down for a while, so that the others compact what it lacks."""
     running = world.running()
     if world.absent or len(running) < 3:
@@ -43,7 +43,7 @@ def absence(world: "PastWorld") -> bool:
     return True
 
 
-def wrong_boot(world: "PastWorld") -> bool:
+def wrong_boot(world: PastWorld) -> bool:
     """A machine boots with its clock far ahead, which is corrected a while later."""
     if not world.dead():
         return False
@@ -53,7 +53,7 @@ def wrong_boot(world: "PastWorld") -> bool:
     return True
 
 
-def low_disk(world: "PastWorld") -> bool:
+def low_disk(world: PastWorld) -> bool:
     """A disk's free space lies near the point where backups stop, or where the past shrinks, for a while."""
     node = world.some_node()
     disk = world.cluster.nodes[node].fs
@@ -65,7 +65,7 @@ def low_disk(world: "PastWorld") -> bool:
     return True
 
 
-def double_damage(world: "PastWorld") -> bool:
+def double_damage(world: PastWorld) -> bool:
     """An old segment and the newest snapshot of a stopped node are damaged, until its start has failed.
 
     The old segments may then be the only way to rebuild the state, so that start must keep them.

@@ -23,7 +23,7 @@ OTHERS = (Identity(CLUSTER_NAME, CLIENT, "on-call", ("operator",)), Identity(CLU
 class Revoker(Onlooker):
     """Revokes a new name with each request."""
 
-    def __init__(self, world: "RevocationWorld", identity: Identity, pause: float) -> None:
+    def __init__(self, world: RevocationWorld, identity: Identity, pause: float) -> None:
         super().__init__(world, identity.name, pause)
         self.client.caller = Caller(identity, serial="0F")
 

@@ -26,7 +26,7 @@ class Summary:
     happened: Counter[str] = field(default_factory=Counter)
     failures: list[str] = field(default_factory=list)
 
-    def add(self, other: "Summary") -> None:
+    def add(self, other: Summary) -> None:
         """Count `other` in."""
         self.seeds += other.seeds
         self.events += other.events

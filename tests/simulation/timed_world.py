@@ -33,7 +33,7 @@ PATIENCE = 0.7
 class Caller:
     """A client with a session and one operation at a time, which it repeats until it is answered or given up."""
 
-    def __init__(self, world: "TimedWorld", name: str) -> None:
+    def __init__(self, world: TimedWorld, name: str) -> None:
         self.world = world
         self.name = name
         self.rng, self.clock = world.rng, world.cluster.clock

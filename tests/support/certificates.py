@@ -37,9 +37,7 @@ class Authority:
     chain: tuple[x509.Certificate, ...] = ()
 
     @classmethod
-    def create(
-        cls, name: str = "demo CA", parent: "Authority | None" = None, ends_s: float = 3650 * DAY
-    ) -> "Authority":
+    def create(cls, name: str = "demo CA", parent: Authority | None = None, ends_s: float = 3650 * DAY) -> Authority:
         """Make a CA that ends in `ends_s` seconds; with a `parent`, one that the parent has signed."""
         key = new_key()
         certificate = _sign(parent, key, name, (), -100 * DAY, ends_s, is_authority=True)
@@ -53,7 +51,7 @@ class Authority:
         begins_s: float = -3600.0,
         ends_s: float = 90 * DAY,
         key: str = "ec",
-        trusted: "Sequence[Authority] | None" = None,
+        trusted: Sequence[Authority] | None = None,
         extensions: Sequence[x509.ExtensionType] = (),
     ) -> Path:
         """Write a set of credentials that is valid from `begins_s` to `ends_s`, in seconds from now; return its place.

@@ -75,7 +75,7 @@ class _NameChange:
 class SimulatedFile:
     """An open file of a SimulatedFilesystem."""
 
-    def __init__(self, fs: "SimulatedFilesystem", path: str, inode: _Inode, *, writable: bool) -> None:
+    def __init__(self, fs: SimulatedFilesystem, path: str, inode: _Inode, *, writable: bool) -> None:
         self._fs = fs
         self._path = path
         self._inode = inode
@@ -278,7 +278,7 @@ class SimulatedFilesystem:
         """Return how many pieces a crash would decide about."""
         return sum(1 for _ in self._pieces())
 
-    def crash(self, keep: Callable[[int], bool] = lambda piece: False) -> "SimulatedFilesystem":
+    def crash(self, keep: Callable[[int], bool] = lambda piece: False) -> SimulatedFilesystem:
         """Lose the power; return the disk as the next start finds it. `keep(i)` says whether piece i survived.
 
         This object itself keeps its state, so that another `crash` of it with other pieces can be asked for.
@@ -305,7 +305,7 @@ class SimulatedFilesystem:
         after._directories = set(self._directories)
         return after
 
-    def kill(self) -> "SimulatedFilesystem":
+    def kill(self) -> SimulatedFilesystem:
         """End the process; return the disk for the next one. Nothing is lost, and nothing more is durable."""
         self._dead = True
         after = SimulatedFilesystem(self.rng.getrandbits(32), capacity_bytes=self.capacity_bytes)

@@ -50,7 +50,7 @@ def _is_asleep(pid: int, thread: str) -> bool:
     try:
         with open(f"/proc/{pid}/task/{thread}/stat", "rb", buffering=0) as stat:
             return stat.read(100).rpartition(b") ")[2].startswith(b"S")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
 
 

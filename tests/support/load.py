@@ -52,7 +52,7 @@ class Step:
 class LoadClient(threading.Thread):
     """One client. `acknowledged` counts its operations of known result; `problem` says what went wrong."""
 
-    def __init__(self, load: "Load", number: int, rng: random.Random) -> None:
+    def __init__(self, load: Load, number: int, rng: random.Random) -> None:
         super().__init__(name=f"client-{number}", daemon=True)
         self.acknowledged = 0
         self.problem = ""
@@ -171,7 +171,7 @@ class Onlooker(threading.Thread):
     A refusal or a broken connection is no answer. `problem` says what else went wrong.
     """
 
-    def __init__(self, load: "Load", address: str) -> None:
+    def __init__(self, load: Load, address: str) -> None:
         super().__init__(name=f"onlooker-{address}", daemon=True)
         self.problem = ""
         self._load = load

@@ -65,5 +65,5 @@ def _read(path: str) -> bytes:
     """Return a file of /proc; nothing if its process has ended."""
     try:
         return Path(path).read_bytes()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return b""

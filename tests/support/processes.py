@@ -38,7 +38,7 @@ def neighboring_ports(count: int) -> int:
         try:
             for port in range(base + 1, base + count):
                 row.append(reserve_port(port))
-        except (OSError, OverflowError):
+        except OSError, OverflowError:
             for holder in row:
                 holder.close()
         else:

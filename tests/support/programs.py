@@ -51,7 +51,7 @@ def run_program(nodes: FakeCluster, program: str) -> list[str]:
 @contextmanager
 def started(
     words: Sequence[object], environment: dict[str, str], directory: Path | None = None
-) -> Iterator["subprocess.Popen[str]"]:
+) -> Iterator[subprocess.Popen[str]]:
     """Start a program without a terminal, and with only these variables. Its process group is killed at the end."""
     with subprocess.Popen(
         list(map(str, words)),

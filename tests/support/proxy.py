@@ -53,7 +53,7 @@ class Faults:
 class FaultyProxy(Proxy):
     """The proxy of one node, with all of `Faults`."""
 
-    def __init__(self, network: "ProxyNetwork", node: int, target_port: int) -> None:
+    def __init__(self, network: ProxyNetwork, node: int, target_port: int) -> None:
         super().__init__(node, target_port, lambda source, target: (source, target) in network.faults.stalled)
         self._network = network
         self._faults = network.faults

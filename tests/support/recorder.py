@@ -38,7 +38,7 @@ class Recorder:
     def snapshot(self) -> Iterator[bytes]:
         return iter(list(self.applied))
 
-    def loader(self) -> "RecorderLoader":
+    def loader(self) -> RecorderLoader:
         return RecorderLoader(self)
 
     def digest(self) -> bytes:

@@ -130,37 +130,37 @@ class Frame(Packet):
 class Observer:
     """Told of what a cluster does, in order to check it. This one checks nothing."""
 
-    def started(self, node: "Node") -> None:
+    def started(self, node: Node) -> None:
         """`node` has a process with an empty machine; it is about to load what the disk holds."""
 
-    def applied(self, node: "Node", index: int, data: bytes, outcome: Applied) -> None:
+    def applied(self, node: Node, index: int, data: bytes, outcome: Applied) -> None:
         """`node`'s machine has applied a command."""
 
-    def raised(self, node: "Node", index: int, level: int) -> None:
+    def raised(self, node: Node, index: int, level: int) -> None:
         """`node`'s machine has applied a LEVEL entry."""
 
-    def copied(self, node: "Node") -> None:
+    def copied(self, node: Node) -> None:
         """`node` begins to take a snapshot of its machine; the log that it covers is still there."""
 
-    def restored(self, node: "Node") -> None:
+    def restored(self, node: Node) -> None:
         """`node`'s machine was replaced by what a snapshot holds."""
 
-    def answers(self, node: "Node", answer: Answer) -> None:
+    def answers(self, node: Node, answer: Answer) -> None:
         """`node` is about to give a client this answer."""
 
-    def reports(self, node: "Node", progress: Progress) -> None:
+    def reports(self, node: Node, progress: Progress) -> None:
         """`node` reports to a client that it is current."""
 
-    def heard(self, node: "Node", frame: Frame) -> None:
+    def heard(self, node: Node, frame: Frame) -> None:
         """`node` has received a peer's response."""
 
-    def acted(self, node: "Node") -> None:
+    def acted(self, node: Node) -> None:
         """`node` has ended a turn, or heard of a connection."""
 
-    def turned(self, node: "Node", *, rests: bool) -> None:
+    def turned(self, node: Node, *, rests: bool) -> None:
         """`node` has ended a turn. `rests`: it waits for a message, a request or a deadline now."""
 
-    def ends(self, node: "Node") -> None:
+    def ends(self, node: Node) -> None:
         """`node`'s process ends in the middle of one."""
 
 
@@ -201,7 +201,7 @@ class OldMachine(KvMachine):
 class RecordingMachine(SessionMachine):
     """The real machine of `node`, which also tells the cluster what it does."""
 
-    def __init__(self, node: "Node") -> None:
+    def __init__(self, node: Node) -> None:
         most = node.cluster.changes_max
         super().__init__(OldMachine(most, node.level) if node.level < FEATURE_LEVEL else KvMachine(most))
         self.node = node
@@ -242,7 +242,7 @@ class _FixedDraw(random.Random):
 class Node:
     """One machine: its disk, and the process on it while it runs."""
 
-    def __init__(self, cluster: "Cluster", node_id: int, fs: SimulatedFilesystem, settings: NodeSettings) -> None:
+    def __init__(self, cluster: Cluster, node_id: int, fs: SimulatedFilesystem, settings: NodeSettings) -> None:
         self.cluster = cluster
         self.id = node_id
         self.fs = fs
@@ -525,7 +525,7 @@ class _Transport:
         assert isinstance(client, SimulatedConnection)
         return client.client.caller
 
-    def _answer_later(self, connection: "SimulatedConnection", body: bytes) -> None:
+    def _answer_later(self, connection: SimulatedConnection, body: bytes) -> None:
         if self._node.replica is not None and self._node._boot == self._boot:
             connection.client.take(connection, body)
 
@@ -555,7 +555,7 @@ class _Transport:
 class SimulatedConnection:
     """A client's `number`th connection to one run of a node."""
 
-    client: "Client"
+    client: Client
     node: int
     boot: int
     number: int
@@ -568,7 +568,7 @@ class SimulatedConnection:
 class Client:
     """A scripted client: sends any request to any node, and keeps every answer."""
 
-    cluster: "Cluster"
+    cluster: Cluster
     name: str
     answers: dict[int, list[Answer]] = field(default_factory=dict)
     waiting: dict[int, SimulatedConnection] = field(default_factory=dict)

@@ -87,7 +87,7 @@ class Notes:
 class Worker:
     """Chooses calls until `writes` are acknowledged, and notes their results. A key's value is its name."""
 
-    def __init__(self, job: "Job", name: str, writes: int) -> None:
+    def __init__(self, job: Job, name: str, writes: int) -> None:
         self.notes = Notes(name)
         self._prefix, self._writes, self._give_up = job.prefix, writes, job.give_up
         # A text as the seed would import a module. A child that is forked during that import waits for it forever.

@@ -144,7 +144,7 @@ def _unescaped(escape: bytes) -> bytes:
         if escape.startswith((b"u", b"U")):
             return chr(int(escape[1:], 16)).encode()
         return bytes([int(escape[1:], 16) if escape.startswith(b"x") else int(escape, 8)])
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise InputError(
             f"there is no escape \\{str(escape, 'ascii', 'replace')} in $'...'",
             r"""the escapes are \a \b \e \f \n \r \t \v \\ \' \" \? \OOO \xHH \uHHHH and \UHHHHHHHH""",

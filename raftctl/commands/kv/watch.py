@@ -119,7 +119,7 @@ def _program(
 
 
 def _begin(
-    cluster: Cluster, changes: "_Changes", prefix: bytes, after: int | None, state: str | None
+    cluster: Cluster, changes: _Changes, prefix: bytes, after: int | None, state: str | None
 ) -> tuple[int, Callable[[int], None]]:
     """Return the revision after which to begin, and the function that saves a revision. Raises CommandError.
 

@@ -134,7 +134,7 @@ def _print_again(ctx: CommandContext, sampler: _Sampler) -> None:
         ctx.output.emit_again(sampler.report()._replace(items="", item_schema=""))
 
 
-def _draw(on: "AbstractContextManager[Screen]", sampler: _Sampler, every: float) -> None:
+def _draw(on: AbstractContextManager[Screen], sampler: _Sampler, every: float) -> None:
     """Show each sample on the whole terminal, until the user quits."""
 
     with on as screen:

@@ -312,7 +312,7 @@ def renew(
         raise damage
 
 
-def _name_absent_clients(ctx: CommandContext, authority: "Pki") -> None:
+def _name_absent_clients(ctx: CommandContext, authority: Pki) -> None:
     """Name the clients whose directories are elsewhere, such as those that a colleague has issued."""
     absent = authority.absent_clients(authority.authority_names)
     clients = [client for client in absent if authority.damage(client.name) is None]
@@ -325,9 +325,7 @@ def _name_absent_clients(ctx: CommandContext, authority: "Pki") -> None:
         )
 
 
-def _without_member(
-    ctx: CommandContext, authority: "Pki", chosen: Sequence[Certificate], cluster_file: str
-) -> list[str]:
+def _without_member(ctx: CommandContext, authority: Pki, chosen: Sequence[Certificate], cluster_file: str) -> list[str]:
     """Return the names of the chosen nodes and gateways without a member. The list is empty if no node answers."""
     node_of = {name: name.removesuffix(GATEWAY_SUFFIX) for name in authority.gateways}
     nodes = [c.identity.name for c in chosen if c.identity.kind == NODE or c.identity.name in node_of]

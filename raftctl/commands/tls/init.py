@@ -74,7 +74,7 @@ def init(
         )
 
 
-def _cluster_name(ctx: CommandContext, cluster_file: str, name: str | None, authority: "Pki") -> str:
+def _cluster_name(ctx: CommandContext, cluster_file: str, name: str | None, authority: Pki) -> str:
     file = find_cluster_file(ctx, cluster_file)
     found = name or (file.name if file is not None else "") or (authority.cluster if authority.exists else "")
     if not found:
@@ -90,7 +90,7 @@ def _cluster_name(ctx: CommandContext, cluster_file: str, name: str | None, auth
 
 
 def _rotate(
-    ctx: CommandContext, authority: "Pki", step: str, cluster_file: str, *, installs: bool, dry_run: bool
+    ctx: CommandContext, authority: Pki, step: str, cluster_file: str, *, installs: bool, dry_run: bool
 ) -> None:
 
     authority.check_exists()
@@ -115,7 +115,7 @@ def _rotate(
     ctx.note(next_step)
 
 
-def _emit(ctx: CommandContext, authority: "Pki", *, changes: bool) -> None:
+def _emit(ctx: CommandContext, authority: Pki, *, changes: bool) -> None:
     known = authority.authorities if authority.exists else []
     directory = str(authority.directory)
     record, line = ctx.changed(

@@ -31,7 +31,7 @@ DIRECTORY: Final = Opt("--pki", "The CA's directory.", "DIR", default_text="pki 
 DRY_RUN: Final = Opt("--dry-run", "Show what would be done, and do nothing.")
 
 
-def find_pki(cluster_file: str, directory: str | None) -> "Pki":
+def find_pki(cluster_file: str, directory: str | None) -> Pki:
     """Return the authority in `directory`, or else the one beside the cluster file. Raises CommandError."""
     if not directory and not cluster_file:
         # The working directory may have another cluster's CA.
@@ -55,7 +55,7 @@ class Issued(NamedTuple):
 
 def issue(
     ctx: CommandContext,
-    pki: "Pki",
+    pki: Pki,
     wanted: Sequence[tuple[Identity, int]],
     cluster_file: str,
     *,
@@ -93,7 +93,7 @@ def issue(
 
 def write_certificates(
     ctx: CommandContext,
-    pki: "Pki",
+    pki: Pki,
     wanted: Sequence[tuple[Identity, int]],
     hosts: Mapping[str, Sequence[str]],
     *,
@@ -128,7 +128,7 @@ def write_certificates(
     return Issued(former, current, names)
 
 
-def _is_due(pki: "Pki", identity: Identity, found: Certificate | None, hosts: Sequence[str]) -> bool:
+def _is_due(pki: Pki, identity: Identity, found: Certificate | None, hosts: Sequence[str]) -> bool:
     """Return whether a holder needs a new certificate. Only a gateway's must have all `hosts`."""
     if found is None or not _is_equivalent(found.identity, identity) or not pki.is_usable(found):
         return True
@@ -141,7 +141,7 @@ def _is_equivalent(one: Identity, other: Identity) -> bool:
 
 
 def _hosts(
-    ctx: CommandContext, pki: "Pki", nodes: Sequence[str], gateways: Mapping[str, Sequence[str]], cluster_file: str
+    ctx: CommandContext, pki: Pki, nodes: Sequence[str], gateways: Mapping[str, Sequence[str]], cluster_file: str
 ) -> dict[str, list[str]]:
     """Return the hosts for the certificates: from the members' addresses, the cluster file or the old ones."""
     places = find_places(ctx, pki, own_cluster_file(ctx, pki, cluster_file))
@@ -166,7 +166,7 @@ def _hosts(
     return hosts
 
 
-def _say_what_to_copy(ctx: CommandContext, pki: "Pki", names: Sequence[str], cluster_file: str) -> None:
+def _say_what_to_copy(ctx: CommandContext, pki: Pki, names: Sequence[str], cluster_file: str) -> None:
     """Say what to copy, even for certificates that already existed: the copying may have failed before."""
     nodes = {name: pki.directory / name for name in names}
     if nodes:
@@ -187,7 +187,7 @@ def say_whose(ctx: CommandContext, name: str, directory: Path) -> None:
     ctx.note(advise_shell(f"give that directory only to {name}", export))
 
 
-def check_new_client(pki: "Pki", name: str, *, needs_directory: bool = True) -> None:
+def check_new_client(pki: Pki, name: str, *, needs_directory: bool = True) -> None:
     """Raise CommandError if a client with this name cannot get a certificate or a token."""
     if pki.revokes_name(name):
         raise RefusedError(
@@ -200,7 +200,7 @@ def check_new_client(pki: "Pki", name: str, *, needs_directory: bool = True) -> 
         pki.check_name(name)
 
 
-def check_holder(ctx: CommandContext, pki: "Pki", identity: Identity, current: Certificate | None) -> None:
+def check_holder(ctx: CommandContext, pki: Pki, identity: Identity, current: Certificate | None) -> None:
     """Raise CommandError if this identity cannot get a certificate, or if `current` differs and must stay."""
     name = identity.name
     if identity.kind == CLIENT:
@@ -238,7 +238,7 @@ COLUMNS: Final = (*map(Column, ("NAME", "MAY", "UNTIL", "NEW", "DIRECTORY")), Co
 
 
 def holders_report(
-    ctx: CommandContext, pki: "Pki", issued: Issued, *, changes: bool, also: str = "", **fields: Any
+    ctx: CommandContext, pki: Pki, issued: Issued, *, changes: bool, also: str = "", **fields: Any
 ) -> Report:
     """Return the report of the holders' certificates. `also` and `fields` describe the command's other changes."""
     schema, new = ctx.command.path.replace(" ", "."), issued.new

@@ -24,7 +24,7 @@ from raftnode.wire.tls import Certificate
 lazy from raftctl.pki.directory import Pki
 
 
-def wider_certificates(pki: "Pki", identity: Identity) -> list[Certificate]:
+def wider_certificates(pki: Pki, identity: Identity) -> list[Certificate]:
     """Return the certificates that must be revoked before a client has no more than these rights."""
     wider = [found for found in _certificates_of(pki, identity.name) if not includes(identity, found.identity)]
     current = pki.current.get(identity.name)
@@ -33,14 +33,14 @@ def wider_certificates(pki: "Pki", identity: Identity) -> list[Certificate]:
     return [] if widens and all(map(pki.is_revoked, wider)) else wider
 
 
-def _certificates_of(pki: "Pki", name: str) -> list[Certificate]:
+def _certificates_of(pki: Pki, name: str) -> list[Certificate]:
     """Return a client's certificates that have not expired. The current one may come from another program."""
     known = {found.serial: found for found in (*pki.issued, *pki.current.values())}
     own = (found for found in known.values() if (found.identity.kind, found.identity.name) == (CLIENT, name))
     return [found for found in own if found.not_after > time.time()]
 
 
-def narrow(ctx: CommandContext, pki: "Pki", identity: Identity, days: int, wider: Sequence[Certificate]) -> None:
+def narrow(ctx: CommandContext, pki: Pki, identity: Identity, days: int, wider: Sequence[Certificate]) -> None:
     """Give a client a certificate with these rights, and revoke the `wider` ones. Raises CommandError."""
     order = _Narrowing(ctx, pki, identity, days, wider)
     check_holder(ctx, pki, identity, pki.current.get(identity.name))
@@ -60,13 +60,13 @@ class _Narrowing:
     """The `Order` that replaces a client's certificate."""
 
     def __init__(
-        self, ctx: CommandContext, pki: "Pki", identity: Identity, days: int, wider: Sequence[Certificate]
+        self, ctx: CommandContext, pki: Pki, identity: Identity, days: int, wider: Sequence[Certificate]
     ) -> None:
         self._ctx, self._pki, self._identity, self._days, self._wider = ctx, pki, identity, days, wider
         self.revocations = frozenset(by_serial(found.serial) for found in wider)
         self._issued: Issued | None = None
 
-    def subject(self, pki: "Pki | None", evidence: Evidence, link: Link | None) -> Subject:
+    def subject(self, pki: Pki | None, evidence: Evidence, link: Link | None) -> Subject:
         self._pki.learn(evidence.shared)
         return Subject(self.revocations)
 
@@ -85,7 +85,7 @@ class _Narrowing:
         if state:
             say_whose(ctx, name, self._pki.directory / name)
 
-    def again(self, pki: "Pki | None", subject: Subject, **changes: Any) -> Advice:
+    def again(self, pki: Pki | None, subject: Subject, **changes: Any) -> Advice:
         """One serial number is enough, because `tls revoke` also shares the others in the CA's file."""
         options = ["--install"] if changes.get("install_") else []
         if (cluster_file := self._ctx.option("cluster_file")) != CLUSTER_FILE:
@@ -93,7 +93,7 @@ class _Narrowing:
         return raftctl("tls revoke", self._wider[-1].serial, *options, *self._pki.option)
 
 
-def say_what_still_works(ctx: CommandContext, pki: "Pki", identity: Identity) -> None:
+def say_what_still_works(ctx: CommandContext, pki: Pki, identity: Identity) -> None:
     """Name a client's older certificates and its tokens, which the new certificate does not end."""
     current = pki.current[identity.name]
     for found in _certificates_of(pki, identity.name):

@@ -69,7 +69,7 @@ class _Named:
     def __init__(self, ctx: CommandContext, which: str) -> None:
         self._ctx, self._which = ctx, which
 
-    def subject(self, pki: "Pki | None", evidence: Evidence, link: Link | None) -> Subject:
+    def subject(self, pki: Pki | None, evidence: Evidence, link: Link | None) -> Subject:
         return _find_subject(self._ctx, pki, evidence, self._which, link)
 
     def begin(self) -> None:
@@ -79,7 +79,7 @@ class _Named:
         record, line = self._ctx.changed(changes, f"{self._which} {state}".rstrip(), **fields)
         self._ctx.output.emit(Report("tls.revoke", record, line, names=sorted(map(subject_of, new))))
 
-    def again(self, pki: "Pki | None", subject: Subject, **changes: Any) -> Advice:
+    def again(self, pki: Pki | None, subject: Subject, **changes: Any) -> Advice:
         """Name a server by its serial number, because its name would then also revoke a newer certificate."""
         if not subject.is_by_name:
             return self._ctx.command_line(**changes)
@@ -89,7 +89,7 @@ class _Named:
         return self._ctx.command_line(which=which, **changes)
 
 
-def _find_subject(ctx: CommandContext, pki: "Pki | None", evidence: Evidence, which: str, link: Link | None) -> Subject:
+def _find_subject(ctx: CommandContext, pki: Pki | None, evidence: Evidence, which: str, link: Link | None) -> Subject:
     """Return what to revoke. Raises NotFound for a name without evidence, unless the user insists."""
     unknown = ctx.option("unknown")
     subject = evidence.subject(which, unknown=unknown, recent_clients=partial(_recent_clients, link))

@@ -34,7 +34,7 @@ class Subject(NamedTuple):
 class Evidence:
     """The names and serial numbers in the CA's directory, on the nodes and of the caller. Any may be missing."""
 
-    def __init__(self, pki: "Pki | None", found: Survey | None = None, own: Caller | None = None) -> None:
+    def __init__(self, pki: Pki | None, found: Survey | None = None, own: Caller | None = None) -> None:
         self.listed: set[str] = set()
         """The revocations in the shared list and in any access.toml."""
         self.clients: set[str] = set()
@@ -60,7 +60,7 @@ class Evidence:
         self.serials.update(*self.servers.values(), self.tokens)
         self.serials.update(value for key, value in map(key_and_value, self.listed) if key == "serial")
 
-    def _read_pki(self, pki: "Pki") -> None:
+    def _read_pki(self, pki: Pki) -> None:
         self.listed |= pki.access.revocations
         self.clients |= {token.identity.name for token in pki.access.tokens}
         self.tokens |= {token.serial for token in pki.access.tokens}

@@ -86,7 +86,7 @@ def find_home(ctx: CommandContext, cluster_file: str, directory: str | None, *, 
     )
 
 
-def _file_beside(pki: "Pki") -> str:
+def _file_beside(pki: Pki) -> str:
     return os.path.join(os.path.dirname(os.path.abspath(pki.directory)), CLUSTER_FILE)
 
 
@@ -123,7 +123,7 @@ def caller_of(ctx: CommandContext, cluster: Cluster) -> Caller:
     return Caller(parse_identity(answer.uri), answer.by, answer.serial)
 
 
-def keep_access(ctx: CommandContext, pki: "Pki | None", own: Caller, revocations: Set[str]) -> bool:
+def keep_access(ctx: CommandContext, pki: Pki | None, own: Caller, revocations: Set[str]) -> bool:
     """Switch to another admin if the revocations would end the caller's access. Return whether it did.
 
     Raises RefusedError if the CA's directory has no other admin.
@@ -151,7 +151,7 @@ def keep_access(ctx: CommandContext, pki: "Pki | None", own: Caller, revocations
     )
 
 
-def prefer_admin(ctx: CommandContext, pki: "Pki", revocations: Set[str]) -> None:
+def prefer_admin(ctx: CommandContext, pki: Pki, revocations: Set[str]) -> None:
     """Switch to the CA's credentials if those of a context or a variable may not revoke."""
     own = own_caller(ctx, pki)
     if ctx.option("credentials") or (own and (own.identity.kind == NODE or "admin" in own.identity.roles)):
@@ -161,7 +161,7 @@ def prefer_admin(ctx: CommandContext, pki: "Pki", revocations: Set[str]) -> None
         ctx.use_credentials(directory)
 
 
-def _other_admin(pki: "Pki", revocations: Set[str]) -> str:
+def _other_admin(pki: Pki, revocations: Set[str]) -> str:
     current = pki.current
     for name in pki.admins:
         if revocations.isdisjoint(revocations_of(Caller(current[name].identity, serial=current[name].serial))):
@@ -277,7 +277,7 @@ def check_home(ctx: CommandContext, home: Home, view: View) -> None:
         )
 
 
-def _has_signed(ctx: CommandContext, pki: "Pki", view: View) -> bool:
+def _has_signed(ctx: CommandContext, pki: Pki, view: View) -> bool:
     """Return whether a node's certificate is from this CA. The caller's own ca.crt may have other CAs."""
     anonymous = TlsConfig(pki.directory)
     if ctx.trust is not None and set(ctx.trust.credentials.trusted) <= set(anonymous.credentials.trusted):

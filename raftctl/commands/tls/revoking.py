@@ -40,7 +40,7 @@ lazy from raftctl.pki.directory import Pki
 class Order(Protocol):
     """What a command revokes, and how it reports that."""
 
-    def subject(self, pki: "Pki | None", evidence: Evidence, link: Link | None) -> Subject:
+    def subject(self, pki: Pki | None, evidence: Evidence, link: Link | None) -> Subject:
         """Return what to revoke. Raises CommandError, and nothing is changed."""
 
     def begin(self) -> None:
@@ -49,7 +49,7 @@ class Order(Protocol):
     def report(self, state: str, *, changes: bool, new: Collection[str], fields: Mapping[str, Any]) -> None:
         """Print the result. `state`, such as "is revoked", is empty in a dry run. `fields` are for JSON."""
 
-    def again(self, pki: "Pki | None", subject: Subject, **changes: Any) -> Advice:
+    def again(self, pki: Pki | None, subject: Subject, **changes: Any) -> Advice:
         """Return the `tls revoke` that repeats the revocation, with these values of its options."""
 
 
@@ -160,7 +160,7 @@ def _revoke_at_nodes(ctx: CommandContext, home: Home, order: Order) -> bool:
 
 
 def _lockout(
-    ctx: CommandContext, pki: "Pki | None", member: str, present: Collection[str], earlier: Collection[str] = ()
+    ctx: CommandContext, pki: Pki | None, member: str, present: Collection[str], earlier: Collection[str] = ()
 ) -> RefusedError:
     """Return the refusal of a member's certificate.
 
@@ -197,7 +197,7 @@ def _tried_out(ctx: CommandContext, link: Link, found: Survey, plan: _Plan) -> _
     return plan
 
 
-def _describe(ctx: CommandContext, pki: "Pki | None", plan: _Plan) -> None:
+def _describe(ctx: CommandContext, pki: Pki | None, plan: _Plan) -> None:
     """Name the revocations of the CA's file that are carried over, and those that are not."""
     if pki is None:
         return
@@ -217,7 +217,7 @@ def _describe(ctx: CommandContext, pki: "Pki | None", plan: _Plan) -> None:
 
 
 def _put_in_force(
-    ctx: CommandContext, link: Link, found: Survey, pki: "Pki | None", plan: _Plan
+    ctx: CommandContext, link: Link, found: Survey, pki: Pki | None, plan: _Plan
 ) -> tuple[Spread, dict[str, bool], CommandError | None]:
     """Send the revocations, and wait. Return where they hold, who has the CA's file, and the error of --install."""
     send = partial(spread, link.cluster, plan.revocations, found=found, is_stopped=link.is_stopped)
@@ -245,7 +245,7 @@ def _put_in_force(
     return result, with_file, failure
 
 
-def _with_file(link: Link, pki: "Pki") -> dict[str, bool]:
+def _with_file(link: Link, pki: Pki) -> dict[str, bool]:
     """Return whether each node and gateway that answers uses the CA's present access.toml."""
     digests = {m.name: m.status.tls.access for m in link.view.members if m.status and m.status.tls}
     for gateway in ask_gateways(link.view, link.cluster.authorities):
@@ -271,7 +271,7 @@ def _note_gateway(ctx: CommandContext, subject: Subject, present: Collection[str
         ctx.note(f"the nodes refuse {subject.server} until it has a new certificate" + ctx.at_authority(renew))
 
 
-def _finish(ctx: CommandContext, pki: "Pki | None", subject: Subject) -> None:
+def _finish(ctx: CommandContext, pki: Pki | None, subject: Subject) -> None:
     """Say what the revocation of a server's certificate leaves open. Raises CommandError if one may be missing."""
     if subject.server:
         ctx.note("if the key was stolen, clients still trust it: see AFTER A STOLEN NODE KEY in raft-operations(7)")
@@ -282,7 +282,7 @@ def _finish(ctx: CommandContext, pki: "Pki | None", subject: Subject) -> None:
 def _report(
     ctx: CommandContext,
     order: Order,
-    pki: "Pki | None",
+    pki: Pki | None,
     state: str,
     new: Collection[str],
     *,

@@ -63,7 +63,7 @@ def client_identity(ctx: CommandContext, cluster: str, name: str, options: Right
     return with_keys(by_roles, read, write) if read or write else by_roles
 
 
-def with_present_rights(pki: "Pki", identity: Identity) -> Identity:
+def with_present_rights(pki: Pki, identity: Identity) -> Identity:
     """Return a client that also has the rights of its present certificate. Raises UsageError if they do not combine."""
     found = pki.current.get(identity.name)
     if found is None or pki.is_revoked(found):

@@ -169,7 +169,7 @@ def _row(node: Mapping[str, Any]) -> Sequence[str | None]:
     ]
 
 
-def issued_report(pki: "Pki", now: float) -> Report:
+def issued_report(pki: Pki, now: float) -> Report:
     """Return the list of the CAs, followed by the certificates and tokens, sorted by name."""
     access = pki.access
     current = {found.serial for found in pki.current.values()}

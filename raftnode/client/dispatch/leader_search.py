@@ -12,7 +12,7 @@ from raftnode.wire.client import GetStatus, NodeStatus
 lazy from raftnode.client.connections.tls import TlsConfig
 
 
-def ask_up_to_leader(endpoints: Sequence[str], seconds: float, trust: "TlsConfig | None") -> dict[str, NodeStatus]:
+def ask_up_to_leader(endpoints: Sequence[str], seconds: float, trust: TlsConfig | None) -> dict[str, NodeStatus]:
     """Return the answers of the endpoints by address, and that of the leader which they name."""
 
     def ask(addresses: Iterable[str]) -> dict[str, NodeStatus]:

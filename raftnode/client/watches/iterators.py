@@ -25,7 +25,7 @@ BEGIN_S: Final = 1.0
 T = TypeVar("T")
 
 
-class Steps(Generator[T, None, None]):
+class Steps(Generator[T]):
     """An iterator that can be used like a generator."""
 
     @abstractmethod
@@ -44,7 +44,7 @@ class Steps(Generator[T, None, None]):
         return super().throw(*error)
 
 
-class AsyncSteps(AsyncGenerator[T, None]):
+class AsyncSteps(AsyncGenerator[T]):
     """An asynchronous iterator that can be used like a generator."""
 
     @abstractmethod

@@ -32,7 +32,7 @@ class _Round(Round[StatusResult]):
         return [member.address for member in status.members if member.address]
 
 
-def take_survey(file: ClusterFile, trust: "TlsConfig | None") -> Survey:
+def take_survey(file: ClusterFile, trust: TlsConfig | None) -> Survey:
     """Ask all nodes at once. Without `trust`, ask without TLS."""
     found = run_round(_Round(file), GetStatus(0, probe=True), guard=ClusterGuard(any_cluster=True, trust=trust))
     failures = {address: failed.message for address, failed in found.failed.items()}

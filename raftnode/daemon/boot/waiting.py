@@ -274,7 +274,7 @@ class WaitingNode:
 
     # The steps.
 
-    def _take(self, step: Step, trust: "TlsConfig | None") -> None:
+    def _take(self, step: Step, trust: TlsConfig | None) -> None:
         if isinstance(step, Wait):
             self._pause(step)
             return
@@ -328,7 +328,7 @@ class WaitingNode:
             f"write id = '{cluster_id}' under [cluster] in the file on every machine",
         )
 
-    def _add(self, node: ClusterNode, step: Add, trust: "TlsConfig | None") -> None:
+    def _add(self, node: ClusterNode, step: Add, trust: TlsConfig | None) -> None:
         leader = step.leader
         with contextlib.closing(BlockingNetwork(ClusterGuard(leader.cluster_id, trust=trust))) as network:
             dispatcher = Dispatcher([leader.address], network)

@@ -24,7 +24,7 @@ class HttpConnection(asyncio.Protocol):
     _transport: asyncio.Transport
     _timer: asyncio.TimerHandle
 
-    def __init__(self, answer: Answer, connections: "set[HttpConnection]", loop: asyncio.AbstractEventLoop) -> None:
+    def __init__(self, answer: Answer, connections: set[HttpConnection], loop: asyncio.AbstractEventLoop) -> None:
         """`connections` are the server's open connections. This one adds and removes itself."""
         self._answer = answer
         self._connections = connections

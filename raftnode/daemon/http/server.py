@@ -45,7 +45,7 @@ class HttpServer:
         """Bind the port, even if this server has it at another address, such as 0.0.0.0. Raises OSError."""
         connection = await asyncio.to_thread(_load)
 
-        def accept() -> "HttpConnection":
+        def accept() -> HttpConnection:
             return connection(self._answer, self._connections, asyncio.get_running_loop())
 
         former = self._address
@@ -98,7 +98,7 @@ class HttpServer:
             connection.close()
 
 
-def _load() -> "type[HttpConnection]":
+def _load() -> type[HttpConnection]:
     """Load the libraries for HTTP only if needed, because they take a fifth of the time of a node's start."""
     import raftnode.metrics  # noqa: F401  # for the first answer
 

@@ -37,10 +37,10 @@ class ConnectionHandler(Protocol):
     security: Security
 
     def peer_messages(self, peer: int, messages: list[PeerFrame]) -> None: ...
-    def has_output(self, connection: "FramedConnection", /) -> None:
+    def has_output(self, connection: FramedConnection, /) -> None:
         """The connection has frames to write: call its `flush()` by the end of this turn."""
 
-    def connection_failed(self, connection: "FramedConnection", counter: str, reason: str) -> None:
+    def connection_failed(self, connection: FramedConnection, counter: str, reason: str) -> None:
         """Count and log that the connection is closed because of `reason`."""
 
     def on_fatal(self, error: Exception) -> None:

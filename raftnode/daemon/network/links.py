@@ -79,7 +79,7 @@ class PeerLink:
         """None after the peer has accepted this node, or if no other address of its name is left."""
         self._task = asyncio.get_running_loop().create_task(self._keep_connected())
 
-    def stop(self, *, at_once: bool = False) -> "asyncio.Task[None]":
+    def stop(self, *, at_once: bool = False) -> asyncio.Task[None]:
         """Close for good; `at_once`: without flushing."""
         self._task.cancel()
         connection, self.connection = self.connection, None

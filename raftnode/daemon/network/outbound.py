@@ -71,14 +71,14 @@ _FROM_FOLLOWER: Final = frozenset(
 class OutboundHandler(ConnectionHandler, Protocol):
     """Gets the reports of a dialed connection."""
 
-    def dialed_secured(self, connection: "OutboundConnection") -> None:
+    def dialed_secured(self, connection: OutboundConnection) -> None:
         """Called when the other side has proved its identity. Raises TlsError if it is not the dialed member."""
 
-    def dialed_answered(self, connection: "OutboundConnection", answer: Welcome | Rejected) -> None: ...
-    def dialed_receiving(self, connection: "OutboundConnection") -> None:
+    def dialed_answered(self, connection: OutboundConnection, answer: Welcome | Rejected) -> None: ...
+    def dialed_receiving(self, connection: OutboundConnection) -> None:
         """Called when the peer reports that this node's requests are arriving slowly."""
 
-    def dialed_closed(self, connection: "OutboundConnection", error: Exception | None) -> None: ...
+    def dialed_closed(self, connection: OutboundConnection, error: Exception | None) -> None: ...
 
 
 class OutboundConnection(FramedConnection):

@@ -171,7 +171,7 @@ def stamp_of(path: Path) -> tuple[int, ...] | str | None:
     """Return a value that changes with the file; None if there is no file."""
     try:
         found = os.stat(path)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return "dangling" if os.path.islink(path) else None
     except OSError as error:
         return str(error)

@@ -494,7 +494,7 @@ class KvMachine:
             # Also if the caller does not read all.
             pages.clear()
 
-    def times_input(self) -> Generator[bytes, None, None]:
+    def times_input(self) -> Generator[bytes]:
         """Give the cluster clock, the TTLs and leases as they are at the first piece; nothing at feature level 1."""
         if self.level < LATER_LEVEL:
             return

@@ -80,7 +80,7 @@ class KvSnapshot:
         self._leases.clear()
         self._chunks.close()
 
-    def _write(self, header: KvHeader) -> Generator[bytes, None, None]:
+    def _write(self, header: KvHeader) -> Generator[bytes]:
         yield from frame_chunks(header)
         for batch in filter(None, read_in_batches(self._leases)):
             yield from frame_chunks(KvLeases(cast(list[KeyValue], batch)))

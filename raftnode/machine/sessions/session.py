@@ -28,7 +28,7 @@ class Session:
         """How many bytes its results hold."""
         return sum(map(len, self.results.values())) + RESULT_OVERHEAD_BYTES * len(self.results)
 
-    def copy(self, generation: int) -> "Session":
+    def copy(self, generation: int) -> Session:
         """Return an equal session that belongs to `generation`."""
         session = Session(self.id, self.acknowledged, generation, self.by)
         session.results = self.results.copy()

@@ -73,7 +73,7 @@ class _Entry:
         except ValueError:
             self._normal = address
 
-    def is_at(self, other: "_Entry") -> bool:
+    def is_at(self, other: _Entry) -> bool:
         """Return whether both have the same address, even if it is written differently."""
         return self._normal == other._normal
 
@@ -86,7 +86,7 @@ class _Roster:
     next_id: NodeId
 
     @classmethod
-    def of(cls, configuration: Configuration) -> "_Roster":
+    def of(cls, configuration: Configuration) -> _Roster:
         known = {node: member_context(configuration, node) for node in configuration.members()}
         taken = {node: _Entry(member.name, member.address) for node, member in known.items()}
         return cls(taken, max([configuration.highest_id, *taken]) + 1)

@@ -42,10 +42,10 @@ ABSENT_SECONDS: Final = 0.75
 class Waiter:
     """A place in a queue."""
 
-    queue: "LockQueue"
+    queue: LockQueue
     place: tuple[int, int]
     slots: int
-    poll: "LockPoll | None" = None
+    poll: LockPoll | None = None
     """Its open request. Between two requests it has an `absence` instead."""
     absence: Timer | None = None
     offered: bytes = b""

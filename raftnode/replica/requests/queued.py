@@ -36,7 +36,7 @@ class PendingAdminRequest(PendingRequest, Generic[RequestT]):
     """
 
     request: RequestT
-    decider: "Callable[[PendingAdminRequest[RequestT]], None]"
+    decider: Callable[[PendingAdminRequest[RequestT]], None]
     deadline: float
     leader_by: float
     probe: Probe

@@ -68,7 +68,7 @@ class OldResults(Component):
             return 0
         try:
             return self._node.propose_batch(entries) + len(entries) - 1
-        except (ProposalRejected, NotLeader):
+        except ProposalRejected, NotLeader:
             return 0
 
     def _search(self, now: float) -> None:

@@ -113,7 +113,7 @@ class Scrubber(Component):
     def _scrub_snapshot(self, path: str) -> Iterator[int]:
         try:
             yield from self._store.scrub(path)
-        except (MissingFileError, OpenFilesError):
+        except MissingFileError, OpenFilesError:
             # Neither is damage: a newer snapshot has replaced the file, or it cannot be opened now.
             return
         except StorageError as error:

@@ -73,7 +73,7 @@ class Machine:
     """The CA of the node's certificate; "" if it has none."""
 
     @classmethod
-    def read(cls, site: Loopback, number: int) -> "Machine":
+    def read(cls, site: Loopback, number: int) -> Machine:
         data = site.data(number)
         identity = json.loads(text_of(data / "identity.json") or "{}")
         record = json.loads(text_of(data / "tls/deployment.json") or "{}")
@@ -102,7 +102,7 @@ class Directory:
     """The trusted CAs, the newest last."""
 
     @classmethod
-    def read(cls, path: Path) -> "Directory":
+    def read(cls, path: Path) -> Directory:
         nodes = tomllib.loads(text_of(path / "cluster.toml")).get("node", ())
         issued = contents(path / "pki/issued", "*.crt")
         authorities = text_of(path / "pki/ca.crt").encode()

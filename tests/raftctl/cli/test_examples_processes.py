@@ -170,7 +170,7 @@ class Shell:
             line = line.replace(given, meant)
         return line
 
-    def start(self, line: str) -> "subprocess.Popen[str]":
+    def start(self, line: str) -> subprocess.Popen[str]:
         return subprocess.Popen(
             ["bash", "-c", line],
             cwd=self.path,

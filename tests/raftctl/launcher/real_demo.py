@@ -108,7 +108,7 @@ def writer(demo):
         for number in itertools.takewhile(lambda _: not is_over.is_set(), itertools.count()):
             try:
                 client.put(f"w/{number}", "v", timeout=1)
-            except (NotDone, OutcomeUnknown):
+            except NotDone, OutcomeUnknown:
                 continue
             acknowledged.append(f"w/{number}".encode())
             is_over.wait(0.005)

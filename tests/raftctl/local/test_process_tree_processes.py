@@ -33,7 +33,7 @@ time.sleep(60)
 
 
 @contextmanager
-def started(grace: float, *words: str, shell: str = 'exec "$@"') -> Iterator["subprocess.Popen[str]"]:
+def started(grace: float, *words: str, shell: str = 'exec "$@"') -> Iterator[subprocess.Popen[str]]:
     """Start a command, with a shell that runs this first. The output ends with the last process that inherits it."""
     with subprocess.Popen(
         ["sh", "-c", shell, "sh", *tree_runner(), str(grace), *words],

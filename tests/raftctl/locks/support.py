@@ -58,7 +58,7 @@ RAFTCTL = python_module("raftctl")
 
 
 @contextmanager
-def started(*words: str, command: str = "lock") -> Iterator["subprocess.Popen[str]"]:
+def started(*words: str, command: str = "lock") -> Iterator[subprocess.Popen[str]]:
     """Start a command under the lock, or what `command` says. The output ends with the last process."""
     with subprocess.Popen(
         python_module("raftctl", command, KEY.decode(), *words),
@@ -73,7 +73,7 @@ def started(*words: str, command: str = "lock") -> Iterator["subprocess.Popen[st
             process.kill()
 
 
-def outcome(process: "subprocess.Popen[str]") -> Outcome:
+def outcome(process: subprocess.Popen[str]) -> Outcome:
     out, err = process.communicate(timeout=50)
     return Outcome(process.returncode, out, err)
 
@@ -83,7 +83,7 @@ def lock(*words: str) -> Outcome:
         return outcome(process)
 
 
-def line(process: "subprocess.Popen[str]") -> str:
+def line(process: subprocess.Popen[str]) -> str:
     assert process.stdout is not None
     return process.stdout.readline()
 

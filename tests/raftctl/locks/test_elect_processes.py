@@ -36,7 +36,7 @@ SERVICE = ("--", "sh", "-c", "echo ran; exec sleep 60")
 PTRACE_DETACH, PTRACE_SEIZE, PTRACE_O_TRACEEXIT = 17, 0x4206, 0x40
 
 
-def notes_until(process: "subprocess.Popen[str]", text: str) -> str:
+def notes_until(process: subprocess.Popen[str], text: str) -> str:
     """Return standard error up to the line that has this text."""
     assert process.stderr is not None
     read = ""

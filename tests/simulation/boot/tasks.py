@@ -19,7 +19,7 @@ class Future:
             self.is_done, self.value = True, value
             self.on_done()
 
-    def __await__(self) -> Generator["Future", None, Any]:
+    def __await__(self) -> Generator[Future, None, Any]:
         if not self.is_done:
             yield self
         return self.value
