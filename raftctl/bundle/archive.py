@@ -11,7 +11,7 @@ import zlib
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from io import BytesIO
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 from zipfile import ZIP_DEFLATED, ZIP_STORED, BadZipFile, ZipFile, ZipInfo
 
 import msgspec
@@ -118,8 +118,6 @@ FIRST_BYTES: Final = b"PK\x03\x04"
 ZIP_ERRORS: Final = (BadZipFile, zlib.error, struct.error, EOFError, RuntimeError, ValueError, OverflowError)
 """The errors of `zipfile` for damaged files. Only the first is documented."""
 
-T = TypeVar("T")
-
 
 class _Head(msgspec.Struct):
     """The part of the manifest that is the same in all versions."""
@@ -212,14 +210,14 @@ class BundleReader:
         self._sizes[name] = len(data)
         return data
 
-    def parsed(self, name: str, data: bytes, kind: type[T]) -> T:
+    def parsed[T](self, name: str, data: bytes, kind: type[T]) -> T:
         """Return the value of a JSON file."""
         try:
             return read_json(data, kind)
         except MalformedJson as error:
             raise self.damaged(name, str(error)) from error
 
-    def lines(self, name: str, kind: type[T]) -> Iterator[T]:
+    def lines[T](self, name: str, kind: type[T]) -> Iterator[T]:
         """Yield the value of each line of a file."""
         for number, line in enumerate(BytesIO(self.read(name)), 1):
             yield self.parsed(f"{name}, line {number}", line, kind)

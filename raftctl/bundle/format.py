@@ -8,7 +8,7 @@ import types
 from collections.abc import Callable
 from functools import cache, reduce
 from operator import or_
-from typing import Annotated, Any, Final, TypeVar, Union, get_args, get_origin
+from typing import Annotated, Any, Final, Union, get_args, get_origin
 
 import msgspec
 
@@ -45,9 +45,6 @@ SNAPSHOTS: Final = "snapshots.json"
 EVENTS: Final = "events.jsonl"
 LOG: Final = "log.jsonl"
 STATISTICS: Final = "log-statistics.json"
-
-T = TypeVar("T")
-MessageT = TypeVar("MessageT", bound=msgspec.Struct)
 
 
 def node_file(node_id: int, name: str) -> str:
@@ -175,12 +172,12 @@ def to_json(message: msgspec.Struct) -> bytes:
     return msgspec.json.format(msgspec.json.encode(named), indent=2) + b"\n"
 
 
-def from_json(data: bytes, kind: type[MessageT]) -> MessageT:
+def from_json[MessageT: msgspec.Struct](data: bytes, kind: type[MessageT]) -> MessageT:
     """Return the message that `to_json` wrote. Raises MalformedJson."""
     return _checked(lambda: msgspec.convert(msgspec.json.decode(data, type=_named(kind)), kind, from_attributes=True))
 
 
-def read_json(data: bytes, kind: type[T]) -> T:
+def read_json[T](data: bytes, kind: type[T]) -> T:
     """Return a value from JSON. Raises MalformedJson."""
     return _checked(lambda: msgspec.json.decode(data, type=kind))
 
@@ -189,7 +186,7 @@ class MalformedJson(Exception):
     """These bytes are not valid in this place of a bundle."""
 
 
-def _checked(read: Callable[[], T]) -> T:
+def _checked[T](read: Callable[[], T]) -> T:
     try:
         value = read()
         # A number that is too large for the wire raises OverflowError here, not later.

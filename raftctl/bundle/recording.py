@@ -5,7 +5,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import cached_property
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import msgspec
 
@@ -42,9 +42,6 @@ from raftnode.wire import client as wire
 from raftnode.wire.client import ErrorCode, EventRecord, Failed, LogEntryView, Request
 from raftnode.wire.details import NodeDetails, encode_details
 
-T = TypeVar("T")
-MessageT = TypeVar("MessageT", bound=msgspec.Struct)
-
 
 @dataclass(frozen=True)
 class _Events:
@@ -64,7 +61,7 @@ class RecordedNode:
         self._bundle = bundle
         self._node = node
 
-    def answer(self, request: Request[T]) -> T | Failed:
+    def answer[T](self, request: Request[T]) -> T | Failed:
         """Return the answer. Raises NotFound if the bundle does not have it, ConditionFalse if it is damaged."""
         return cast("T | Failed", self._answer(request))
 
@@ -90,7 +87,7 @@ class RecordedNode:
     def _status(self) -> wire.NodeStatus:
         return self._message(STATUS, "status", wire.NodeStatus)
 
-    def _message(self, name: str, what: str, kind: type[MessageT]) -> MessageT:
+    def _message[MessageT: msgspec.Struct](self, name: str, what: str, kind: type[MessageT]) -> MessageT:
         path = self._file(name, what)
         try:
             return from_json(self._bundle.read(path), kind)
@@ -206,13 +203,13 @@ class Recording(RecordedNetwork):
         """The addresses of the nodes that answered, then of those that did not."""
         return [*self._nodes, *(a for a, m in self._silent.items() if not m.foreign and a not in self._nodes)]
 
-    async def call(
+    async def call[T](
         self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: LongPoll | None = None
     ) -> T | Failed:
         """Return what the node answered. Raises NotFound if the bundle does not have it."""
         return self._node(address).answer(request)
 
-    async def ask_all(
+    async def ask_all[T](
         self, round_: Round[T], request: Request[T] | Callable[[str], Request[T]], *, any_cluster: bool = False
     ) -> Answers[T]:
         """Return what the nodes answered."""

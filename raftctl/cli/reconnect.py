@@ -1,7 +1,7 @@
 """Keeps streams alive while no node answers, and says how to resume a stream that has ended."""
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
@@ -18,8 +18,6 @@ RETRY_S: Final = 0.5
 OUTAGE_ERRORS: Final = (Unreachable, NoLeaderError, UnknownOutcomeError)
 """The errors of a request while no node can answer it."""
 
-T = TypeVar("T")
-
 
 class Reconnector:
     """Asks for the next part of a stream, and waits as long as necessary if the cluster stops answering.
@@ -32,7 +30,7 @@ class Reconnector:
         self._ctx = ctx
         self._cluster = cluster
 
-    def ask(self, call: Callable[[], T], **position: int) -> T:
+    def ask[T](self, call: Callable[[], T], **position: int) -> T:
         """Return the result of `call`. `position` has the options that continue the command from here.
 
         Raises CommandError, which advises that command.

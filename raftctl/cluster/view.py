@@ -5,7 +5,7 @@
 
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple, Protocol, TypeVar
+from typing import Any, Final, NamedTuple, Protocol
 
 from raftctl.cluster.certificates import tls_record
 from raftctl.cluster.problems import (
@@ -370,10 +370,7 @@ class Named(Protocol):
     def address(self) -> str: ...
 
 
-N = TypeVar("N", bound=Named)
-
-
-def find_member(members: Sequence[N], which: str) -> list[N]:
+def find_member[N: Named](members: Sequence[N], which: str) -> list[N]:
     """Return the members that `which` names: by id, else by name, else by address or by a literal IP address.
 
     A host name is not enough. It often is a removed member's name too, so a repeated script would remove a successor
@@ -410,7 +407,7 @@ def _host_of(address: str) -> str:
         return ""
 
 
-def _on_host(members: Sequence[N], host: str) -> list[N]:
+def _on_host[N: Named](members: Sequence[N], host: str) -> list[N]:
     wanted = _normal_host(host)
     return [m for m in members if wanted and _host_of(m.address) == wanted]
 
@@ -428,7 +425,7 @@ def with_addresses(members: Sequence[Named]) -> str:
     return ", ".join(f"{m.name} at {m.address}" for m in members)
 
 
-def only_member(members: Sequence[N], which: str) -> N | None:
+def only_member[N: Named](members: Sequence[N], which: str) -> N | None:
     """Return the member that `which` names, or None. Raises UsageError if it names several."""
     found = find_member(members, which)
     if len(found) > 1:

@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple, Self, TypeVar
+from typing import Final, NamedTuple, Self
 
 from raftctl.cli import registry
 from raftctl.cli.command import BUNDLE_PARAM, COMMON_PARAMS, CONNECT_PARAMS, FILES, Arg, Command, Opt, Param, RawValue
@@ -74,8 +74,6 @@ RAFTNODE_COMMANDS: Final[Mapping[str, tuple[Param, ...]]] = {
 }
 """The parameters of raftnode's commands. A test compares them with the program's own."""
 
-
-T = TypeVar("T")
 
 BUDGET_S: Final = 0.17
 """How long the program may run. With the shell's own work, the user then waits at most 200 ms."""
@@ -177,7 +175,7 @@ class _Nodes:
     def __exit__(self, *_: object) -> None:
         self._cluster.close()
 
-    def ask(self, request: Request[T]) -> T:
+    def ask[T](self, request: Request[T]) -> T:
         """Return the first node's answer. Raises ValueError without one."""
         deadline = self._cluster.deadline
         found = self._cluster.ask(self._endpoints, request, deadline, enough=lambda asked: bool(asked.answers))

@@ -12,15 +12,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import IO, Final, TypeVar
+from typing import IO, Final
 
 from raftctl.cluster.patience import Patience
 from raftctl.output.text import format_bytes
 from raftnode.cli_common.text import quote, quote_path
 from raftnode.client.deadline import Deadline
 
-T = TypeVar("T")
-R = TypeVar("R")
 Files = Mapping[str, Path | bytes]
 
 DOWNLOAD_POLL_S: Final = 0.2
@@ -101,7 +99,7 @@ class Ssh:
                 process.wait()
                 self._processes.discard(process)
 
-    def map(self, work: Callable[[T], R], items: Sequence[T]) -> list[R]:
+    def map[T, R](self, work: Callable[[T], R], items: Sequence[T]) -> list[R]:
         """Call `work` for the items side by side. An exception, such as that of Ctrl-C, ends all connections."""
         with ThreadPoolExecutor(LOGINS_MAX) as pool:
             try:

@@ -11,7 +11,7 @@ its line, so that an error can name the line. Neither depends on line ends or a 
 
 import hashlib
 from collections.abc import Callable, Iterable, Iterator
-from typing import Annotated, Any, Final, Literal, NamedTuple, TypeVar
+from typing import Annotated, Any, Final, Literal, NamedTuple
 from zlib import crc32
 
 import msgspec
@@ -39,8 +39,6 @@ _CRC: Final = b',"crc":"%08x"}'
 _CRC_BYTES: Final = len(_CRC % 0)
 _SCHEMA_FIRST: Final = b'{"schema":'
 _USE_ANOTHER: Final = "use a copy that was not changed, or export again"
-
-T = TypeVar("T")
 
 
 class Item(NamedTuple):
@@ -243,7 +241,7 @@ class ExportReader:
             raise self._changed("lines before it were moved or replaced: they do not match its SHA-256")
         self.revision = end.revision
 
-    def _decoded(self, decoder: msgspec.json.Decoder[T], line: bytes) -> T:
+    def _decoded[T](self, decoder: msgspec.json.Decoder[T], line: bytes) -> T:
         try:
             return decoder.decode(line)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

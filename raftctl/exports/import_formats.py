@@ -4,7 +4,7 @@ import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from hashlib import blake2b
-from typing import Annotated, Any, Final, Literal, TypeVar
+from typing import Annotated, Any, Final, Literal
 
 import msgspec
 
@@ -23,7 +23,6 @@ LIST_SCHEMA: Final = "raftctl.kv.list/1"
 CONSUL_LOCK_FLAGS: Final = (0x2DDCCBC058A50C18, 0xE0F69A2BAA414DE0)
 """The flags with which Consul marks the keys of locks and of semaphores."""
 
-T = TypeVar("T")
 
 _Digits = Annotated[str, msgspec.Meta(pattern=r"^-?[0-9]{1,20}$")]
 """The JSON of etcd's HTTP API has 64-bit numbers as strings."""
@@ -117,7 +116,7 @@ class FormatReader(ABC):
         if (size := len(item.value or b"")) > kv.VALUE_BYTES_MAX:
             raise self._about(item.key, f"has a value of {size} bytes; the limit is {kv.VALUE_BYTES_MAX}", "split it")
 
-    def _converted(self, fields: dict[str, Any], kind: type[T]) -> T:
+    def _converted[T](self, fields: dict[str, Any], kind: type[T]) -> T:
         try:
             return msgspec.convert(fields, kind)
         except (msgspec.ValidationError, UnicodeEncodeError) as error:

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.locks.advice import about_key, holder_text, read_holders
@@ -29,8 +29,6 @@ from raftnode.wire import kv
 
 KEY: Final = "RAFT_LOCK_KEY"
 TOKEN: Final = "RAFT_LOCK_TOKEN"
-
-R = TypeVar("R")
 
 
 def environment_for(ctx: CommandContext, key: bytes, token: int) -> dict[str, str]:
@@ -92,7 +90,7 @@ def outer_lock() -> tuple[bytes, int] | None:
     return os.fsencode(key), int(token)
 
 
-def write_locked(ctx: CommandContext, change: KeyWrite, expected: type[R], *, dry_run: bool) -> R:
+def write_locked[R](ctx: CommandContext, change: KeyWrite, expected: type[R], *, dry_run: bool) -> R:
     """Write only if the lock of this command still has the same holder. Raises CommandError."""
     if (found := outer_lock()) is None:
         raise UsageError(

@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from raftnode.cli_common.advice import raftctl
 from raftnode.cli_common.errors import CommandError, NotFound
@@ -15,8 +15,6 @@ ROUNDS: Final = 3
 PART_ENTRIES: Final = 1000
 PART_BYTES: Final = 1024 * 1024
 """How many entries, or bytes of their data, are printed at once."""
-
-T = TypeVar("T")
 
 
 class LogSource(ABC):
@@ -92,7 +90,7 @@ class LogSource(ABC):
             )
 
 
-def from_first(sources: Sequence[LogSource], read: Callable[[int], T]) -> T:
+def from_first[T](sources: Sequence[LogSource], read: Callable[[int], T]) -> T:
     """Call `read` with the first index that all logs have; again if entries are discarded before they are read."""
     first = max(source.first_index for source in sources)
     for _ in range(ROUNDS - 1):

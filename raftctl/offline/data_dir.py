@@ -7,7 +7,7 @@ may be committed or not.
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftctl.offline.log_entries import call_of, timestamp
 from raftctl.output.output import note
@@ -283,8 +283,6 @@ def members_record(configuration: Any) -> dict[str, Any]:
 READ_ATTEMPTS: Final = 3
 """How often to start again if a running node removes a file before it is read."""
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
 class Rebuilt:
@@ -306,7 +304,7 @@ class Rebuilt:
     """The time of the last command in the state, or of its snapshot, as RFC 3339; None if it is unknown."""
 
 
-def read_again(read: Callable[[], T], holds: Callable[[T], bool] = lambda found: True) -> T:
+def read_again[T](read: Callable[[], T], holds: Callable[[T], bool] = lambda found: True) -> T:
     """Return the result of `read` in a data directory. If the node removes files at the same time, start again.
 
     This is also done if the result does not satisfy `holds`, because files may have been removed. The last result

@@ -6,7 +6,7 @@ earlier error leaves no output.
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from json import dumps
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftctl.output.report import Json, StreamedList
 from raftnode.cli_common.text import printable
@@ -69,10 +69,9 @@ def _yaml_child(value: Any, indent: int) -> str:
     return " " + _yaml_scalar(value)
 
 
-T = TypeVar("T")
-
-
-def json_pieces(listing: StreamedList[T], parts: Iterable[Iterable[T]], closing: Callable[[], Json]) -> Iterator[str]:
+def json_pieces[T](
+    listing: StreamedList[T], parts: Iterable[Iterable[T]], closing: Callable[[], Json]
+) -> Iterator[str]:
     """Give the same JSON document as a report with the whole list, and a line end. `closing` adds fields."""
     before, after = _around(listing)
     opening = f"{json_text(before)[:-1]},{json_text(listing.around.items)}:["
@@ -85,7 +84,9 @@ def json_pieces(listing: StreamedList[T], parts: Iterable[Iterable[T]], closing:
     yield (opening if separator is opening else "") + "]" + (f",{json_text(after)[1:]}" if after else "}") + "\n"
 
 
-def yaml_pieces(listing: StreamedList[T], parts: Iterable[Iterable[T]], closing: Callable[[], Json]) -> Iterator[str]:
+def yaml_pieces[T](
+    listing: StreamedList[T], parts: Iterable[Iterable[T]], closing: Callable[[], Json]
+) -> Iterator[str]:
     """Give the same YAML document as a report with the whole list, and a line end. `closing` adds fields."""
     before, after = _around(listing)
     opening = f"{yaml_text(before)}\n{listing.around.items}:"
@@ -97,7 +98,7 @@ def yaml_pieces(listing: StreamedList[T], parts: Iterable[Iterable[T]], closing:
     yield (f"{opening} []" if opening else "") + (f"\n{yaml_text(after)}" if after else "") + "\n"
 
 
-def json_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]]) -> Iterator[str]:
+def json_lines[T](listing: StreamedList[T], parts: Iterable[Iterable[T]]) -> Iterator[str]:
     """Give a line of JSON for each item."""
     schema = listing.around.item_schema or listing.around.schema
     for part in parts:
@@ -105,14 +106,14 @@ def json_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]]) -> Iterat
             yield json_text(with_schema(schema, listing.record(item))) + "\n"
 
 
-def name_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]]) -> Iterator[str]:
+def name_lines[T](listing: StreamedList[T], parts: Iterable[Iterable[T]]) -> Iterator[str]:
     """Give a line for each item's name."""
     for part in parts:
         for item in part:
             yield printable(listing.name(item)) + "\n"
 
 
-def table_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]], table: TableWriter) -> Iterator[str]:
+def table_lines[T](listing: StreamedList[T], parts: Iterable[Iterable[T]], table: TableWriter) -> Iterator[str]:
     """Give the lines of a table. An empty table still has its header."""
     is_empty = True
     for part in parts:
@@ -123,7 +124,7 @@ def table_lines(listing: StreamedList[T], parts: Iterable[Iterable[T]], table: T
         yield from (f"{line}\n" for line in table.lines([]))
 
 
-def _around(listing: StreamedList[T]) -> tuple[Json, Json]:
+def _around[T](listing: StreamedList[T]) -> tuple[Json, Json]:
     """Return the fields before the list, and those after it."""
     fields = list(with_schema(listing.around.schema, listing.around.data).items())
     at = [name for name, _ in fields].index(listing.around.items)

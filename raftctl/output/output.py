@@ -9,7 +9,6 @@ import stat
 import sys
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, redirect_stdout, suppress
-from typing import TypeVar
 
 from raftnode.cli_common.streams import ReaderGone
 from raftnode.cli_common.text import printable
@@ -28,9 +27,6 @@ lazy from raftctl.output.screen import Screen, full_screen
 lazy from raftctl.output.shell_commands import terminal_width, wrap_lines, wrap_message
 lazy from raftctl.output.table import TableWriter, painted_title, terminal_columns
 lazy from raftctl.output.terminal import FlowingTable, whole_table
-
-T = TypeVar("T")
-
 
 _in_place = False
 """Whether the terminal shows a progress line. This is global because the process has only one terminal."""
@@ -125,7 +121,7 @@ class Output:
         sys.stdout.flush()
         self.flush_warnings()
 
-    def emit_list(self, listing: StreamedList[T], parts: Iterable[Sequence[T]]) -> bool:
+    def emit_list[T](self, listing: StreamedList[T], parts: Iterable[Sequence[T]]) -> bool:
         """Print a long list part by part, each as soon as it arrives. Raises OutputFailed, and the errors of `parts`.
 
         Returns False if the reader closed the pipe before the end. No further parts are read then.
@@ -140,7 +136,7 @@ class Output:
         self.flush_warnings()
         return True
 
-    def _pieces(self, listing: StreamedList[T], parts: Iterable[Sequence[T]]) -> Iterator[str]:
+    def _pieces[T](self, listing: StreamedList[T], parts: Iterable[Sequence[T]]) -> Iterator[str]:
 
         match self.format:
             case "json":
@@ -286,7 +282,7 @@ def wipe_progress() -> None:
         sys.stderr.flush()
 
 
-def _flushed(parts: Iterable[T]) -> Iterator[T]:
+def _flushed[T](parts: Iterable[T]) -> Iterator[T]:
     """Give each part, and flush the output before waiting for the next one."""
     for part in parts:
         yield part

@@ -1,12 +1,11 @@
 """The output of a command: one report for all formats."""
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from raftctl.output.text import escape_text
 
 Json = Mapping[str, Any]
-T = TypeVar("T")
 
 
 class Column(NamedTuple):
@@ -77,7 +76,7 @@ def list_report(
     return Report(schema, data, title, columns, table_rows(columns, records), items, item_schema, names)
 
 
-class StreamedList(NamedTuple, Generic[T]):
+class StreamedList[T](NamedTuple):
     """A list that is printed while it is read: the report around it, and an item's form in each format.
 
     `around` is a report without rows and names, with an empty list in its data in place of the items.

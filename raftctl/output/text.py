@@ -5,7 +5,7 @@ import sys
 from base64 import b64encode
 from collections.abc import Callable
 from datetime import datetime
-from typing import AnyStr, Final
+from typing import Final
 
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import escape_character, escape_parts
@@ -113,7 +113,7 @@ def escape_key(key: bytes) -> str:
     return "".join([*parts, escape_text(text[begin:])])
 
 
-def common_prefix(one: AnyStr, other: AnyStr) -> AnyStr:
+def common_prefix[T: (str, bytes)](one: T, other: T) -> T:
     """Return the longest text with which both begin. `os.path.commonprefix()` is deprecated."""
     for length, (left, right) in enumerate(zip(one, other, strict=False)):
         if left != right:

@@ -9,6 +9,7 @@ rotation.py           the steps that replace the CA
 
 import os
 from collections.abc import Callable, Collection
+
 lazy from raftctl.pki.directory import Pki
 
 

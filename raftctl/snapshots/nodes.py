@@ -6,7 +6,7 @@ another member is asked.
 """
 
 from collections.abc import Callable, Container, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster, command_error
@@ -23,9 +23,6 @@ from raftnode.client.dispatch.discovery import SILENT_S
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import ConnectionDenied, ConnectionFailed, NoNodeAnswers, denied_error, failed_error
 from raftnode.wire.client import ErrorCode, Request, SnapshotInfo
-
-T = TypeVar("T")
-
 
 COLUMNS: Final = (
     Column("NODE"),
@@ -46,7 +43,7 @@ def choose(view: View, node: tuple[str, ...], *, all_: bool) -> list[Member]:
     return [first_member(view)]
 
 
-def every_answer(chosen: list[Member], found: Answers[T]) -> dict[str, T]:
+def every_answer[T](chosen: list[Member], found: Answers[T]) -> dict[str, T]:
     """Return the answers of these members. Raises CommandError for one that failed or did not answer."""
     is_silent = bool(found.failures) and not found.answers and not found.failed
     if is_silent and not any(member.is_unforwarded for member in chosen):
@@ -96,7 +93,7 @@ class SnapshotUnavailable(Exception):
         super().__init__(what)
 
 
-def ask_watched(
+def ask_watched[T](
     cluster: Cluster, addresses: Sequence[str], request: Request[T], report: ProgressReporter | None = None
 ) -> tuple[Answers[T], set[str]]:
     """Send members a request that may take until the deadline, but do not wait for members that fall silent.
@@ -119,7 +116,7 @@ def ask_watched(
         return found, set(silent)
 
 
-def ask_member(
+def ask_member[T](
     cluster: Cluster,
     member: Member,
     request: Request[T],
@@ -163,7 +160,7 @@ def ask_member(
             raise MemberLost(lost.what, why, lost.next_step + "; repeating the command is safe")
 
 
-def snapshot_from_any_member(
+def snapshot_from_any_member[T](
     ctx: CommandContext,
     cluster: Cluster,
     first: Member,

@@ -5,7 +5,7 @@ result yet whenever the dispatcher sends one of them.
 """
 
 from collections.abc import Sequence
-from typing import TypeVar, cast
+from typing import cast
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
@@ -17,8 +17,6 @@ from raftnode.client.dispatch.dispatcher import Dispatcher
 from raftnode.client.dispatch.session import WRITES_AHEAD_MAX, WriteSession
 from raftnode.wire import kv
 from raftnode.wire.client import UNKNOWN, Failed, OpenSession, Request, Write, Written
-
-T = TypeVar("T")
 
 
 class Pipeline(BlockingNetwork):
@@ -65,7 +63,7 @@ class Pipeline(BlockingNetwork):
         finally:
             super().close()
 
-    async def call(
+    async def call[T](
         self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: LongPoll | None = None
     ) -> T | Failed:
         """See `BlockingNetwork`. The answer to a write is a failure if any write has failed."""

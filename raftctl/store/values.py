@@ -3,7 +3,7 @@
 import os
 import stat
 import sys
-from typing import IO, Any, Final, TypeVar
+from typing import IO, Any, Final
 
 from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
@@ -13,8 +13,6 @@ from raftnode.cli_common.errors import ConflictError, InternalError, UsageError
 from raftnode.cli_common.text import path_word
 from raftnode.wire import kv, legacy
 from raftnode.wire.files import expand_home
-
-R = TypeVar("R")
 
 HEX = Opt("--hex", "Read and print keys and values in hexadecimal.")
 CELL_BYTES: Final = 256
@@ -136,7 +134,7 @@ def change_record(change: kv.Change) -> dict[str, Any]:
     return {"revision": change.revision, "op": op, **key_record(change.key), **value}
 
 
-def kv_result(data: bytes, expected: type[R], key: bytes = b"") -> R:
+def kv_result[R](data: bytes, expected: type[R], key: bytes = b"") -> R:
     """Return the store's result. Raises ConflictError or UsageError if the store refused.
 
     `key` is the one that was written, which the error's next step names.

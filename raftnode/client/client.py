@@ -10,7 +10,7 @@ loads a module would wait for that module forever.
 import os
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Self, TypeVar
+from typing import Self
 
 from raftnode.client.arguments import Duration, Reading, Text, check_text, parse_endpoints
 from raftnode.client.connections.guard import ClusterGuard, load_client_credentials
@@ -32,8 +32,6 @@ from raftnode.client.watches.iterators import Listing, Watcher
 from raftnode.client.watches.mirror import Mirror
 from raftnode.wire.client import Request
 from raftnode.wire.kv import Change, KeyValue, PutResult, Transacted
-
-T = TypeVar("T")
 
 
 class Client:
@@ -402,6 +400,6 @@ class Client:
         """
         return run(self._operations.status(timeout=timeout))
 
-    def call(self, request: Request[T], *, timeout: Duration | None = None) -> T:
+    def call[T](self, request: Request[T], *, timeout: Duration | None = None) -> T:
         """Send any request of `raftnode.wire.client` to a node that can answer it. The request's id may be 0."""
         return run(self._operations.call(request, timeout=timeout))

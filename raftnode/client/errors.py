@@ -22,7 +22,7 @@ ClientError
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 
 from raftnode.client.variables import CREDENTIALS
 from raftnode.wire.client import UNKNOWN, ErrorCode, Failed, MemberStatus, NodeStatus
@@ -30,8 +30,6 @@ from raftnode.wire.hello import REJECT_DENIED, REJECT_TLS_CA, REJECT_TLS_PLAIN, 
 from raftnode.wire.kv import KeyValue
 from raftnode.wire.txn import Cause
 from raftnode.wire.versions import FIRST_VERSION, too_old_reason
-
-E = TypeVar("E", bound="ClientError")
 
 
 class ClientError(Exception):
@@ -48,7 +46,7 @@ class ClientError(Exception):
         return _restore(type(self), self.args, self.__dict__)
 
 
-def _restore(kind: type[E], arguments: tuple[Any, ...], fields: Mapping[str, Any]) -> E:
+def _restore[E: ClientError](kind: type[E], arguments: tuple[Any, ...], fields: Mapping[str, Any]) -> E:
     """Return an error without calling its `__init__`, which takes other arguments than `args`."""
     error = kind.__new__(kind, *arguments)
     error.__dict__.update(fields)

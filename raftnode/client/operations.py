@@ -2,7 +2,6 @@
 
 import math
 from collections.abc import Iterable
-from typing import TypeVar
 
 from raftnode.client.arguments import (
     Duration,
@@ -33,7 +32,6 @@ from raftnode.wire.kv import KeyValue, PutResult, Transacted
 Members = list[MemberStatus]
 Statuses = list[NodeStatus]
 Written = PutResult
-T = TypeVar("T")
 
 
 def _attaching(lease: HeldLease | int | None) -> Attachments | None:
@@ -82,7 +80,7 @@ class Operations:
             return await self._store.write(command, PutResult, timeout)
         return await self._write_guarded(command, PutResult, locked, timeout, _attaching(lease))
 
-    async def _write_guarded(
+    async def _write_guarded[T](
         self,
         change: KeyWrite,
         expected: type[T],
@@ -310,7 +308,7 @@ class Operations:
         statuses = {a.status.node_id: a.status for a in found.answers.values()}
         return [statuses[i] for i in sorted(statuses)]
 
-    async def call(self, request: Request[T], *, timeout: Duration | None = None) -> T:
+    async def call[T](self, request: Request[T], *, timeout: Duration | None = None) -> T:
         """Send any request of `raftnode.wire.client` to a node that can answer it. The request's id may be 0."""
         if not isinstance(request, Request):
             raise TypeError(f"request must be a Request of raftnode.wire.client, not {type(request).__name__}")

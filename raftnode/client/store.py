@@ -3,7 +3,6 @@
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import TypeVar
 
 from raftnode.client.arguments import Duration, Text, as_bytes, check_integer, check_seconds
 from raftnode.client.deadline import Deadline
@@ -16,9 +15,6 @@ from raftnode.client.stats import LOGGER, log_warning
 from raftnode.wire import kv
 from raftnode.wire.client import Consistency, GetCaller, Read, Request
 from raftnode.wire.identity import parse_identity
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 
 class Store:
@@ -44,7 +40,7 @@ class Store:
         """Return the deadline of a call that begins now."""
         return Deadline(self.timeout if timeout is None else check_seconds("timeout", timeout))
 
-    async def write(self, command: kv.KvCommand, expected: type[R], timeout: Duration | None, client: str = "") -> R:
+    async def write[R](self, command: kv.KvCommand, expected: type[R], timeout: Duration | None, client: str = "") -> R:
         """Apply a command exactly once, and return its result. A gateway names its `client` for the log."""
         data, deadline = kv.encode(command), self.deadline(timeout)
         with self.stats:
@@ -52,7 +48,7 @@ class Store:
             written = await with_permit(self.dispatcher, send, deadline)
             return expect(written.result, expected)
 
-    async def read(
+    async def read[R](
         self,
         query: kv.KvQuery,
         expected: type[R],
@@ -74,7 +70,7 @@ class Store:
             log_warning(f"local reads may be stale: {reason}")
         self._is_stale = bool(reason)
 
-    async def call(self, request: Request[T], timeout: Duration | None) -> T:
+    async def call[T](self, request: Request[T], timeout: Duration | None) -> T:
         """Send any request to a node that can answer it."""
         deadline = self.deadline(timeout)
         send = partial(self.dispatcher.call, request, deadline)
@@ -110,7 +106,7 @@ class Store:
         return Paginator(partial(self.read, timeout=timeout), query, None if limit is None else max(limit, 0))
 
 
-async def with_permit(dispatcher: Dispatcher, send: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
+async def with_permit[T](dispatcher: Dispatcher, send: Callable[[], Awaitable[T]], deadline: Deadline) -> T:
     """Call `send` once the client has room for another call. Raises NotDone if it has none by the deadline."""
     if (answer := await dispatcher.network.scope().semaphore.run(send, deadline)) is None:
         raise NotDone(f"not sent within {deadline.seconds:g} s, because other calls of this client were in progress")

@@ -16,12 +16,10 @@ from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from functools import partial
 from threading import RLock
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import ClientError
-
-T = TypeVar("T")
 
 
 class WakeEvent(Protocol):
@@ -60,7 +58,9 @@ class Semaphore:
         """The caller that gets the next permit, if it still waits."""
         self._lock = RLock()
 
-    async def run(self, work: Callable[[], Awaitable[T]], deadline: Deadline, *, is_urgent: bool = False) -> T | None:
+    async def run[T](
+        self, work: Callable[[], Awaitable[T]], deadline: Deadline, *, is_urgent: bool = False
+    ) -> T | None:
         """Do `work` with a permit, and return its result. Return None if no permit is free by the deadline."""
         caller = self._event.caller()
         if caller in self._callers:
@@ -132,7 +132,7 @@ class Semaphore:
             del self._waiters[caller]
 
 
-class _Outcome(Generic[T]):
+class _Outcome[T]:
     """How work ended."""
 
     def __init__(self) -> None:
@@ -140,7 +140,7 @@ class _Outcome(Generic[T]):
         self.error: ClientError | None = None
 
 
-class SingleFlight(Generic[T]):
+class SingleFlight[T]:
     """Single flight: one caller does the work for all callers that need the result at the same time.
 
     The worker stops at its own deadline. If there is no result by then, another caller does the work again.

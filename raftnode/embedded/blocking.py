@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Coroutine, Iterator, Mapping
 from functools import partial
 from types import TracebackType
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, Self
 
 from raftnode.client.arguments import Duration
 from raftnode.embedded.loop_thread import LoopThread
@@ -16,12 +16,8 @@ from raftnode.embedded.node import ADMIN_TIMEOUT_S, Node
 from raftnode.embedded.state_lock import StateLock
 from raftnode.wire.client import NodeStatus, SnapshotInfo
 
-M = TypeVar("M", bound=Machine)
-P = ParamSpec("P")
-T = TypeVar("T")
 
-
-class BlockingNode(Generic[M]):
+class BlockingNode[M: Machine]:
     """A `Node` whose methods block, for Flask, Django and scripts. Any number of threads can use it.
 
         with BlockingNode("/var/lib/app", Counters(), name="a", members=members) as node:
@@ -188,7 +184,7 @@ class BlockingNode(Generic[M]):
 
     # Commands, reads and operations.
 
-    def apply(self, method: Callable[Concatenate[M, P], T], /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def apply[**P, T](self, method: Callable[Concatenate[M, P], T], /, *args: P.args, **kwargs: P.kwargs) -> T:
         """Run a command once on every node, and return its result as soon as a majority has it on disk."""
         return self._run(lambda: self._node.apply(method, *args, **kwargs))
 
@@ -214,7 +210,7 @@ class BlockingNode(Generic[M]):
         """Save this node's state on its disk, and compact its log. The node also does this regularly."""
         return self._run(lambda: self._node.snapshot(timeout=timeout))
 
-    def _run(self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    def _run[T](self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
         self._check_may_wait()
         self._check_started()
         return self._loop.run(call)

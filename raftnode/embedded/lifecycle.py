@@ -4,7 +4,7 @@ import asyncio
 import sys
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
-from typing import Any, TypeVar
+from typing import Any
 
 from raftnode.cli_common.founders import unmet_founders
 from raftnode.cli_common.text import quote
@@ -21,8 +21,6 @@ from raftnode.embedded.thread import NodeFailed, NodeThread, way_back
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.codes import dial_refusal
 from raftnode.wire.hello import REJECT_INSTANCE
-
-T = TypeVar("T")
 
 
 class Lifecycle:
@@ -169,7 +167,7 @@ class Lifecycle:
 
     # Errors.
 
-    async def ask(self, call: Awaitable[T]) -> T:
+    async def ask[T](self, call: Awaitable[T]) -> T:
         """Return the result of a call of the dispatcher, or raise its explained error."""
         try:
             return await call

@@ -6,13 +6,11 @@ import os
 import queue
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from raftnode.client.dispatch import blocking
 from raftnode.daemon.loop import new_event_loop
 from raftnode.embedded.thread import block_signals
-
-T = TypeVar("T")
 
 
 class LoopThread:
@@ -48,7 +46,7 @@ class LoopThread:
             self.pid, self._is_open = os.getpid(), True
             return True
 
-    def run(self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    def run[T](self, call: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Return the result of `await call()`. An exception of a signal handler, such as Ctrl-C, cancels it."""
         # No lock is held here, because a signal handler may interrupt this method and wait for the thread's end.
         tasks: list[asyncio.Task[T]] = []

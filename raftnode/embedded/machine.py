@@ -7,7 +7,7 @@ import inspect
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import wraps
-from typing import Any, ClassVar, Final, Self, TypeVar, cast
+from typing import Any, ClassVar, Final, Self, cast
 from weakref import WeakKeyDictionary
 
 import msgspec
@@ -20,8 +20,6 @@ from raftnode.embedded.signature import Signature, declared_parameters
 from raftnode.embedded.snapshot_check import SnapshotCheck
 from raftnode.embedded.undeclared import move_state
 
-Method = TypeVar("Method", bound=Callable[..., Any])
-
 _MARK: Final = "__raft_command__"
 _GUARD: Final = "__raft_guard__"
 
@@ -29,7 +27,7 @@ CLASS_BODIES: Final[WeakKeyDictionary[type, dict[str, object]]] = WeakKeyDiction
 """The attributes of each machine's class as it was defined. The program may attach its own objects later."""
 
 
-def command(method: Method) -> Method:
+def command[Method: Callable[..., Any]](method: Method) -> Method:
     """Mark a method of a Machine as a command, which `node.apply()` runs on every node.
 
     Its parameters and its result need annotations. It must be deterministic: no clock, no random numbers, no set order,

@@ -1,7 +1,7 @@
 """How an embedded node's calls reach the leader: directly if this node leads, else as any client's do."""
 
 from collections.abc import Awaitable
-from typing import TypeVar, cast
+from typing import cast
 
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
@@ -11,8 +11,6 @@ from raftnode.client.dispatch.lanes import LoopScope
 from raftnode.client.errors import ClientClosed, ConnectionFailed
 from raftnode.embedded.thread import NodeThread
 from raftnode.wire.client import AnyRequest, Failed, Request
-
-T = TypeVar("T")
 
 
 class NodeNetwork(AsyncioNetwork):
@@ -28,7 +26,7 @@ class NodeNetwork(AsyncioNetwork):
             raise ClientClosed
         return self._scope
 
-    def call(
+    def call[T](
         self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: LongPoll | None = None
     ) -> Awaitable[T | Failed]:
         status = self._node.status

@@ -13,12 +13,10 @@ from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from functools import cache, cached_property
 from itertools import chain
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from uuid import UUID
 
 import msgspec
-
-T = TypeVar("T")
 
 Step = int | str
 Path = tuple[Step, ...]
@@ -36,7 +34,7 @@ ABSENT: Final = object()
 """Stands for an attribute or a key that a value lacks."""
 
 
-def per_class(function: Callable[[Any], T]) -> Callable[[type], T]:
+def per_class[T](function: Callable[[Any], T]) -> Callable[[type], T]:
     """`functools.cache`, whose own annotation does not take classes."""
     return cache(function)
 

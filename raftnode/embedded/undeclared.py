@@ -18,7 +18,7 @@ from decimal import Decimal
 from types import (
     MemberDescriptorType,
 )
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -52,8 +52,6 @@ from raftnode.embedded.structure import (
     fields_of,
     sorted_members,
 )
-
-T = TypeVar("T")
 
 _ATTRIBUTE: Final = ".{}"
 _WITHOUT_ATTRIBUTES: Final = frozenset({list, tuple, dict, set, frozenset})
@@ -213,7 +211,7 @@ def _pair_by_key(one: Any, other: Any) -> Iterator[_Child]:
             yield "[{!r:.40}]", key, one[key], other[partner]
 
 
-def whole_copy(value: T) -> T:
+def whole_copy[T](value: T) -> T:
     """Return a deep copy that shares the RESOURCES. `deepcopy()` alone drops attributes of a Struct or a Counter."""
     objects = list(reachable(value))
     copies = {id(each): each for each in objects if isinstance(each, RESOURCES)}

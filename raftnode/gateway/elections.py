@@ -9,7 +9,7 @@ The handlers for keys do all reads and writes, so they check the caller's rights
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, closing, suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from raftnode.client import ClientError, NotDone, OutcomeUnknown
 from raftnode.gateway import keyspace, leases
@@ -24,8 +24,6 @@ from raftnode.wire.identity import Right
 DEFAULT_TTL_S: Final = 60
 """As in etcd, a candidate without a lease gets a new one, which is never renewed."""
 RETRY_S: Final = 0.2
-
-T = TypeVar("T")
 
 
 async def lock(store: Store, caller: Caller, request: etcd.LockRequest) -> etcd.LockResponse:
@@ -157,7 +155,7 @@ class _Candidate:
         return await keyspace.read(self._store, self._caller, request)
 
 
-async def _despite_outages(store: Store, attempt: Callable[[], Awaitable[T]]) -> T:
+async def _despite_outages[T](store: Store, attempt: Callable[[], Awaitable[T]]) -> T:
     """Repeat a request until a leader answers it."""
     while True:
         try:

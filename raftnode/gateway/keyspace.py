@@ -6,7 +6,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing, closing, nullcontext
 from functools import partial
 from itertools import islice, repeat
-from typing import Final, TypeVar
+from typing import Final
 
 from raftnode.gateway import messages as etcd
 from raftnode.gateway.aborts import abort_error
@@ -27,8 +27,6 @@ from raftnode.wire.txn import Assign, Cause, Decided, RequireRevision, Txn
 BULK_KEYS: Final = 100
 """Reads of more keys are paced, because one `sync()` wakes all of them in the same iteration of the event loop."""
 
-T = TypeVar("T")
-
 
 async def read(store: Store, caller: Caller, request: etcd.RangeRequest) -> etcd.RangeResponse:
     """Read keys. A serializable read is linearizable too, because only the leader can prove the mirror right."""
@@ -39,7 +37,7 @@ async def read(store: Store, caller: Caller, request: etcd.RangeRequest) -> etcd
     return await _read_bulk(store, caller, partial(_read_mirror, store, request))
 
 
-async def _read_bulk(store: Store, caller: Caller, respond: Callable[[], T]) -> T:
+async def _read_bulk[T](store: Store, caller: Caller, respond: Callable[[], T]) -> T:
     """Build a response from many keys when the pacer allows it. It counts as the caller's work, even if it fails."""
     await store.pacer.wait()
     began = time.perf_counter()

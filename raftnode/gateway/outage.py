@@ -2,11 +2,8 @@
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import TypeVar
 
 from raftnode.gateway.errors import no_leader
-
-T = TypeVar("T")
 
 
 class Outage:
@@ -22,7 +19,7 @@ class Outage:
         while has_begun and self._waits:
             self._waits.pop().cancel()
 
-    async def interrupting(self, responses: AsyncIterator[T]) -> T | None:
+    async def interrupting[T](self, responses: AsyncIterator[T]) -> T | None:
         """Return a stream's next response, or None after the last one. Raises EtcdError as soon as an outage begins."""
         if self.has_begun:
             raise no_leader()

@@ -10,7 +10,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from raftnode.client import AsyncClient, ClientError, NodeStatus, NotDone, OutcomeUnknown, Request
 from raftnode.client.deadline import Deadline
@@ -42,8 +42,6 @@ OUTAGE_WAIT_S: Final = 0.5
 POLL_MS: Final = 1000
 UNWATCHED_PAUSE_S: Final = 0.05
 """Without watchers, the mirror takes the changes in batches, which costs less."""
-
-T = TypeVar("T")
 
 
 @contextmanager
@@ -143,7 +141,7 @@ class Store:
         self.watches.reported = max(self.watches.reported, revision)
         return ResponseHeader(self._cluster_id, self.member, revision or self.watches.latest, self.status.term)
 
-    async def call(self, request: Request[T]) -> T:
+    async def call[T](self, request: Request[T]) -> T:
         """Send a request, and return the answer if it comes from the store that the mirror has copied."""
         answer = await self.client.call(request, timeout=TIMEOUT_S)
         await self._verify()
@@ -153,7 +151,7 @@ class Store:
         """Return the leader's status, which has the members."""
         return await self.client._store.dispatcher.leader_status(Deadline(TIMEOUT_S))
 
-    async def _call_ahead(self, request: Request[T]) -> T:
+    async def _call_ahead[T](self, request: Request[T]) -> T:
         """Send a request ahead of the calls that wait for the client's permits, and do not verify its answer."""
         return await self.client._store.dispatcher.call(request, Deadline(TIMEOUT_S))
 
@@ -167,11 +165,11 @@ class Store:
         if self.is_replaced:
             raise NotDone("the cluster's data was replaced")
 
-    async def read(self, query: kv.KvQuery, expected: type[T]) -> T:
+    async def read[T](self, query: kv.KvQuery, expected: type[T]) -> T:
         """Return the result of a linearizable query."""
         return expect((await self.call(Read(0, kv.encode(query)))).result, expected)
 
-    async def write(self, command: kv.KvCommand, expected: type[T], caller: Caller) -> T:
+    async def write[T](self, command: kv.KvCommand, expected: type[T], caller: Caller) -> T:
         """Apply a command exactly once, and return its result. The log names the caller."""
         try:
             return await self.client._store.write(command, expected, TIMEOUT_S, caller.name[:CLIENT_LENGTH_MAX])
@@ -207,7 +205,7 @@ class Store:
             if self.is_replaced:
                 raise no_leader() from None
 
-    async def _read_ahead(self, query: kv.KvQuery, expected: type[T]) -> T:
+    async def _read_ahead[T](self, query: kv.KvQuery, expected: type[T]) -> T:
         """Read for `sync()`. Behind a burst of writes, it would time out and report an outage."""
         answer = await self._call_ahead(Read(0, kv.encode(query)))
         await self._verify()

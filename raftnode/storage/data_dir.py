@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from hashlib import sha256
 from os import fspath
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -498,10 +498,7 @@ def write_document(fs: Filesystem, path: str, value: object) -> None:
     write_atomically(fs, path, _ENVELOPE % zlib.crc32(content) + content + b"}\n")
 
 
-_T = TypeVar("_T")
-
-
-def read_document(fs: Filesystem, path: str, name: str, kind: type[_T], default: _T) -> _T:
+def read_document[T](fs: Filesystem, path: str, name: str, kind: type[T], default: T) -> T:
     """Return the content of the file `name` in the directory `path`, or else `default`. Raises DataDirError."""
     if not fs.exists(posixpath.join(path, name)):
         return default
@@ -520,7 +517,7 @@ def _read_content(fs: Filesystem, path: str, name: str) -> bytes:
     return content
 
 
-def _decode(path: str, name: str, content: bytes, kind: type[_T]) -> _T:
+def _decode[T](path: str, name: str, content: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(content, type=kind)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:

@@ -12,7 +12,7 @@ import stat
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from raftnode.core.errors import StorageError
 from raftnode.storage.directory import pass_to_owner, sync_names
@@ -26,7 +26,6 @@ PART_SUFFIX: Final = ".part"
 WHOLE_BYTES_MAX: Final = 64 << 20
 """The largest file that `read_whole()` reads. The files of events are the largest, with up to 16 MiB."""
 
-T = TypeVar("T")
 
 StrPath = str | os.PathLike[str]
 
@@ -176,7 +175,7 @@ class SpareDescriptors:
         """Open a file. Raises OSError."""
         return self.lend(lambda: os.open(path, flags | os.O_CLOEXEC, 0o600))
 
-    def lend(self, call: Callable[[], T]) -> T:
+    def lend[T](self, call: Callable[[], T]) -> T:
         """Return the result of `call`, which may open a file: with a reserved descriptor if no other is free."""
         while True:
             try:

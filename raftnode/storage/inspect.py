@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from itertools import chain
 from os import fspath
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -54,8 +54,6 @@ ONLY_THE_PAST: Final = (
     "the node can start, and keeps all its data; it loses only its retained past, up to the first snapshot after this "
     "file, and removes the file in its next scrub; check the disk"
 )
-
-_T = TypeVar("_T")
 
 
 class Damage(msgspec.Struct, frozen=True):
@@ -261,7 +259,7 @@ class DataDirReader:
             last_change,
         )
 
-    def _document(self, name: str, read: Callable[[StrPath, Filesystem], _T]) -> _T | None:
+    def _document[T](self, name: str, read: Callable[[StrPath, Filesystem], T]) -> T | None:
         try:
             return _settled(lambda: read(self.path, self._fs), DataDirError)
         except DataDirError as error:
@@ -449,7 +447,7 @@ class DataDirReader:
         self.damage.append(damage)
 
 
-def _settled(read: Callable[[], _T], failure: type[Exception]) -> _T:
+def _settled[T](read: Callable[[], T], failure: type[Exception]) -> T:
     """Return what `read` returns; if it fails, try again a little later."""
     for _ in range(READS_MAX - 1):
         try:

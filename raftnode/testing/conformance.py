@@ -7,13 +7,11 @@ each of its calls and then ended by a crash.
 import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from raftnode.core.membership import Configuration, make_configuration
 from raftnode.core.storage import LogStorage, keeps_configuration
 from raftnode.core.types import EntryKind, HardState, LogEntry
-
-S = TypeVar("S", bound=LogStorage)
 
 RANDOM_STORIES: Final = 30
 
@@ -144,7 +142,7 @@ _Story = Sequence[_Call]
 _SYNC: Final = _Call()
 
 
-def check_log_storage(
+def check_log_storage[S: LogStorage](
     factory: Callable[[], S],
     *,
     sync: Callable[[S], object] | None = None,
@@ -170,7 +168,7 @@ def check_log_storage(
                 checker.run_and_crash(story[:count], reopen)
 
 
-class _Checker(Generic[S]):
+class _Checker[S: LogStorage]:
     """Runs stories on new storages."""
 
     def __init__(

@@ -5,13 +5,11 @@ import tempfile
 from collections.abc import Callable
 from itertools import count
 from pathlib import Path
-from typing import IO, Final, Generic, TypeVar
+from typing import IO, Final
 from unittest.mock import patch
 
 from raftnode.core.storage import LogStorage
 from raftnode.testing.conformance import check_log_storage
-
-S = TypeVar("S", bound=LogStorage)
 
 _KILL: Final = "kill -9"
 _POWER: Final = "a power failure"
@@ -19,7 +17,7 @@ _TORN: Final = "a power failure in the middle of a write"
 _CRASHES: Final = (_POWER, _TORN, _KILL)
 
 
-def check_file_storage(
+def check_file_storage[S: LogStorage](
     open_at: Callable[[Path], S],
     *,
     sync: Callable[[S], object] | None = None,
@@ -51,7 +49,7 @@ def check_file_storage(
             disk.release()
 
 
-class _Disk(Generic[S]):
+class _Disk[S: LogStorage]:
     """Has one storage at a time, in its own directory, and records which of its data is durable.
 
     Files and directories are identified by their inodes, which a rename does not change. Each is held open, so that its

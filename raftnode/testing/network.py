@@ -4,7 +4,6 @@ import random
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 from raftnode.core.messages import Message
 from raftnode.core.types import NodeId
@@ -42,10 +41,7 @@ class Letter(Packet):
     message: Message
 
 
-P = TypeVar("P", bound=Packet)
-
-
-class Network(Generic[P]):
+class Network[P: Packet]:
     """Carries packets between nodes: each arrives once, in order, after `delay` seconds, unless a test sets otherwise.
 
     Attributes:

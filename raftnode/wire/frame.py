@@ -5,7 +5,7 @@ checked before anything is buffered for it, so that a foreign peer cannot make t
 """
 
 import struct
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 
@@ -20,7 +20,6 @@ HELLO_BYTES_MAX: Final = 4096
 
 HEADER_BYTES: Final = 4
 
-T = TypeVar("T")
 
 UNREADABLE: Final = (msgspec.MsgspecError, UnicodeDecodeError, RecursionError)
 """What msgspec raises for bytes that it cannot read.
@@ -115,7 +114,7 @@ def encode_frame(message: msgspec.Struct) -> bytes:
     return _pack_length(length) + body
 
 
-def decode_as(decoder: msgspec.msgpack.Decoder[T], data: bytes, what: str) -> T:
+def decode_as[T](decoder: msgspec.msgpack.Decoder[T], data: bytes, what: str) -> T:
     """Return what `decoder` reads from untrusted bytes. Raises FrameError, which names `what`."""
     try:
         return decoder.decode(data)

@@ -15,7 +15,7 @@ from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
 from signal import SIGCONT, SIGSTOP
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from raftctl.store.bench_load import Load, Maker, Nodes, each_key, put_each, run_load
 from raftnode.client import Client
@@ -37,8 +37,6 @@ STARTS: Final = 20
 
 SCRIPTS: Final = ("kv put k v", "status -o json", "wait --leader")
 HELP: Final = ("--help", "kv get --bogus")
-
-T = TypeVar("T")
 
 
 @contextmanager
@@ -73,7 +71,7 @@ def rate_against(one: ProcessCluster, other: ProcessCluster) -> float:
     return statistics.median([rate(one, load) / rate(other, load) for _ in range(TURNS + 1)][1:])
 
 
-def once(measure: Callable[[], T]) -> Callable[[], T]:
+def once[T](measure: Callable[[], T]) -> Callable[[], T]:
     """Measure only once for all rows that need it. If that fails, it fails for each of them."""
 
     @cache

@@ -5,7 +5,7 @@ import errno
 import math
 import uuid
 from collections.abc import Callable, Iterator
-from typing import Annotated, Any, ClassVar, Generic, Self, TypeVar
+from typing import Annotated, Any, ClassVar, Self
 
 import msgspec
 import pytest
@@ -295,15 +295,12 @@ def test_a_snapshot_shows_its_moment_and_keeps_the_order_of_a_dictionary(store: 
     assert repr(loaded((data[start : start + 777] for start in range(0, len(data), 777)), Store).machine) == before
 
 
-T = TypeVar("T")
-
-
 @dataclasses.dataclass(frozen=True)
-class Sealed(Generic[T]):
+class Sealed[T]:
     item: T
 
 
-class Packed(msgspec.Struct, Generic[T], frozen=True):
+class Packed[T](msgspec.Struct, frozen=True):
     item: T
 
 

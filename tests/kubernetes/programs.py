@@ -8,7 +8,6 @@ import time
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 from raftnode.testing.nodes import watched_group
 from tests.benchmarks.costs import processor_time
@@ -17,10 +16,8 @@ WAIT_S = 300.0
 UNAVAILABLE = (OSError, http.client.HTTPException)
 """The errors of a server that is down or not ready."""
 
-T = TypeVar("T")
 
-
-def eventually(attempt: Callable[[], T]) -> T:
+def eventually[T](attempt: Callable[[], T]) -> T:
     """Repeat an attempt until its server answers and its result is true. Return that result."""
     deadline = time.monotonic() + WAIT_S
     while True:

@@ -30,7 +30,7 @@ from enum import Enum, IntEnum
 from itertools import compress
 from pathlib import Path
 from time import monotonic  # the fixture `clock` replaces time.monotonic, and the limits here are in real time
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -64,8 +64,6 @@ TEARDOWN_SECONDS = 10
 
 WORKERS = 2 * (os.cpu_count() or 1)
 """Each core gets two workers, because tests often wait for a process or a timeout."""
-
-T = TypeVar("T")
 
 
 class Exit(IntEnum):
@@ -305,7 +303,7 @@ def _with_following(tests: Sequence[int]) -> Iterator[tuple[int, int | None]]:
     return zip(tests, [*tests[1:], None], strict=True)
 
 
-def in_processes(todo: Iterable[T], act: Callable[[T], int]) -> Iterator[tuple[T, int]]:
+def in_processes[T](todo: Iterable[T], act: Callable[[T], int]) -> Iterator[tuple[T, int]]:
     """Call `act` for each of `todo` in a forked process without output. Give the exit code of each one that ends."""
     running: dict[int, T] = {}
 

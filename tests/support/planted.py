@@ -10,11 +10,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import reduce
 from types import FunctionType, ModuleType
-from typing import TypeVar
 
 import pytest
-
-F = TypeVar("F", bound=Callable[..., object])
 
 Patch = pytest.MonkeyPatch
 
@@ -56,7 +53,7 @@ class PlantedBugs(list[PlantedBug]):
         return f"tests/{self._package}/test_{file}.py::{function}"
 
 
-def replace(patch: Patch, real: F, by: F) -> None:
+def replace[F: Callable[..., object]](patch: Patch, real: F, by: F) -> None:
     """Put `by` in the place of the function or method `real`, in every module that refers to it by name."""
     assert isinstance(real, FunctionType)
     owner, _, name = real.__qualname__.rpartition(".")

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Coroutine, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from raftnode.testing.proxy import PIECE_BYTES, Proxy, Streams
 from raftnode.wire.frame import HEADER_BYTES, FrameDecoder
@@ -19,8 +19,6 @@ from tests.support.processes import ProcessCluster, free_ports
 
 IDLE_LOOK_SECONDS = 0.2
 """How often an idle connection looks whether it is to break."""
-
-T = TypeVar("T")
 
 
 @dataclass
@@ -148,7 +146,7 @@ class ProxyNetwork:
         self._thread.join()
         self._loop.close()
 
-    def _do(self, work: Coroutine[Any, Any, T]) -> T:
+    def _do[T](self, work: Coroutine[Any, Any, T]) -> T:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(10.0)
 
 

@@ -9,17 +9,14 @@ A seed gives the same run whatever the factor is.
 """
 
 import os
-from typing import TypeVar
 
 FACTOR = float(os.environ.get("RAFT_TEST_DEEP") or 0)
 """How many times the deep run's random parts are done; 0: this is the default run."""
 
 DEEP = FACTOR > 0
 
-T = TypeVar("T")
 
-
-def scaled(default: T, deep: T) -> T:
+def scaled[T](default: T, deep: T) -> T:
     """Return what this run takes."""
     return deep if DEEP else default
 

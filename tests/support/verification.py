@@ -1,7 +1,7 @@
 """Runs the comparison of `raftctl cluster verify` on simulated clusters, in simulated time."""
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 from unittest.mock import patch
 
 from msgspec.structs import replace
@@ -18,8 +18,6 @@ from raftnode.wire.client import Request
 from tests.support.replicas import CLUSTER_ID, Cluster
 
 TIMEOUT_S = 30.0
-
-T = TypeVar("T")
 
 
 class SimulatedTime:
@@ -49,7 +47,7 @@ class SimulatedNetwork(BlockingNetwork):
             if member in running
         }
 
-    async def ask_all(
+    async def ask_all[T](
         self, round_: Round[T], request: Request[T] | Callable[[str], Request[T]], *, any_cluster: bool = False
     ) -> Answers[T]:
         client, nodes = self._client, self.addresses()

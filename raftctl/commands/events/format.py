@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftctl.cli.command import Opt
 from raftctl.events.sentences import fields_text
@@ -25,10 +25,8 @@ HIDDEN_LEVELS: Final = {"info": (), "warn": ("info",), "warning": ("info",), "er
 
 LEVEL: Final = Opt("--level", "Show only this level and above.", "LEVEL", tuple(HIDDEN_LEVELS))
 
-Item = TypeVar("Item", bound=LostEvents | StreamedEvent)
 
-
-def at_level(found: Iterable[Item], level: str) -> list[Item]:
+def at_level[Item: LostEvents | StreamedEvent](found: Iterable[Item], level: str) -> list[Item]:
     """Return the events of this level and above. Gaps and events of unknown types stay, because they may be errors."""
     hidden = HIDDEN_LEVELS[level]
     return [item for item in found if not (isinstance(item, StreamedEvent) and level_of(item.event) in hidden)]

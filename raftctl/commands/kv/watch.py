@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable
 from functools import partial
 from itertools import zip_longest
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -28,7 +28,6 @@ from raftnode.wire import kv
 from raftnode.wire.client import Read
 
 Event = kv.Change | Gap
-R = TypeVar("R")
 
 PROGRAM = Arg("COMMAND", "After --: a program to run for each change.", is_program=True)
 STATE = Opt("--state", "Save the revision in FILE, and resume there. If FILE exists, --after is ignored.", "FILE")
@@ -189,7 +188,7 @@ class _Changes:
             last, is_gap = page.changes[-1:] or last, is_gap or bool(page.lost_before)
         return kv.ChangesResult([], page.through, page.through) if is_gap else kv.ChangesResult(last, page.through)
 
-    def _ask(self, query: kv.KvQuery, expected: type[R]) -> R:
+    def _ask[R](self, query: kv.KvQuery, expected: type[R]) -> R:
         self._cluster.deadline = Deadline(self._timeout)
         return read(self._cluster, query, expected, "linearizable")[0]
 

@@ -1,7 +1,7 @@
 """raftctl kv put, delete, cas and incr."""
 
 from functools import partial
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -18,8 +18,6 @@ from raftnode.wire import kv
 lazy from raftctl.commands.kv.delete_prefix import delete_prefix
 lazy from raftctl.locks.environment import write_locked
 lazy from raftnode.client.locks.fencing import KeyWrite
-
-R = TypeVar("R")
 
 HEX_IN = Opt("--hex", "The key and the value are given in hexadecimal.")
 HEX_KEY = Opt("--hex", "The key is given in hexadecimal.")
@@ -192,7 +190,7 @@ def _refuse_file_name(ctx: CommandContext, value: str | None) -> None:
     )
 
 
-def _write(ctx: CommandContext, change: KeyWrite, expected: type[R], *, locked: bool, dry_run: bool) -> R:
+def _write[R](ctx: CommandContext, change: KeyWrite, expected: type[R], *, locked: bool, dry_run: bool) -> R:
     if not locked:
         return write(ctx, change.key, change, expected, dry_run=dry_run)
 

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from itertools import chain
-from typing import Annotated, Final, NamedTuple, TypeVar
+from typing import Annotated, Final, NamedTuple
 
 from raftctl.cli.command import Arg, Opt, command
 from raftctl.cli.context import CommandContext
@@ -70,8 +70,6 @@ CONFIRM_S: Final = 5.0
 NO_ENTRY: Final = 2**62
 """An index that no log reaches."""
 KEEP: Final = (1, 1_000_000)
-
-T = TypeVar("T")
 
 
 class _Copy(NamedTuple):
@@ -408,7 +406,7 @@ class _Target(NamedTuple):
         return not is_standard_output(self.file) and not is_special(self.file)
 
 
-def _from_any_member(
+def _from_any_member[T](
     ctx: CommandContext, cluster: Cluster, member: Member, fetch: Callable[[Member], T], *, existing: bool, only: bool
 ) -> tuple[Member, T]:
     """Return the result of `fetch` for this member, or for another one if it cannot. `only`: the user named it."""

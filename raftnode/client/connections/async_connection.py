@@ -8,7 +8,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar, cast
+from typing import Any, Final, Protocol, cast
 
 from raftnode.client.connections.async_dialer import dial
 from raftnode.client.connections.dialer import WELCOME_S, Dialer
@@ -37,8 +37,6 @@ POLLS_WOKEN_MAX: Final = 10
 
 STATUSES_AHEAD_MAX: Final = 4
 """How many requests for the status may be ahead of a renewal. They take less time than another handshake."""
-
-T = TypeVar("T")
 
 
 async def connect(address: str, guard: ClusterGuard, deadline: Deadline, patience_s: float = 0.0) -> AsyncConnection:
@@ -164,7 +162,7 @@ class AsyncConnection(asyncio.Protocol):
             return False
         return self._detector.is_transferring or self._protocol.in_flight + len(self._outcomes) > WOKEN_MAX
 
-    async def call(self, request: Request[T], deadline: Deadline, poll: LongPoll | None = None) -> T | Failed:
+    async def call[T](self, request: Request[T], deadline: Deadline, poll: LongPoll | None = None) -> T | Failed:
         """Send a request and return its answer. Raises ConnectionFailed, ClientClosed, Refused."""
         if self._transport is None:
             raise self._protocol.failure("the connection is closed")

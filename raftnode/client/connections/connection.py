@@ -7,7 +7,7 @@ import select
 import socket
 import time
 from collections.abc import Callable
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from raftnode.client.connections.dialer import DIAL_S, WELCOME_S, Dialer
 from raftnode.client.connections.failure_detector import FailureDetector
@@ -23,8 +23,6 @@ from raftnode.wire.client import Answer, Failed, Request
 
 POLL_MS_MAX: Final = 2**31 - 1
 """The longest time that the system waits at once, 24 days."""
-
-T = TypeVar("T")
 
 
 class Connection:
@@ -223,7 +221,7 @@ class Connection:
                 self._detector.on_progress()
             self._pending = memoryview(data)[count:] if count < len(data) else b""
 
-    def call(self, request: Request[T], deadline: Deadline) -> T | Failed:
+    def call[T](self, request: Request[T], deadline: Deadline) -> T | Failed:
         """Connect if necessary, and `ask()`. Any exception closes the connection."""
         try:
             if self.socket is None and self._dialer is None:
@@ -233,7 +231,7 @@ class Connection:
             self.close()
             raise
 
-    def ask(
+    def ask[T](
         self,
         request: Request[T],
         deadline: Deadline,

@@ -6,7 +6,7 @@ import select
 import time
 from collections.abc import Callable, Coroutine
 from threading import TIMEOUT_MAX, Lock, get_ident
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftnode.client.connections.connection import POLL_MS_MAX, Connection
 from raftnode.client.connections.guard import ClusterGuard
@@ -23,10 +23,8 @@ from raftnode.wire.client import Failed, Request
 CALLS_MAX: Final = 100
 """How many calls of one client can be under way at a time. Each needs a connection, and so a descriptor."""
 
-T = TypeVar("T")
 
-
-def run(coroutine: Coroutine[Any, Any, T]) -> T:
+def run[T](coroutine: Coroutine[Any, Any, T]) -> T:
     """Return the result of a coroutine over a `BlockingNetwork`, which never suspends."""
     try:
         coroutine.send(None)
@@ -48,7 +46,7 @@ class BlockingNetwork:
         self._scope = _ProcessScope()
         self._is_closed = False
 
-    async def call(
+    async def call[T](
         self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: LongPoll | None = None
     ) -> T | Failed:
         """Send a request to one node. Connecting may take `dial_s` seconds. Raises ConnectionFailed, ClientClosed."""
@@ -104,7 +102,7 @@ class BlockingNetwork:
         else:
             pool.discard(connection, self.guard)
 
-    async def ask_all(
+    async def ask_all[T](
         self, round_: Round[T], request: Request[T] | Callable[[str], Request[T]], *, any_cluster: bool = False
     ) -> Answers[T]:
         """Ask the nodes of a round. The request may depend on the address. `any_cluster`: accept any cluster."""

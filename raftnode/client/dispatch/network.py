@@ -1,7 +1,7 @@
 """How a `Dispatcher` reaches nodes."""
 
 from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.long_poll import LongPoll
@@ -11,8 +11,6 @@ from raftnode.client.dispatch.session import WriteSession
 from raftnode.client.forks import forks
 from raftnode.client.sync import Semaphore, SingleFlight, WakeEvent
 from raftnode.wire.client import Failed, Request, StatusResult
-
-T = TypeVar("T")
 
 
 class Scope:
@@ -40,7 +38,7 @@ class ClientNetwork(Protocol):
 
     guard: ClusterGuard
 
-    def call(
+    def call[T](
         self, address: str, request: Request[T], deadline: Deadline, dial_s: float, poll: LongPoll | None = None
     ) -> Awaitable[T | Failed]:
         """Send a request to one node. Connecting may take `dial_s` seconds. Raises ConnectionFailed, ClientClosed.
@@ -49,7 +47,7 @@ class ClientNetwork(Protocol):
         """
         ...
 
-    async def ask_all(
+    async def ask_all[T](
         self, round_: Round[T], request: Request[T] | Callable[[str], Request[T]], *, any_cluster: bool = False
     ) -> Answers[T]:
         """Ask the nodes of a round. The request may depend on the address.

@@ -1,14 +1,12 @@
 """The conditions and operations of `txn()`. They take str or bytes."""
 
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple, SupportsInt, TypeVar
+from typing import NamedTuple, SupportsInt
 
 from msgspec import Struct
 
 from raftnode.client.arguments import Duration, Text, as_bytes, as_ttl_ms, require_integer
 from raftnode.wire import kv
-
-T = TypeVar("T")
 
 
 class Condition(Struct, frozen=True):
@@ -130,7 +128,7 @@ def transaction(
     return command, Attachments(*leases) if any(leases) else None
 
 
-def _checked(name: str, items: Iterable[T], kind: type[T], examples: str) -> Iterator[T]:
+def _checked[T](name: str, items: Iterable[T], kind: type[T], examples: str) -> Iterator[T]:
     if not isinstance(items, Iterable):
         raise TypeError(f"{name} must be a list, not {type(items).__name__}")
     for item in items:

@@ -8,7 +8,7 @@ acquisition runs in a task that accepts one cancellation, and a release in a tas
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from raftnode.client.dispatch.async_network import AsyncioNetwork
 from raftnode.client.errors import ClientClosed
@@ -19,10 +19,8 @@ from raftnode.client.store import Store
 DRAIN_S: Final = 2 * LAST_TRY_S
 """How long `close()` waits for acquisitions and releases: one request to learn a token, and one to delete the key."""
 
-T = TypeVar("T")
 
-
-class _ProtectedTask(asyncio.Task[T]):
+class _ProtectedTask[T](asyncio.Task[T]):
     """A task that ignores all cancellations after the first `cancellations`."""
 
     def __init__(self, work: Work[T], *, cancellations: int) -> None:
@@ -49,7 +47,7 @@ class AsyncRenewer(BackgroundRenewer):
         """Do some work in a task."""
         return _remember(asyncio.create_task(work()), self._tasks)
 
-    def start_acquiring(self, work: Work[T]) -> asyncio.Task[T]:
+    def start_acquiring[T](self, work: Work[T]) -> asyncio.Task[T]:
         """Do work that may create a key, in a task that can be cancelled once."""
         return _remember(_ProtectedTask(work, cancellations=1), self.unsettled)
 
@@ -71,7 +69,7 @@ class AsyncRenewer(BackgroundRenewer):
         if not task.cancelled() and task.exception() is None and (held := task.result()) is not None:
             await self.release(held)
 
-    async def finish(self, work: Work[T]) -> T:
+    async def finish[T](self, work: Work[T]) -> T:
         """Do work that removes a key, and return its result. The work continues if the caller is cancelled."""
         return await asyncio.shield(_remember(_ProtectedTask(work, cancellations=0), self.unsettled))
 
@@ -90,12 +88,12 @@ class AsyncRenewer(BackgroundRenewer):
     def _call_later(self, seconds: float, function: Callable[[], None]) -> None:
         asyncio.get_running_loop().call_later(seconds, function)
 
-    async def _call_back(self, callback: Callable[[T], object], error: T) -> None:
+    async def _call_back[T](self, callback: Callable[[T], object], error: T) -> None:
         if isinstance(result := callback(error), Awaitable):
             await result
 
 
-def _remember(task: asyncio.Task[T], tasks: set[asyncio.Task[Any]]) -> asyncio.Task[T]:
+def _remember[T](task: asyncio.Task[T], tasks: set[asyncio.Task[Any]]) -> asyncio.Task[T]:
     tasks.add(task)
     task.add_done_callback(tasks.discard)
     return task

@@ -6,7 +6,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import closing
 from functools import partial
 from threading import Thread
-from typing import Any, Final, Self, TypeAlias, TypeVar
+from typing import Any, Final, Self
 
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, run
@@ -24,9 +24,8 @@ CLOCK_POLL_S: Final = 1.0
 STOP_BATCH_S: Final = 0.02
 """Holders that must stop within this time are stopped together, because each look reads all locks."""
 
-T = TypeVar("T")
 
-Work: TypeAlias = Callable[[], Coroutine[Any, Any, T]]
+type Work[T] = Callable[[], Coroutine[Any, Any, T]]
 
 
 class BackgroundRenewer(LeaseRenewer):
@@ -66,7 +65,7 @@ class BackgroundRenewer(LeaseRenewer):
         """Do work that may create a key, and return that key."""
         return await work()
 
-    async def finish(self, work: Work[T]) -> T:
+    async def finish[T](self, work: Work[T]) -> T:
         """Do work that removes a key, and return its result."""
         return await work()
 
@@ -77,7 +76,7 @@ class BackgroundRenewer(LeaseRenewer):
 
         self.start(wait_and_call)
 
-    async def _call_back(self, callback: Callable[[T], object], error: T) -> None:
+    async def _call_back[T](self, callback: Callable[[T], object], error: T) -> None:
         callback(error)
 
     # Holding.
@@ -106,7 +105,7 @@ class BackgroundRenewer(LeaseRenewer):
             self._stops.pop(held, None)
             self._stopped_by_close.discard(held)
 
-    def report(self, callback: Callable[[T], object], error: T) -> None:
+    def report[T](self, callback: Callable[[T], object], error: T) -> None:
         """Pass a loss to a program's callback in the background, and log the callback's exception."""
 
         async def call() -> None:

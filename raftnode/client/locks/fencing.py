@@ -4,7 +4,7 @@ Such a transaction does not read the keys to explain why it failed, because a tr
 caller reads them afterwards. A token never returns, so a lock that has it then also had it during the transaction.
 """
 
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 from msgspec.structs import replace
 
@@ -14,8 +14,6 @@ from raftnode.wire.client import ErrorCode
 
 KeyWrite: TypeAlias = kv.BasicCommand | kv.PutExpiring
 """A command that changes one key."""
-
-R = TypeVar("R")
 
 
 def as_transaction(change: KeyWrite) -> kv.Transact:
@@ -35,7 +33,7 @@ def fenced(command: kv.Transact, key: bytes, token: int) -> kv.Transact:
     return replace(command, when=[kv.CreateRevisionIs(key, token), *command.when])
 
 
-def only_result(done: kv.Transacted, expected: type[R]) -> R:
+def only_result[R](done: kv.Transacted, expected: type[R]) -> R:
     """Return the result of the write in `as_transaction()`, whose conditions held. Raises OutcomeUnknown."""
     if len(done.results) != 1 or not isinstance(result := done.results[0], expected):
         kinds = [type(each).__name__ for each in done.results]

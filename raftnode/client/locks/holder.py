@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from functools import partial
-from typing import Generic, TypeVar
 
 from raftnode.client.arguments import Duration, check_callback, check_seconds
 from raftnode.client.errors import LeaseLost, LockLost
@@ -11,8 +10,6 @@ from raftnode.client.locks.background_renewer import BackgroundRenewer, Work
 from raftnode.client.locks.lease import TTL_S_MAX, now
 from raftnode.client.locks.renewer import HeldKey
 from raftnode.client.store import Store
-
-T = TypeVar("T", LockLost, LeaseLost)
 
 
 def check_ttl(ttl: Duration) -> float:
@@ -39,7 +36,7 @@ class BlockGuard:
         self._blocks.pop(this_process(), None)
 
 
-class Holder(Generic[T]):
+class Holder[T: (LockLost, LeaseLost)]:
     """Holds a lock or a lease. A subclass names it, the method that acquires it, and the error for its loss."""
 
     _noun: str

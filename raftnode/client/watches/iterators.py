@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Iterator
 from functools import partial
 from itertools import zip_longest
-from typing import Any, Final, NamedTuple, Self, TypeVar
+from typing import Any, Final, NamedTuple, Self
 
 from raftnode.client.arguments import Duration, check_seconds
 from raftnode.client.deadline import Deadline
@@ -22,10 +22,8 @@ from raftnode.wire.kv import Change, KeyValue
 BEGIN_S: Final = 1.0
 """How long a `with` tries to check the revision of a watch. In an outage, the first step does that."""
 
-T = TypeVar("T")
 
-
-class Steps(Generator[T]):
+class Steps[T](Generator[T]):
     """An iterator that can be used like a generator."""
 
     @abstractmethod
@@ -44,7 +42,7 @@ class Steps(Generator[T]):
         return super().throw(*error)
 
 
-class AsyncSteps(AsyncGenerator[T]):
+class AsyncSteps[T](AsyncGenerator[T]):
     """An asynchronous iterator that can be used like a generator."""
 
     @abstractmethod

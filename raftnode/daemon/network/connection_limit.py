@@ -13,7 +13,7 @@ import resource
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator
 from operator import itemgetter
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from raftnode.config.settings import NodeSettings
 from raftnode.daemon.network.inbound import InboundConnection
@@ -68,10 +68,7 @@ class LimitedConnection(Protocol):
     def fail(self, counter: str, reason: str) -> None: ...
 
 
-C = TypeVar("C", bound=LimitedConnection)
-
-
-class IdleQueue(Generic[C]):
+class IdleQueue[C: LimitedConnection]:
     """Finds the longest idle of a group of connections, without sorting them each time."""
 
     def __init__(self) -> None:
@@ -97,7 +94,7 @@ class IdleQueue(Generic[C]):
         return None
 
 
-class ConnectionLimiter(Generic[C]):
+class ConnectionLimiter[C: LimitedConnection]:
     """The accepted connections of a node or a gateway. `clients_max` and `reserved_max` may change at any time."""
 
     def __init__(self, clock: Callable[[], float], clients_max: int, reserved_max: int = CONNECTIONS_RESERVED) -> None:

@@ -4,7 +4,7 @@ Values are never recorded, and a key only if access to it was denied.
 """
 
 from collections.abc import Callable, Hashable, Iterator
-from typing import Final, Generic, TypeVar, get_args
+from typing import Final, get_args
 
 from raftnode.core.types import NodeId
 from raftnode.replica.component import Component, ReplicaContext
@@ -16,10 +16,8 @@ from raftnode.wire.identity import Right
 from raftnode.wire.peer import PeerFrame
 from raftnode.wire.revocations import summary_of
 
-K = TypeVar("K", bound=Hashable)
 
-
-class RateLimiter(Generic[K]):
+class RateLimiter[K: Hashable]:
     """Limits how often a line about a recurring problem is written.
 
     The same `key` passes once in `interval` seconds. `allow()` then returns how many lines were held back before. Only

@@ -6,7 +6,6 @@ answers to clients that read slowly in `replies.py`.
 
 from collections.abc import Hashable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.requests.replies import Replies
@@ -22,10 +21,7 @@ class PendingRequest:
     request_id: int
 
 
-PendingT = TypeVar("PendingT", bound=PendingRequest)
-
-
-class PendingRequests(Component, Generic[PendingT]):
+class PendingRequests[PendingT: PendingRequest](Component):
     """A component whose requests wait.
 
     It answers a request with `_answer()`, and defines in `_expired()` how a request ends at its deadline.

@@ -7,7 +7,7 @@ node's state is not complete.
 
 from collections.abc import Callable, Hashable, Iterable
 from dataclasses import dataclass
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from raftnode.core.types import NodeId
 from raftnode.replica.component import ReplicaContext
@@ -24,11 +24,9 @@ from raftnode.wire.limits import Limit
 ADMIN_REQUESTS_MAX: Final = 64
 """How many requests may be pending at a time, because every turn checks each. Further requests are answered BUSY."""
 
-RequestT = TypeVar("RequestT", wire.ChangeMembers, wire.TransferLeadership)
-
 
 @dataclass(slots=True, eq=False)
-class PendingAdminRequest(PendingRequest, Generic[RequestT]):
+class PendingAdminRequest[RequestT: (wire.ChangeMembers, wire.TransferLeadership)](PendingRequest):
     """A request, the function that decides about it, and the deadline for a learner to catch up.
 
     `leader_by` is the deadline for a new leader to commit its first entry. `refusal` is the code and the reason of the
@@ -56,7 +54,7 @@ class PendingAdminRequests(
         super().__init__(context, replies)
         self._failure_detector = failure_detector
 
-    def take(
+    def take[RequestT: (wire.ChangeMembers, wire.TransferLeadership)](
         self,
         client: Hashable,
         request: RequestT,
@@ -74,7 +72,9 @@ class PendingAdminRequests(
             client, request.id, request, decider, now + wait_s, leader_by, self._failure_detector.ask(STATUS_PROBE_S)
         ).decide()
 
-    def member_health(self, pending: PendingAdminRequest[RequestT], awaited: Iterable[NodeId]) -> HealthByMember | None:
+    def member_health[RequestT: (wire.ChangeMembers, wire.TransferLeadership)](
+        self, pending: PendingAdminRequest[RequestT], awaited: Iterable[NodeId]
+    ) -> HealthByMember | None:
         """Return the members' states since the request arrived; None: the request waits while `awaited` may answer.
 
         It also waits until this leader has committed an entry of its term, because it cannot change members before.
@@ -87,7 +87,9 @@ class PendingAdminRequests(
             return None
         return member_health
 
-    def retry_until_deadline(self, pending: PendingAdminRequest[RequestT], refusal: Refusal, text: str) -> bool:
+    def retry_until_deadline[RequestT: (wire.ChangeMembers, wire.TransferLeadership)](
+        self, pending: PendingAdminRequest[RequestT], refusal: Refusal, text: str
+    ) -> bool:
         """Keep a request that cannot be granted yet, because of `refusal`. Return False if its deadline has passed."""
         if self._clock() >= pending.deadline:
             return False
