@@ -83,7 +83,7 @@ def test_every_annotation_can_be_evaluated() -> None:
 def test_a_command_may_name_a_later_class_without_quotes() -> None:
     class Shop(Machine):
         @command
-        def order(self, wanted: Order) -> None:  # noqa: F821
+        def order(self, wanted: Order) -> None:
             pass
 
     class Order(Machine):

@@ -353,12 +353,14 @@ def _signature(name: str, found: Definition, width: float = math.inf) -> str:
         returns = returns.replace("Iterator", "ContextManager", 1)
     shown = partial(_parameter, found.module)
     positional = [*args.posonlyargs, *args.args]
-    parameters = list(map(shown, positional, [None] * (len(positional) - len(args.defaults)) + args.defaults))
+    parameters = list(
+        map(shown, positional, [None] * (len(positional) - len(args.defaults)) + args.defaults, strict=True)
+    )
     if args.posonlyargs:
         parameters.insert(len(args.posonlyargs), "/")
     if args.vararg or args.kwonlyargs:
         parameters.append(f"*{shown(args.vararg) if args.vararg else ''}")
-    parameters += map(shown, args.kwonlyargs, args.kw_defaults)
+    parameters += map(shown, args.kwonlyargs, args.kw_defaults, strict=True)
     if args.kwarg:
         parameters.append(f"**{shown(args.kwarg)}")
     parameters = [parameter for parameter in parameters if parameter not in ("self", "cls")]

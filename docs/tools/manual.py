@@ -196,7 +196,7 @@ def _table(page: Path, rows: list[list[SyntaxTreeNode]]) -> Iterator[str]:
     has_links = any(node.type == "link" for row in rows for cell in row for node in cell.walk())
     header, *body = rows
     if sum(widths) - 2 <= TABLE_WIDTH and not has_links:
-        first, *rest = (escape("".join(map(str.ljust, map(plain, row), widths)).rstrip()) for row in rows)
+        first, *rest = (escape("".join(map(str.ljust, map(plain, row), widths, strict=True)).rstrip()) for row in rows)
         yield from (".PP", ".nf", rf"\fB{first}\fR", *map(_lines, rest), ".fi")
         return
     for term, *cells in body:

@@ -144,9 +144,8 @@ def check_program_words(command: Command, words: list[str]) -> None:
     elif len(given) > 1 and len(before) != 1 and (before or given[1] != "--"):
         what = f"{command.path} takes one {name}" if before else f"{command.path} needs {name} before --"
         raise UsageError(what, f"a program to run follows {name} and --", f"{form}; for all keys, {name} is ''")
-    elif len(given) == 1 and not before:
-        if which(given[0]) or ("/" in given[0] and os.path.isfile(given[0])):
-            note(f"watching the prefix {quote(given[0])}; to run that program, put {name} before --")
+    elif len(given) == 1 and not before and (which(given[0]) or ("/" in given[0] and os.path.isfile(given[0]))):
+        note(f"watching the prefix {quote(given[0])}; to run that program, put {name} before --")
 
 
 def explain_program_words(command: Command, words: list[str], error: UsageError) -> None:

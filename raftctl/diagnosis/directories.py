@@ -5,7 +5,6 @@ import os
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from types import MappingProxyType
 from typing import Final
 
 from raftctl.cluster.waiting import WAITING
@@ -47,8 +46,8 @@ LISTEN_ERRORS: Final = ("E_ADDRESS_IN_USE", "E_LISTEN")
 
 def diagnose_directories(
     directories: Sequence[NodeDirectory],
-    running: Mapping[str, RunningNode] = MappingProxyType({}),
-    occupants: Mapping[str, RunningNode] = MappingProxyType({}),
+    running: Mapping[str, RunningNode] = frozendict(),
+    occupants: Mapping[str, RunningNode] = frozendict(),
 ) -> list[Finding]:
     """Return the problems of the directories, the most urgent first.
 

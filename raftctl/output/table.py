@@ -100,7 +100,7 @@ class TableWriter:
         widths = column_widths(self.header, texts)
         if self._width_max is not None:
             widths = [min(width, self._width_max) for width in widths]
-        self._widths = widths if is_first else list(map(max, widths, self._widths))
+        self._widths = widths if is_first else list(map(max, widths, self._widths, strict=True))
         if self._room is None:
             if is_first:
                 yield aligned(self.header, self._widths)
@@ -144,7 +144,7 @@ def aligned(row: Sequence[str], widths: Sequence[int], styles: Sequence[str] = (
     blanks = [" " * (w - cell_width(c)) for c, w in zip(row, widths, strict=True)]
     if any(styles):
         row = [painted(c, style) for c, style in zip(row, styles, strict=True)]
-    return (" " * gap).join(map(str.__add__, row, blanks)).rstrip()
+    return (" " * gap).join(map(str.__add__, row, blanks, strict=True)).rstrip()
 
 
 def painted(text: str, style: str) -> str:

@@ -4,20 +4,20 @@ import inspect
 import math
 from collections.abc import Callable, Iterable
 from datetime import timedelta
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
 from raftnode.client.errors import Refused
 from raftnode.wire.address import parse_address, split_endpoints
 from raftnode.wire.client import Consistency, ErrorCode
 from raftnode.wire.kv import VALUE_BYTES_MAX, whole_ms
 
-Text: TypeAlias = bytes | str
+Text = bytes | str
 """A key or a value; a str is sent as UTF-8."""
 
-Duration: TypeAlias = float | timedelta
+Duration = float | timedelta
 """A timedelta, or a number of seconds."""
 
-Reading: TypeAlias = Literal["linearizable", "local"]
+Reading = Literal["linearizable", "local"]
 """The consistency of a read."""
 
 INTEGER_MAX: Final = 2**63 - 1

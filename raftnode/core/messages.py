@@ -4,19 +4,19 @@ Field order is the wire's order and the constructors' positional order. The tag 
 `raftnode.wire.peer`; fields are only ever added at the end, with defaults.
 """
 
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 
 from raftnode.core.membership import Configuration
 from raftnode.core.types import INDEX_MAX, LogEntry, NodeId, Number
 
-SnapshotIdentity: TypeAlias = tuple[int, int, int, int]
+type SnapshotIdentity = tuple[int, int, int, int]
 """(leader's term or 0, last index, last term, checksum or 0): see `InstallSnapshotRequest.identity`."""
 
 CHECKSUM_MAX: Final = 2**32 - 1
 
-Sender: TypeAlias = Annotated[NodeId, msgspec.Meta(ge=1, le=INDEX_MAX)]
+Sender = Annotated[NodeId, msgspec.Meta(ge=1, le=INDEX_MAX)]
 """The node that sends a request. Checked like a Number."""
 
 ENTRIES_MAX: Final = 65_536
@@ -257,9 +257,7 @@ class TimeoutNowRequest(msgspec.Struct, frozen=True, array_like=True, gc=False, 
     group_id: Number = 0
 
 
-Request: TypeAlias = (
-    AppendEntriesRequest | RequestVoteRequest | PreVoteRequest | InstallSnapshotRequest | TimeoutNowRequest
-)
-Response: TypeAlias = AppendEntriesResponse | RequestVoteResponse | PreVoteResponse | InstallSnapshotResponse
-Message: TypeAlias = Request | Response
+Request = AppendEntriesRequest | RequestVoteRequest | PreVoteRequest | InstallSnapshotRequest | TimeoutNowRequest
+Response = AppendEntriesResponse | RequestVoteResponse | PreVoteResponse | InstallSnapshotResponse
+Message = Request | Response
 """Everything that one node sends to another."""

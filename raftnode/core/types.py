@@ -1,13 +1,13 @@
 """The basic types of Raft: entries, the hard state, roles and the snapshot point."""
 
 import enum
-from typing import Annotated, Final, TypeAlias
+from typing import Annotated, Final
 
 import msgspec
 
 INDEX_MAX: Final = 2**63 - 1
 
-Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=INDEX_MAX)]
+Number = Annotated[int, msgspec.Meta(ge=0, le=INDEX_MAX)]
 """A term, an index or a count. Its range is checked when a message is decoded, not when one is made."""
 
 NodeId = int

@@ -1,14 +1,14 @@
 """Which types a machine may use. A kind is a type as `msgspec.inspect` describes it."""
 
 from collections.abc import Iterator
-from typing import Annotated, Any, Final, TypeAlias, get_origin
+from typing import Annotated, Any, Final, get_origin
 
 import msgspec
 from msgspec import inspect as kinds
 
 from raftnode.embedded.structure import Path, Step, children, is_frozen
 
-Json: TypeAlias = Annotated[Any, msgspec.Meta(extra={"json": True})]
+Json = Annotated[Any, msgspec.Meta(extra={"json": True})]
 """A JSON value: None, a bool, an int, a float, a str, or a list or a dict[str, ...] of such values."""
 
 JSON_DEPTH_MAX: Final = 100

@@ -30,7 +30,7 @@ ATOMS: Final = frozenset({type(None), bool, int, float, str, bytes, Decimal, UUI
 CONTAINERS: Final = (list, dict, set, bytearray, deque)
 """The mutable containers."""
 
-ABSENT: Final = object()
+ABSENT: Final = sentinel("ABSENT")
 """Stands for an attribute or a key that a value lacks."""
 
 

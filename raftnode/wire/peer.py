@@ -23,7 +23,7 @@ request without a response in these cases:
 `core/stickiness.py` decides whether a node follows another leader, and `core/roles.py` how far its term may rise.
 """
 
-from typing import Final, TypeAlias
+from typing import Final
 
 import msgspec
 
@@ -41,9 +41,9 @@ from raftnode.wire.frame import FrameError, decode_as
 from raftnode.wire.revocations import Revocation
 
 # The core's types under other names, because the client protocol has requests too.
-PeerRequest: TypeAlias = messages.Request
-PeerResponse: TypeAlias = messages.Response
-PeerMessage: TypeAlias = messages.Message
+PeerRequest = messages.Request
+PeerResponse = messages.Response
+PeerMessage = messages.Message
 
 
 class ReadIndexRequest(msgspec.Struct, frozen=True, array_like=True, gc=False, tag=7):
@@ -90,9 +90,9 @@ class ShareRevocationsResponse(msgspec.Struct, frozen=True, array_like=True, gc=
     """After a request that had all: those that the sender lacks."""
 
 
-SentRequest: TypeAlias = PeerRequest | ReadIndexRequest | Ping | ShareRevocations
-SentResponse: TypeAlias = PeerResponse | ReadIndexResponse | Pong | ShareRevocationsResponse
-PeerFrame: TypeAlias = SentRequest | SentResponse
+SentRequest = PeerRequest | ReadIndexRequest | Ping | ShareRevocations
+SentResponse = PeerResponse | ReadIndexResponse | Pong | ShareRevocationsResponse
+PeerFrame = SentRequest | SentResponse
 """The core's messages, and those that the replica handles itself: read indexes, pings and revocations."""
 
 SNAPSHOT_INDEX_MAX: Final = 2**62

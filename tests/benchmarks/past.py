@@ -130,7 +130,7 @@ def measure_reading() -> None:
             "kv restore": "kv restore key/ --dry-run",
         }
         rounds = [[command_seconds(cluster, line) for line in lines.values()] for _ in range(ROUNDS)]
-    least = list(map(min, *rounds))
+    least = list(map(min, *rounds, strict=True))
     for name, seconds in zip(lines, least, strict=True):
         print(f"{name}: {seconds:.2f} s, {seconds / least[0]:.2f} of the offline replay", flush=True)
 

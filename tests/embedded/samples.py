@@ -76,7 +76,7 @@ class Label:
 
 
 class Tree(msgspec.Struct, tag=True, rename="camel"):
-    sub_trees: list[Tree]
+    sub_trees: list["Tree"]  # noqa: UP037  # as programs for older Pythons write it
     label: Label | None
 
 

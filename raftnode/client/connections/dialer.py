@@ -14,7 +14,7 @@ import socket
 import time
 from itertools import chain, zip_longest
 from threading import RLock, Thread
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 NEXT_ADDRESS_DELAY_S: Final = 0.25
 """How long an address may take before the next address is dialed as well."""
@@ -163,7 +163,7 @@ def _alternate(targets: list[Target]) -> list[Target]:
     return [t for t in chain.from_iterable(zip_longest(first, other)) if t is not None]
 
 
-Target: TypeAlias = "tuple[int, tuple[Any, ...]]"
+type Target = tuple[int, tuple[Any, ...]]
 """An address family, and a socket address with port 0."""
 
 LOOKUP_CACHE_S: Final = 1.0

@@ -4,15 +4,13 @@ Such a transaction does not read the keys to explain why it failed, because a tr
 caller reads them afterwards. A token never returns, so a lock that has it then also had it during the transaction.
 """
 
-from typing import TypeAlias
-
 from msgspec.structs import replace
 
 from raftnode.client.errors import OutcomeUnknown
 from raftnode.wire import kv
 from raftnode.wire.client import ErrorCode
 
-KeyWrite: TypeAlias = kv.BasicCommand | kv.PutExpiring
+type KeyWrite = kv.BasicCommand | kv.PutExpiring
 """A command that changes one key."""
 
 

@@ -8,7 +8,7 @@ import itertools
 import os
 import socket
 from collections.abc import Callable, Iterable
-from typing import Final, TypeAlias
+from typing import Final
 
 from raftnode.cli_common.errors import CommandError, ConflictError
 from raftnode.client.connections.async_dialer import dial, look_up
@@ -226,7 +226,7 @@ def _split(listen: str) -> tuple[str, int]:
     return parse_address(listen)
 
 
-IPAddress: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
+type IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 CONNECT_TIMEOUT: Final = 3.0
 

@@ -242,6 +242,6 @@ def _checked(header: KvHeader) -> KvHeader:
 def _check_order(last_key: bytes, keys: list[bytes]) -> bytes:
     """Return the last of these keys, which follow `last_key`. Raises SerializationError if they are not in order."""
     following = [last_key, *keys]
-    if any(map(ge, following, keys)):
+    if any(map(ge, following, keys, strict=False)):
         raise SerializationError("the keys of a key-value snapshot are not in their order")
     return following[-1]

@@ -5,7 +5,6 @@ it could never lead, the cluster would have no leader while its other voters are
 """
 
 from collections.abc import Callable, Set
-from types import MappingProxyType
 from typing import Final
 
 from raftnode.core.errors import SerializationError
@@ -88,7 +87,7 @@ class AddressBook:
         self,
         identity: NodeIdentity,
         node: RaftNode,
-        overrides: Overrides = MappingProxyType({}),
+        overrides: Overrides = frozendict(),
         save: Callable[[Overrides], None] = lambda overrides: None,
     ) -> None:
         """`overrides`: new addresses that an operator set while this node was stopped. `save` saves them."""

@@ -5,12 +5,12 @@ client would give up before its latest copy is committed.
 """
 
 from collections import OrderedDict
-from typing import Final, TypeAlias
+from typing import Final
 
 WRITE_BYTES_MIN: Final = 256
 """A shorter command is not tracked, because a second entry costs less than tracking every write."""
 
-WriteId: TypeAlias = tuple[int, int, str]
+type WriteId = tuple[int, int, str]
 """(session, sequence, caller)."""
 
 
