@@ -12,6 +12,7 @@ tls/                 who may connect
 http/                metrics and probes
 signals.py           catches signals from the start; controls.py acts on them in a running node
 log.py               writes log lines
+preload.py           loads all that a serving process may need later
 refusal_counter.py   counts and logs the clients that a limit refuses
 traffic_table.py     counts the requests, bytes and work of each client
 notify.py            reports the node's state to systemd

@@ -17,6 +17,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+import raftnode.daemon.preload  # noqa: F401
 from raftnode.cli_common.errors import ConflictError
 from raftnode.config.settings import NodeSettings
 from raftnode.core.clock import BOOT_CLOCK

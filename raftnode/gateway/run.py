@@ -5,15 +5,16 @@ import gc
 import time
 from contextlib import closing, suppress
 from pathlib import Path
-from typing import Final, TextIO, cast
+from typing import Any, Final, TextIO, cast
 
+import raftnode.daemon.preload  # noqa: F401
 from raftnode.cli_common.errors import CommandError, NotAllowedError, UsageError
 from raftnode.cli_common.journal import is_journal
 from raftnode.cli_common.streams import occupy_standard_descriptors
 from raftnode.client import AsyncClient, ClientError, NotAllowed
 from raftnode.config.gateway_options import GatewayOptions
 from raftnode.daemon import signals
-from raftnode.daemon.log import LogWriter, RepeatedLog, background_stderr
+from raftnode.daemon.log import LogWriter, RepeatedLog, background_stderr, traceback_of
 from raftnode.daemon.loop import new_event_loop
 from raftnode.daemon.network.connection_limit import prepare_open_files
 from raftnode.daemon.network.listener import Listener, listen_addresses, listen_problem
@@ -113,11 +114,16 @@ async def _serve(service: Service, server: Server, listener: Listener, url: str,
             supervisor.tell("STOPPING=1")
             main.cancel()
 
+    def on_loop_error(_: object, context: dict[str, Any]) -> None:
+        error = context.get("exception") or RuntimeError(context["message"])
+        log.line("error", "gateway.failed", cause="internal", traceback=traceback_of(error))
+
     async def report_ready(copied: asyncio.Task[None]) -> None:
         await copied
         log.line("info", "gateway.serving", url=url, grpc=HAS_GRPC)
         await supervisor.keep_informed(lambda: service.store.problem() or f"serving at {url}")
 
+    asyncio.get_running_loop().set_exception_handler(on_loop_error)
     signals.hand_over(asyncio.get_running_loop(), on_signal)
     try:
         # The port opens only after the service has started. Until then, clients go to other gateways.

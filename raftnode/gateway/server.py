@@ -3,7 +3,6 @@
 import asyncio
 import socket
 import time
-import traceback
 from collections.abc import Iterator
 from contextlib import suppress
 from datetime import datetime
@@ -12,7 +11,7 @@ from typing import Final
 from prometheus_client import generate_latest
 from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
 
-from raftnode.daemon.log import LogWriter, RepeatedLog
+from raftnode.daemon.log import LogWriter, RepeatedLog, traceback_of
 from raftnode.daemon.network.connection_limit import IDLE
 from raftnode.daemon.network.listener import Listener
 from raftnode.daemon.refusal_counter import RefusalCounter
@@ -143,8 +142,8 @@ class Server:
         except* OSError as errors:
             reason = str(errors.exceptions[0])
             self._log.line("debug", "gateway.connection_lost", connection.remote, ("cause", "network"), reason=reason)
-        except* Exception:
-            trace = traceback.format_exc()
+        except* Exception as errors:
+            trace = traceback_of(errors)
             self._log.line("error", "gateway.failed", connection.remote, ("cause", "internal"), traceback=trace)
 
     async def _serve_protocol(self, connection: Connection) -> None:

@@ -3,7 +3,7 @@
 import asyncio
 import errno
 
-from raftnode.cli_common.errors import CommandError
+from raftnode.cli_common.errors import CommandError, RefusedError
 from raftnode.daemon.http.probes import Answer
 from raftnode.daemon.log import LogWriter
 from raftnode.daemon.network.listener import Listener, listen_problem
@@ -42,8 +42,16 @@ class HttpServer:
             self._log.line("info", "http.listening", address=address, port=listener.port)
 
     async def _bind(self, listener: Listener) -> None:
-        """Bind the port, even if this server has it at another address, such as 0.0.0.0. Raises OSError."""
-        connection = await asyncio.to_thread(_load)
+        """Bind the port, even if this server has it at another address, such as 0.0.0.0.
+
+        Raises OSError or CommandError.
+        """
+        try:
+            connection = await asyncio.to_thread(_load)
+        except Exception as error:
+            # Besides a lack of descriptors, an upgrade may have left any files there.
+            advice = "reload again; if the programs were upgraded, restart the node"
+            raise RefusedError("cannot load the libraries for HTTP", repr(error), advice) from error
 
         def accept() -> HttpConnection:
             return connection(self._answer, self._connections, asyncio.get_running_loop())
