@@ -39,7 +39,7 @@ from tests.support.screenshot import picture_lines
 from tests.support.terminal import Terminal
 
 INSTALL = """\
-python3 -m venv .venv && . .venv/bin/activate
+python3.15 -m venv .venv && . .venv/bin/activate
 pip install '.[speed]'
 """
 SESSION = """

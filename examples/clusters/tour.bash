@@ -17,16 +17,16 @@ if [ -z "${QUICKSTART_PYTHON:-}" ] && [ ! -e "$root/pyproject.toml" ]; then
   QUICKSTART_PYTHON=$(realpath -s "$root/../../../lib/raftctl/current/bin/python")
   [ -x "$QUICKSTART_PYTHON" ] || QUICKSTART_PYTHON=$(realpath -s "$root/../../../bin/python")
 elif [ -z "${QUICKSTART_PYTHON:-}" ]; then
-  QUICKSTART_PYTHON=$root/.venv/bin/python
-  [ -x "$QUICKSTART_PYTHON" ] || "${PYTHON:-python3}" -m venv "$root/.venv"
-  if [ ! "$root/.venv/tour" -nt "$root/pyproject.toml" ]; then
+  venv=$("$root/packaging/venv.sh")
+  QUICKSTART_PYTHON=$venv/bin/python
+  if [ ! "$venv/tour" -nt "$root/pyproject.toml" ]; then
     "$QUICKSTART_PYTHON" -m pip install --quiet --disable-pip-version-check --editable "$root"
     # pip installs no manual pages with --editable.
     for page in "$root"/man/*; do
-      mkdir -p "$root/.venv/share/man/man${page##*.}"
-      ln -sf "$page" "$root/.venv/share/man/man${page##*.}/"
+      mkdir -p "$venv/share/man/man${page##*.}"
+      ln -sf "$page" "$venv/share/man/man${page##*.}/"
     done
-    touch "$root/.venv/tour"
+    touch "$venv/tour"
   fi
 fi
 PATH=$(dirname "$QUICKSTART_PYTHON"):$PATH

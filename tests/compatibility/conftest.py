@@ -1,5 +1,6 @@
 """Installs the releases from the history of this repository."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -8,6 +9,9 @@ import pytest
 
 from tests.compatibility.releases import COMMITS, LAST
 from tests.support.git import NoHistoryError, git_output
+
+PYTHON = os.environ.get("RAFT_TEST_RELEASE_PYTHON", sys.executable)
+"""The Python of the releases, which may be older than that of this version."""
 
 
 @pytest.fixture(scope="module", params=[LAST])
@@ -20,6 +24,6 @@ def release(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
         pytest.skip(f"the source of {request.param} is missing: {error}")
     (folder / "source").mkdir(parents=True)
     subprocess.run(["tar", "--extract", "--directory", folder / "source"], input=archive, check=True)
-    subprocess.run([sys.executable, "-m", "venv", folder], check=True)
+    subprocess.run([PYTHON, "-m", "venv", folder], check=True)
     subprocess.run([folder / "bin" / "pip", "install", "--quiet", folder / "source"], check=True)
     return folder / "bin"

@@ -23,6 +23,8 @@ def run(tmp_path):
     for name in ("python", "pip", "shellcheck"):
         (tmp_path / ".venv/bin" / name).write_text(RECORDER)
         (tmp_path / ".venv/bin" / name).chmod(0o755)
+    (tmp_path / "packaging/venv.sh").write_text("#!/bin/sh\necho .venv\n")
+    (tmp_path / "packaging/venv.sh").chmod(0o755)
     script = shutil.copy(ROOT / "tests/run", tmp_path / "tests")
 
     def run(arguments="", failing="nothing"):
