@@ -79,15 +79,14 @@ def build(checkout: Path, *options: str) -> str:
 
 @pytest.mark.long
 def test_the_version_has_the_feature_level_the_libraries_and_the_python(checkout: Path) -> None:
-    def version(python: str) -> str:
+    def version() -> str:
         os.utime(checkout / PINS, (0, 0))
-        return build(checkout, "--print-version", "--python-version", python)
+        return build(checkout, "--print-version")
 
-    first = version("3.11")
-    assert re.fullmatch(rf"{__version__}\+\d{{14}}\.level{FEATURE_LEVEL}\.\w{{8}}\+py3\.11", first)
-    assert version("3.13") == first.replace("+py3.11", "+py3.13")
+    first = version()
+    assert re.fullmatch(rf"{__version__}\+\d{{14}}\.level{FEATURE_LEVEL}\.\w{{8}}\.cp315", first)
     (checkout / PINS).write_text((ROOT / PINS).read_text().replace("protobuf==", "protobuf==1"))
-    assert version("3.11") != first
+    assert version() != first
 
 
 @pytest.mark.skipif(not DEEP, reason="the deep run does this: it downloads packages")

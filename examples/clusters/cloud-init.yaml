@@ -1,6 +1,6 @@
 #cloud-config
-# Sets up one node with the boot line, on an image that has the package. Write your cluster.toml into this file, and make
-# the certificates as in docs/how-to/by-hand.md. Then make each machine's user data:
+# Sets up one node with the boot line, on an image that has Python 3.15 and the package. Write your cluster.toml into this
+# file, and make the certificates as in docs/how-to/by-hand.md. Then make each machine's user data:
 #
 #   bash -eo pipefail -c 'umask 077; ls pki/n1/node.key; tls=$(tar -C pki/n1 -cz . | base64 -w0); sed "/^ /s/NODE_NAME/n1/; /^ /s|NODE_TLS|$tls|" cloud-init.yaml >n1.yaml'
 #

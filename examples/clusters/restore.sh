@@ -61,9 +61,14 @@ if [ -z "$cluster_file" ]; then
   cluster_file=$here/three-node/cluster.toml
   options+=(--cluster-file "$cluster_file")
 fi
-# This checks the options, and changes nothing.
-"$here/scripted-bootstrap.sh" "$name" "${options[@]}" --print-unit >/dev/null
 python=${python:-$(find_python "$prefix" || true)}
+# Use the installed programs, so that nothing needs PyPI. If they are not under the prefix, raftctl is on the PATH.
+if [ -n "$python" ] && [ -z "$package" ]; then
+  check_programs "$python"
+  options+=(--python "$python")
+fi
+# This checks the options and the Python for an installation, and changes nothing.
+"$here/scripted-bootstrap.sh" "$name" "${options[@]}" --print-unit >/dev/null
 reader=${python:-$(system_python)}
 facts=$(python=$reader read_node "$cluster_file" "$name" "$prefix")
 old=$(data_directory "$facts" "$name" "$prefix")
@@ -74,11 +79,6 @@ check_mounted "$data"
 if [ ! -e "$old/identity.json" ]; then
   earlier=$(python=$reader recorded_directory "$name" "$prefix")
   if [ -e "$earlier/identity.json" ] && [[ $data != "$earlier"/* ]] && ! mountpoint --quiet "$earlier"; then old=$earlier; fi
-fi
-# Use the installed programs, so that nothing needs PyPI. If they are not under the prefix, raftctl is on the PATH.
-if [ -n "$python" ] && [ -z "$package" ]; then
-  check_programs "$python"
-  options+=(--python "$python")
 fi
 if [ -d "$old" ] && ! { [ -r "$old" ] && [ -w "$(dirname "$old")" ]; }; then
   fail "$(id -un) cannot move $old aside" "run this with sudo"

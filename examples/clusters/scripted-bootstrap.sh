@@ -13,6 +13,8 @@
 # Without --join, it is formatted if no other node answers, and may form a second cluster. For a script that runs at
 # every boot, see THE BOOT LINE in raftnode(8).
 #
+# The machine needs a python3.15: see PYTHON ON THE MACHINES in raft-operations(7). With --prefix, PYTHON may name it.
+#
 # The data is in /var/lib/raftnode, unless the cluster file has another absolute path. /etc/raftnode has a copy of that
 # file. A machine that was installed under /opt/raft keeps its data there.
 #
@@ -51,7 +53,7 @@ checkout=$(cd "$here/../.." && pwd)
 require_linux "a node" "run this script on the machine of the node"
 . "$here/machine.bash"
 
-name='' cluster_file='' credentials='' package='' replaced='' backup='' prefix='' python=''
+name='' cluster_file='' credentials='' package='' replaced='' backup='' prefix='' python='' deb_version=''
 join=no background=no goal=member timeout=300 is_fixed=no has_file_option=no
 while [ $# -gt 0 ]; do
   case $1 in
@@ -94,8 +96,8 @@ if [ -d "$package" ]; then
   for wheel in "$package"/raftctl-[0-9]*.whl; do
     if [ -f "$wheel" ]; then check_version "${wheel##*/raftctl-}" "$package"; fi
   done
-elif [ -n "$package" ] && version=$(dpkg-deb --field "$package" Version 2>/dev/null); then
-  check_version "$version" "$package"
+elif [ -n "$package" ] && deb_version=$(dpkg-deb --field "$package" Version 2>/dev/null); then
+  check_version "$deb_version" "$package"
 fi
 [ -z "$backup" ] || [ -f "$backup" ] || fail "there is no backup $backup" "check the path"
 if [ -z "$prefix" ] && [ $background = yes ]; then prefix=${RAFT_PREFIX:-/opt/raft}; fi
@@ -129,6 +131,7 @@ facts=$(python=$base_python read_node "$cluster_file" "$name" "$prefix")
 { read -r _; read -r kind; read -r address; read -r voters; read -r endpoints; read -r planned; } <<<"$facts"
 data=$(data_directory "$facts" "$name" "$prefix")
 check_paths
+check_python
 if [ "$goal" = print-unit ]; then
   if [ $is_packaged = yes ]; then python=${python:-$(packaged_python || true)}; fi
   print_unit

@@ -17,10 +17,10 @@ from raftctl.deploy.ssh import as_root
 from raftctl.deploy.standing import find_standings
 from raftctl.deploy.state import Placement, state_path
 from raftctl.deploy.steps import Do, Plan
-from raftctl.deploy.versions import WHY_TOO_OLD, check_release, is_old
+from raftctl.deploy.versions import GET_PYTHON, WHY_TOO_OLD, check_release, is_old
 from raftnode.cli_common.advice import ShellCommand, advise, advise_shell, join, raftctl
 from raftnode.cli_common.errors import UsageError
-from raftnode.cli_common.text import quote
+from raftnode.cli_common.text import name_list, quote
 from raftnode.wire.versions import OLDEST_VERSION
 
 USES_PROGRAMS: Final = (
@@ -106,6 +106,8 @@ def _roll_advice(facts: Facts, wishes: Wishes) -> str:
 def _stop_advice(facts: Facts, wishes: Wishes, old: Sequence[Placement]) -> list[str]:
     """Return the steps of the way with a pause. All that can fail without harm comes before the stop."""
     steps = ["or stop all nodes, and upgrade them together; " + _backup_advice(facts, wishes, old)]
+    if lacking := [place.name for place in old if facts.reports[place.host].python_problem]:
+        steps.append(f"install Python 3.15 on {name_list(lacking)}: {GET_PYTHON}")
     if not wishes.package:
         steps.append(advise_shell("build the package, in the checkout of this version", "packaging/build.sh"))
     steps.append(advise("stop the nodes, which keeps their data", "deploy", facts.file.path.absolute(), "--retire"))

@@ -417,6 +417,7 @@ def stamp_in(directory: Path) -> dict[str, Any]:
 
 def upgrade(site: Loopback) -> None:
     """Take the steps that work from any release."""
+    site.install_python(1)
     site.deploy("--retire --yes")
     site.deploy(f"--restart --upgrade --package {site.package(f'{__version__}+1')}")
 

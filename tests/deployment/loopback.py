@@ -29,6 +29,8 @@ PROGRAMS = {
     "journalctl": 'tail -n 8 "$RAFT_ROOT/journal"',
     "useradd": "",
     "chown": "",
+    # Another user could not enter the test's directory.
+    "setpriv": 'shift 5; exec "$@"',
     # A test may put the output into a machine's file `calendar`.
     "systemd-analyze": """
         cat "$RAFT_ROOT/calendar" 2>/dev/null || date -u -d "${NEXT_BACKUP:-12 hours}" "+Next elapse: %a %F %T UTC"
@@ -141,6 +143,12 @@ class Loopback:
         Path(version, "prelude").write_text(prelude)
         shutil.copy(STAND_INS / "install.sh", version)
         return version
+
+    def install_python(self, *numbers: int) -> None:
+        """Give machines the python3.15 that a package needs from 0.15.0 on."""
+        for number in numbers:
+            (self.root(number) / "usr/local/bin").mkdir(parents=True, exist_ok=True)
+            (self.root(number) / "usr/local/bin/python3.15").symlink_to(os.path.realpath(sys.executable))
 
     def write_file(self, *voters: int, learner: int = 0, directory: str = "prod", name: str = "prod") -> None:
         kinds = dict.fromkeys(voters, "voter") | ({learner: "learner"} if learner else {})

@@ -91,4 +91,4 @@ def test_the_bootstrap_says_that_venv_is_missing(tmp_path: Path) -> None:
     python = install_program(tmp_path, "old", f'case $* in *"-m venv"*) exit 1;; esac; exec {sys.executable} "$@"')
     options = ("--prefix", "prefix", "--install-only")
     done = run(tmp_path, CLUSTERS / "scripted-bootstrap.sh", "n1", *options, PYTHON=str(python))
-    assert (done.returncode, "python3-venv" in done.stderr) == (2, True), done.stderr
+    assert (done.returncode, "python3.15-venv" in done.stderr) == (2, True), done.stderr

@@ -1,12 +1,15 @@
 """Which of the kept packages a machine gets."""
 
+import sys
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import patch
 
 import pytest
 
 from raftctl.deploy.facts import Platform
 from raftctl.deploy.packages import Packages, Wanted
+from raftctl.deploy.versions import programs_of
 from raftnode.cli_common.errors import UsageError
 from tests.support.paths import ROOT
 
@@ -40,6 +43,33 @@ def test_only_a_machine_with_dpkg_gets_a_kept_debian_package(tmp_path: Path) -> 
     packages = Packages(None, tmp_path)
     assert packages.kept_copy(PLATFORM._replace(format="deb"), "") == package
     assert packages.kept_copy(PLATFORM, "") is None
+
+
+@pytest.mark.parametrize(("version", "fits"), [("0.14.0+1+py3.11", False), ("0.15.0+1.cp315", True)])
+def test_only_a_package_of_the_last_release_depends_on_the_systems_python(tmp_path: Path, version, fits) -> None:
+    """A new machine may have a newer Debian than the others."""
+    (tmp_path / "wheels").mkdir()
+    (tmp_path / "wheels/VERSION").write_text(version)
+    packages, newer = Packages(None, tmp_path / "kept"), PLATFORM._replace(python="3.13")
+    report = SimpleNamespace(package=version, platform=PLATFORM, can_export=True)
+    facts, wanted = SimpleNamespace(package="", asked={"m1": "n1"}), programs_of(version)
+    with patch("raftctl.deploy.packages.related_reports", return_value={"m1": report}):
+        assert packages.origin(Wanted(newer, wanted), facts) == ("n1" if fits else None)
+        kept = packages.keep(PLATFORM, tmp_path / "wheels")
+        assert packages.origin(Wanted(newer, wanted), facts) == (kept if fits else None)
+        assert packages.origin(Wanted(PLATFORM._replace(machine="aarch64"), wanted), facts) is None
+
+
+@pytest.mark.parametrize(("version", "option"), [("0.14.0+1+py3.15", True), ("0.15.0+1.cp315", False)])
+def test_only_a_checkout_of_the_last_release_builds_for_the_systems_python(tmp_path, monkeypatch, version, option):
+    monkeypatch.delenv("PYTHON", raising=False)
+    (tmp_path / "raftnode").mkdir()
+    script = tmp_path / "packaging/build.sh"
+    script.parent.mkdir()
+    script.write_text(f'#!/bin/sh\nif [ "$1" = --print-version ]; then echo {version}; else echo "$PYTHON $*"; fi\n')
+    script.chmod(0o755)
+    words = str(Packages(str(tmp_path), tmp_path).get(PLATFORM, tmp_path, None))
+    assert (words.startswith(f"{sys.executable} "), "--python-version 3.11" in words) == (True, option)
 
 
 def test_macos_builds_no_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

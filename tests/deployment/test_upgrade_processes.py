@@ -39,6 +39,27 @@ def test_a_faulty_package_reaches_one_machine_and_is_taken_back(site: Loopback) 
     assert not site.deploy(f"--upgrade --package {good}")["changed"]
 
 
+def test_only_a_package_that_needs_python_3_15_is_refused_without_it(site: Loopback) -> None:
+    """The upgrade would otherwise stop halfway. A learner's machine counts too."""
+    numbers, new = (1, 2, 3), site.package("0.15.0+1")
+    site.form(1, 2, learner=3)
+    site.install_python(2)
+    upgrade, before = f"--upgrade --restart --yes --package {new}", list(map(site.process, numbers))
+    for options in ("", "--dry-run"):
+        assert site.deploy(f"{upgrade} {options}", 6)["error"].endswith("3.15 on n1 (127.0.0.1), n3 (127.0.0.3)")
+    assert (list(map(site.installed, numbers)), list(map(site.process, numbers))) == ([[FIRST]] * 3, before)
+    site.install_python(1, 3)
+    site.deploy(upgrade)
+
+    site.write_file(1, 2, 4, learner=3)
+    assert site.deploy(code=6)["error"].endswith("3.15 on n4 (127.0.0.4)")
+    site.write_file(1, 2, learner=3)
+    for number in numbers:
+        (site.root(number) / "usr/local/bin/python3.15").unlink()
+    site.deploy(f"--upgrade --restart --yes --package {FIRST}")
+    assert list(map(site.installed, numbers)) == [[FIRST, new, FIRST]] * 3
+
+
 def test_an_old_cluster_is_upgraded_with_a_stop(site: Loopback) -> None:
     """Only the machines' packages claim the old release. A faulty package must not bring that release back."""
     numbers, old = (1, 2, 3), "0.11.0+1"
@@ -53,6 +74,11 @@ def test_an_old_cluster_is_upgraded_with_a_stop(site: Loopback) -> None:
     assert site.raftctl("tls node n1 -f prod/cluster.toml --install", 2)["code"] == "E_VERSION"
     assert "--retire" not in site.deploy(f"--package {site.package(old)}", 2)["next"]
     assert set(map(site.process, numbers)) == before
+
+    advice = site.deploy(code=2)["next"]
+    assert advice.index("install Python 3.15 on n1, n2 and n3") < advice.index("--retire")
+    site.install_python(*numbers)
+    assert "Python" not in site.deploy(code=2)["next"]
 
     site.deploy("--retire --yes")
     faulty = site.package("0.15.0+0", f'[ "$RAFT_ROOT" != {site.root(2)} ] || exit 1')

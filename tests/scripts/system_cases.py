@@ -1,10 +1,9 @@
 """The steps of `raftctl deploy`, and the scripts in packaging/. All but the build need a throwaway system."""
 
 import json
-import os
 import platform
 import shutil
-import sys
+import subprocess
 import zipfile
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from tests.scripts.machine import HERE, Machine, write
 from tests.scripts.node_cases import identities, new_node, save_backups, wheels, write_new_id
 from tests.support.paths import ROOT
 
+FIND_PYTHON = ROOT / "raftctl/deploy/machine/find-python.sh"
 PACKAGING = ROOT / "packaging"
 DATA = "/var/lib/elsewhere"
 
@@ -133,6 +133,9 @@ def installed(machine: Machine, root: str) -> Path:
     machine.boot_systemd(machine.start(f"{root}/env.running/bin/python").pid)
     for name in ("packages/raftctl/__init__.py", "env.running/file", "env.unneeded/file"):
         write(machine.root / root[1:] / name, "")
+    if subprocess.run(["sh", FIND_PYTHON], capture_output=True).returncode:
+        pytest.skip("a package needs a python3.15 in /usr/local/bin or /usr/bin")
+    shutil.copy(FIND_PYTHON, machine.root / root[1:] / "find-python")
     shutil.copy(PACKAGING / "activate.sh", machine.root / root[1:] / "activate")
     (machine.root / root[1:] / "activate").chmod(0o755)
     return machine.root / root[1:] / "env.running/file"
@@ -141,8 +144,6 @@ def installed(machine: Machine, root: str) -> Path:
 @case("activate", "postinst", "prerm", "postrm", slow=True)
 def debian_package(machine: Machine, script: str) -> Run:
     in_use = installed(machine, "/usr/lib/raftctl")
-    if script == "postinst" and not os.path.exists("/usr/bin/python3"):
-        pytest.skip("a Debian package needs /usr/bin/python3")
     words = {
         "activate": ["/usr/lib/raftctl/activate", machine.stubs / "python"],
         "postinst": [PACKAGING / "debian/postinst", "configure"],
@@ -150,12 +151,24 @@ def debian_package(machine: Machine, script: str) -> Run:
     return Run(words, lambda _: (machine.system(), machine.effects), lambda: script == "postrm" or in_use.exists())
 
 
+@case()
+def checkout_environment(machine: Machine) -> Run:
+    """An environment of another Python must be neither used nor changed."""
+    for file in ("packaging/venv.sh", "raftctl/deploy/machine/common.bash"):
+        write(machine.home / file, (ROOT / file).read_text())
+    other = write(machine.home / ".venv/pyvenv.cfg", "version = 3.11")
+    machine.stand_in("python", 'if [ "$2" = venv ]; then mkdir -p "$3"; fi')
+    wanted = f"{machine.home}/.venv/3.15\n"
+    return Run(["packaging/venv.sh"], lambda done: done.stdout, lambda: other.read_text() == "version = 3.11", wanted)
+
+
 @case(slow=True)
 def install_wheels(machine: Machine) -> Run:
     in_use = installed(machine, "/usr/local/lib/raftctl")
     package = machine.home / "wheels"
-    write(package / "VERSION", f"0.14.0 3.{sys.version_info.minor} {platform.machine()}\n")
+    write(package / "VERSION", f"0.15.0 3.15 {platform.machine()}\n")
     write(package / "files/lib/raftctl/activate", (PACKAGING / "activate.sh").read_text())
+    write(package / "files/lib/raftctl/find-python", FIND_PYTHON.read_text())
     shutil.copy(PACKAGING / "install-wheels.sh", package / "install.sh")
     with zipfile.ZipFile(package / "pip-1.whl", "w") as wheel:
         wheel.write(HERE / "pip_stand_in.py", "pip/__main__.py")
