@@ -1,7 +1,7 @@
 """Debian machines with systemd, sshd and sudo: containers of systemd-nspawn on a network of their own.
 
-The host must be Debian, with debootstrap, systemd-container and iproute2, and the caller must be root. The host need
-not run systemd. Machine N has the address 10.0.0.N, and no route to the host or beyond.
+The host must be Debian, with debootstrap, systemd-container, iproute2 and micromamba, and the caller must be root. The
+host need not run systemd. Machine N has the address 10.0.0.N, and no route to the host or beyond.
 """
 
 import contextlib
@@ -10,19 +10,23 @@ import platform
 import shlex
 import subprocess
 import sys
+import tempfile
 import time
 import tomllib
 import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from tests.compatibility.releases import COMMITS
+from tests.compatibility.releases import COMMITS, LAST
+from tests.support.documents import OPERATIONS, blocks
 from tests.support.git import git_output
 from tests.support.paths import ROOT
 
 PACKAGES = "systemd,systemd-sysv,dbus,openssh-server,sudo,python3,python3-venv,man-db,fish,tcsh"
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin", "LANG": "C.UTF-8"}
 STEP_SECONDS = 600
+PACK_PYTHON, UNPACK_PYTHON = blocks(OPERATIONS["install"].replace("\n   ", "\n"), "sh")[:2]
+"""The guide's two steps that give Debian a Python 3.15."""
 
 PREPARE_IMAGE = r"""
 useradd --create-home --shell /bin/bash admin
@@ -72,6 +76,13 @@ def requirement_sets() -> Iterator[list[str]]:
         ]
 
 
+def pack_python(archive: Path) -> None:
+    """Take the guide's first step, with a strict umask."""
+    with tempfile.TemporaryDirectory(dir=archive.parent) as folder:
+        host("env", "--chdir", folder, "bash", "-ec", f"umask 077\n{PACK_PYTHON}")
+        Path(folder, "python.tar.gz").rename(archive)
+
+
 def make_image(cache: Path) -> Path:
     """Return the root directory of a fresh machine, which is built once. Its /srv/wheels stands in for PyPI."""
     image = cache / "image"
@@ -85,12 +96,19 @@ def make_image(cache: Path) -> Path:
         host("unshare", "--mount", "debootstrap", *options, suite, partial, mirrors.split()[0])
         host("chroot", partial, "bash", "-ec", PREPARE_IMAGE)
         partial.rename(image)
-    version = host("chroot", image, "/usr/bin/python3", "--version").split()[1]
-    options = ("--only-binary", ":all:", "--python-version", version, "--dest", str(image / "srv" / "wheels"))
+    if not (image / "usr/local/bin/python3.15").is_symlink():
+        pack_python(cache / "python.tar.gz")
+        host("tar", "-xzf", cache / "python.tar.gz", "-C", image)
+    download = (sys.executable, "-m", "pip", "download", "--only-binary", ":all:", "--dest", image / "srv/wheels")
     # The tests' gRPC client needs h2.
-    for requirements in (["pip", "setuptools", "h2"], *requirement_sets()):
-        host(sys.executable, "-m", "pip", "download", *options, *requirements)
-    host(sys.executable, "-m", "pip", "download", *options, "--requirement", ROOT / "packaging/requirements.txt")
+    host(*download, "pip", "setuptools", "h2")
+    host(*download, "--requirement", ROOT / "packaging/requirements.txt")
+    # The releases run on Debian's own Python.
+    version = host("chroot", image, "/usr/bin/python3", "--version").split()[1]
+    (cache / "pins.txt").write_bytes(git_output("show", f"{COMMITS[LAST]}:packaging/requirements.txt"))
+    _, *released = requirement_sets()
+    for requirements in (["pip", "setuptools"], ["--requirement", cache / "pins.txt"], *released):
+        host(*download, "--python-version", version, *requirements)
     return image
 
 

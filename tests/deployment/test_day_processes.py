@@ -13,8 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.compatibility.releases import COMMITS
-from tests.deployment.machines import Machine, host, make_image, network
+from raftnode import __version__
+from tests.compatibility.releases import COMMITS, LAST
+from tests.deployment.machines import UNPACK_PYTHON, Machine, host, make_image, network, pack_python, wait_until
 from tests.support.documents import OPERATIONS, blocks
 from tests.support.paths import ROOT
 
@@ -102,6 +103,8 @@ for host in sys.argv[1:]:
             assert time.monotonic() < deadline, error
             time.sleep(0.2)
 """
+BACKUPS = "/var/lib/raftnode-backups"
+REMOVE_PYTHON = "sudo rm -rf /usr/local/bin/python3.15 /opt/python3.15-*"
 WIPE = "sudo systemctl stop raftnode{,-gateway}; sudo find /var/lib/raftnode{,-backups} -mindepth 1 -delete"
 WRITER = """
 import time
@@ -222,7 +225,7 @@ def edit_nodes(ops: Machine, *, delete: tuple[int, ...] = (), add: tuple[int, ..
 
 def install(ops: Machine) -> None:
     assert documented("install", "raftctl deploy") == DEPLOY
-    step("build and install", ops, "cd checkout\n" + blocks(OPERATIONS["install"], "sh")[0].rstrip())
+    step("build and install", ops, "cd checkout\n" + documented("install", "packaging/build.sh &&"))
 
 
 def assert_gateways_serve(ops: Machine, nodes: dict[str, Machine], value: str) -> None:
@@ -383,6 +386,79 @@ def test_a_revocation_holds(boot: Boot, ops: Machine) -> None:
     reissue = shlex.quote(REISSUE)
     ops.type(f"/usr/lib/raftctl/current/bin/python -c {reissue} {' '.join(clients)}")
     assert_refused(*clients)
+
+
+def assert_runs(ops: Machine, nodes: dict[str, Machine], release: str, python: str) -> None:
+    """The nodes and gateways serve with this release and a Python under this path, and the timer saves backups."""
+    assert_healthy(ops, *nodes)
+    assert_gateways_serve(ops, nodes, "hello")
+    for machine in nodes.values():
+        assert machine.type("dpkg-query -W -f '${Version}' raftctl").startswith(f"{release}+")
+        for process in (GATEWAY, GATEWAY.removesuffix("-gateway")):
+            assert machine.type(f"sudo readlink /proc/$({process})/exe").startswith(python)
+    before = {folder: set(folder.glob("*.snap.json")) for folder in (m.path(BACKUPS) for m in nodes.values())}
+    wait_until(lambda: all(set(folder.glob("*.snap.json")) - old for folder, old in before.items()), "new backups")
+
+
+def reboot_in_turn(ops: Machine, nodes: dict[str, Machine]) -> None:
+    for machine in nodes.values():
+        machine.destroy()
+        machine.boot()
+        ops.type("raftctl wait --health healthy --timeout 2m")
+        wait_until(
+            lambda m=machine: m.type("systemctl is-active raftnode-gateway || true") == "active\n", "its gateway"
+        )
+
+
+def test_the_last_release_goes_from_debians_python_to_this_version_and_back(
+    boot: Boot, ops: Machine, tmp_path: Path
+) -> None:
+    """All machines begin without Python 3.15, and get it as the guide says."""
+    nodes = {f"n{number}": bare(boot(10 + number)) for number in (1, 2, 3)}
+    for machine in (ops, *nodes.values()):
+        machine.type(REMOVE_PYTHON)
+    host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", COMMITS[LAST])
+    ops.unpack(tmp_path / "old.tar", "old")
+    ops.write("prod/backup.toml", 'schedule = "*:*:0/20"\n')
+    step(f"deploy {LAST}", ops, f"cd old; sudo apt install $(packaging/build.sh); {DEPLOY} --gateway")
+    ops.type("raftctl kv put greeting hello")
+    assert "uv python install 3.15" in ops.type("checkout/packaging/build.sh", code=2)
+    ops.path("/home/admin/python.tar.gz").write_bytes(Path(CACHE, "python.tar.gz").read_bytes())
+    ops.type(UNPACK_PYTHON.splitlines()[0])
+    install(ops)
+    upgrade = f"cd checkout; {documented('upgrade', 'raftctl deploy ~/prod/cluster.toml --upgrade')}"
+
+    with writing(ops):
+        step("deploy with the new raftctl", ops, DEPLOY)
+        before = [machine.type(STATE) for machine in nodes.values()]
+        assert "Python 3.15 on n1 (10.0.0.11), n2 (10.0.0.12), n3 (10.0.0.13)" in ops.type(upgrade, code=6)
+        ops.type("scp checkout/dist/raftctl_*.deb 10.0.0.11:new.deb")
+        assert "PYTHON ON THE MACHINES" in nodes["n1"].type("sudo dpkg --install new.deb", code=1)
+        assert [machine.type(STATE) for machine in nodes.values()] == before
+        assert_runs(ops, nodes, LAST, "/usr/bin/python3.")
+
+        ops.type(UNPACK_PYTHON)
+        step("upgrade", ops, upgrade)
+        assert_runs(ops, nodes, __version__, "/opt/python3.15-")
+        reboot_in_turn(ops, nodes)
+        assert_runs(ops, nodes, __version__, "/opt/python3.15-")
+        assert "changed: false" in ops.type(upgrade)
+
+        former = nodes["n1"].type("dirname $(dirname $(realpath /usr/local/bin/python3.15))").strip()
+        pack_python(tmp_path / "python.tar.gz")
+        ops.path("/home/admin/python.tar.gz").write_bytes((tmp_path / "python.tar.gz").read_bytes())
+        ops.type(UNPACK_PYTHON)
+        step("update Python", ops, f"{DEPLOY} --restart")
+        side_by_side(nodes, f"sudo rm -r {former}")
+        assert_runs(ops, nodes, __version__, nodes["n1"].type("realpath /usr/local/bin/python3.15").strip())
+
+        nodes["n3"].type("sudo rm /usr/local/bin/python3.15")
+        step("go back", ops, documented("upgrade", "raftctl deploy ~/prod/cluster.toml --upgrade --package"))
+        side_by_side(nodes, REMOVE_PYTHON)
+        assert_runs(ops, nodes, LAST, "/usr/bin/python3.")
+        reboot_in_turn(ops, nodes)
+        assert_runs(ops, nodes, LAST, "/usr/bin/python3.")
+    ops.type("raftctl cluster verify")
 
 
 def upgrade_with_a_stop(ops: Machine, nodes: dict[str, Machine]) -> None:

@@ -8,8 +8,8 @@
 #   node.sh down                  end everything, and remove the volumes and cgroups
 #
 # The node has its own network, mount, process and cgroup namespaces, and no route to the host or beyond. It sees the
-# kernel's settings read-only, except those of its network. No image is pulled: Debian with its own Python stands in for
-# the Dockerfile's base.
+# kernel's settings read-only, except those of its network. No image is pulled: Debian with conda-forge's Python stands
+# in for the Dockerfile's base.
 #
 # A pod gets a new address in 10.244.0.0/24 at each start, and the DNS caches the old one for 30 seconds. There is no
 # kube-proxy, so only headless services work. A volume is a directory of root with a lost+found, and is never used twice.
@@ -53,18 +53,20 @@ builder() { # buildah, without a network, and with mounts that end with it
 }
 
 base_images() { # REQUIREMENTS...
-  local base=$dir/base mirror suite version requirements
+  local base=$dir/base mirror suite requirements
   if cmp -s "$dir/base.done" <<<"$*"; then return; fi
   suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
   mirror=$(apt-get indextargets --format '$(REPO_URI)' "Release: $suite" 'Origin: Debian' | sed -n 1p)
   [ -n "$mirror" ] || die "apt knows no mirror of Debian $suite: run apt-get update"
   rm -rf --one-file-system "$base" && mkdir -p "$base"
-  unshare -m debootstrap --variant=minbase --include=python3,python3-venv,python3-pip,python-is-python3 \
-    "$suite" "$base/root" "$mirror" >"$dir/debootstrap.log" 2>&1 || die "debootstrap failed: see $dir/debootstrap.log"
-  version=$(chroot "$base/root" /usr/bin/python3 -c 'import sys; print("%d.%d" % sys.version_info[:2])')
+  unshare -m debootstrap --variant=minbase "$suite" "$base/root" "$mirror" >"$dir/debootstrap.log" 2>&1 ||
+    die "debootstrap failed: see $dir/debootstrap.log"
+  micromamba create --quiet --yes --always-copy --prefix "$base/root/opt/python" --relocate-prefix /opt/python \
+    --channel conda-forge python=3.15 pip >/dev/null
+  ln -s /opt/python/bin/{python,python3,python3.15,pip} "$base/root/usr/local/bin/"
   for requirements; do
-    python3 -m pip download --quiet --disable-pip-version-check --only-binary :all: --dest "$base/root/srv/wheels" \
-      --python-version "$version" --requirement /dev/stdin <<<"$requirements"
+    python3.15 -m pip download --quiet --disable-pip-version-check --only-binary :all: --dest "$base/root/srv/wheels" \
+      --requirement /dev/stdin <<<"$requirements"
   done
   printf '[global]\nno-index = true\nfind-links = /srv/wheels\n' >"$base/root/etc/pip.conf"
   rm -rf "$base"/root/{var/cache/apt/archives/*.deb,var/lib/apt/lists/*,usr/share/{doc,man,locale},dev/*}
