@@ -5,6 +5,7 @@ import contextlib
 import io
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -22,6 +23,8 @@ from raftnode.client import Client
 from raftnode.client.deadline import Deadline
 from raftnode.embedded import Node
 from raftnode.storage.data_dir import origin_of, read_identity
+from raftnode.storage.filesystem import RealFilesystem
+from raftnode.storage.revocation_file import read_revocations
 from raftnode.testing.cluster import running_node
 from raftnode.wire.client import ChangeMembers, GetStatus, MemberAction, MemberOperation
 from tests.compatibility.gateway import ALL_KEYS, call, contents, running_gateway
@@ -32,6 +35,7 @@ from tests.support.processes import free_ports, hold_port, python_module
 
 STORES, EMBEDDED, GATEWAYS, DEPLOYMENTS = map(find, ("*/data", "*/embedded", "*/gateway", "*/deployment"))
 PASTS, BOOTED, DRILLS, JOINED = map(find, ("*/past", "*/boot", "*/drill", "*/joined"))
+ACCESS = find("*/access")
 RECORDS = [name.removesuffix("/n1/tls/deployment.json") for name in find("*/deployment/n1/tls/deployment.json")]
 """The deployments whose machines hold the record."""
 SPARE_RECORDS = [name.removesuffix("/backups") for name in find("*/deployment/backups")]
@@ -82,7 +86,7 @@ def lines(text: str) -> list[dict[str, Any]]:
 
 
 @pytest.mark.parametrize(
-    "old", STORES + EMBEDDED + GATEWAYS + PASTS + BOOTED + DEPLOYMENTS + DRILLS + JOINED, indirect=True
+    "old", STORES + EMBEDDED + GATEWAYS + PASTS + BOOTED + DEPLOYMENTS + ACCESS + DRILLS + JOINED, indirect=True
 )
 def test_a_directory_is_read_as_its_release_read_it(old: Path, copy: Path) -> None:
     """Identity, hard state, every entry, the snapshot and the events: every field that was printed, in its order."""
@@ -173,10 +177,10 @@ def test_an_export_is_imported_whole(backup: Path, tmp_path: Path) -> None:
         assert keys_in(raftctl(tmp_path, "kv", "export", "-e", address)) == keys_in(backup.read_text())
 
 
-def restore(backup: Path, folder: Path) -> str:
+def restore(backup: Path, folder: Path, name: str = "embedded") -> str:
     """Make the directory n1 of a new cluster in this folder. Return the node's address."""
     address = f"127.0.0.1:{free_ports(1)[0]}"
-    cluster = {"name": "embedded", "id": f"new@{datetime.now(UTC):%Y%m%dT%H%M%SZ}"}
+    cluster = {"name": name, "id": f"new@{datetime.now(UTC):%Y%m%dT%H%M%SZ}"}
     node = {"id": 1, "name": "n1", "address": address, "data_dir": "n1"}
     (folder / "new.toml").write_text(tomli_w.dumps({"cluster": cluster, "node": [node]}))
     raftctl(folder, "snapshot", "restore", str(backup), "-f", "new.toml", "--name", "n1")
@@ -373,6 +377,50 @@ def test_a_deployment_keeps_its_ca_its_clients_and_its_revocations(old: Path, de
     assert (deployed / "pki" / "access.toml").read_text() == (old / "n1" / "tls" / "access.toml").read_text()
 
 
+def shared_in(data_dir: Path) -> tuple[str, ...]:
+    return read_revocations(RealFilesystem(), str(data_dir)).revocations
+
+
+@pytest.mark.parametrize("old", ["0.13.0/deployment"], indirect=True)
+def test_status_says_how_to_share_the_revocations_of_a_cluster_that_had_no_list(
+    old: Path, deployed: Path, capsys
+) -> None:
+    """That cluster has skipped 0.14.0."""
+    address = json.loads((old / "inspect.json").read_text())["configuration"]["voters"][0]["address"]
+    hold_addresses(old)
+    with running(deployed.parent, address):
+        raftctl(deployed, "status", "-e", address)
+        raftctl(deployed, *shlex.split(capsys.readouterr().err.rpartition("raftctl ")[2]))
+        raftctl(deployed, "status", "-e", address)
+        assert "tls revoke" not in capsys.readouterr().err
+    assert shared_in(deployed.parent / "n1") == ("name:intern",)
+
+
+@pytest.mark.parametrize("old", ACCESS, indirect=True)
+@pytest.mark.parametrize("is_restored", [False, True], ids=["directory", "backup"])
+def test_credentials_keep_both_kinds_of_prefix_and_the_shared_revocations(
+    old: Path, deployed: Path, is_restored: bool
+) -> None:
+    """shop and intern have certificates, and ci and script have tokens. The node's access.toml revokes nothing."""
+    folder = deployed.parent
+    if is_restored:
+        (folder / "n1").rename(folder / "former")
+        address = restore(old / "backup.snap", folder, name="prod")
+        (folder / "former" / "tls").rename(folder / "n1" / "tls")
+    else:
+        address = read_identity(old / "n1").address
+        hold_addresses(old)
+
+    def codes(client: str) -> list[int]:
+        lines = ("get config/color", "put config/color red", "put orders/1 paid", "get other")
+        options = ("-e", address, "--credentials", f"{deployed}/pki/{client}", "--timeout=60s")
+        return [run(["kv", *line.split(), *options]) for line in lines]
+
+    with running(folder, address):
+        assert list(map(codes, ("shop", "ci"))) == [[0, 9, 0, 9]] * 2
+        assert list(map(codes, ("intern", "script"))) == [[9, 9, 9, 9]] * 2
+
+
 @pytest.mark.parametrize("old", DEPLOYMENTS, indirect=True)
 def test_deploy_reads_the_directory_and_misses_only_the_machine(old: Path, deployed: Path) -> None:
     """A file that it cannot read gives the exit code 2."""
@@ -430,6 +478,7 @@ def test_deploy_continues_the_record_on_a_machine(old: Path, site: Loopback) -> 
     process, upgraded = site.process(1), stamp_in(Path("prod"))
     assert (site.deploy()["steps"], stamp_in(Path("prod"))) == ([], upgraded)
     assert site.raftctl("kv get billing/1")["value"] == "paid"
+    assert shared_in(site.data(1)) == ("name:intern",)
     site.raftctl("tls revoke billing -f prod/cluster.toml")
     site.deploy()
     stamp = stamp_in(Path("prod"))
