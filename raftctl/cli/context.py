@@ -83,7 +83,6 @@ class CommandContext:
 
     def patience(self) -> Patience:
         """Return a deadline in `timeout` seconds, which progress moves unless --timeout was given."""
-
         return Patience(self.timeout, is_fixed=self.has_timeout)
 
     def option(self, name: str) -> Any:
@@ -140,7 +139,6 @@ class CommandContext:
 
     def context_advice(self, error: CommandError) -> str:
         """Return the advice for a context that does not fit the nodes; "" if it may fit."""
-
         if not self.command.connects:
             return ""
         cause = error.__cause__
@@ -253,7 +251,6 @@ class CommandContext:
 
         Raises CommandError.
         """
-
         if self.recording is not None:
             return Cluster(self.recording.endpoints, Deadline(self.timeout), recording=self.recording)
         if not self.timeout and not asks_once:
@@ -389,7 +386,6 @@ class CommandContext:
 
     def progress(self) -> ProgressReporter:
         """Return the progress reporter: it updates one line on a terminal, else it prints a line every five seconds."""
-
         return progress_reporter()
 
 

@@ -97,7 +97,6 @@ def _take_cluster_file(path: str, given: list[str]) -> str:
 
 def _show_cluster(path: str, file: str, given: list[str]) -> str:
     """Return the advice for a command that only reads, and has a cluster file where it takes none."""
-
     command = registry.load(path)
     if any(param.name in ("path", "cluster_file") for param in command.own_params):
         arguments = valid_arguments(path, [file, *given], ()) or valid_arguments(path, ["-f", file, *given], ())

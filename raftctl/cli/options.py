@@ -108,7 +108,6 @@ def require_yes(yes: bool, what: str, what_next: str) -> None:
 
 def confirm(question: str) -> None:
     """Ask the person at the terminal. Raises UsageError unless the answer is yes, Interrupted."""
-
     sys.stderr.write(wrap_lines(f"{question} [y/N]", terminal_width(sys.stderr)) + " ")
     sys.stderr.flush()
     answer = ""

@@ -105,7 +105,6 @@ def delete_cluster(given: list[str], literal: Sequence[str]) -> str:
 
 def _show_logs(given: list[str], _literal: Sequence[str]) -> str:
     """Return the advice for `cluster logs`, in which -f may mean --follow."""
-
     file, names = _file_and_nodes(given)
     try:
         listed = load_cluster_file(cluster_file_at(file or "."), warn=lambda *_: None).nodes

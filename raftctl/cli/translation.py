@@ -202,7 +202,6 @@ def _translate_options(command: Command, given: Sequence[str], literal: Sequence
 
 def _may_be_nodes(words: Sequence[str]) -> bool:
     """Return whether words in the place of FILE can be nodes of the cluster file in the working directory."""
-
     try:
         file = load_cluster_file("cluster.toml", data_dirs=False, warn=lambda *_: None)
     except UsageError:

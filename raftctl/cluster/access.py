@@ -191,7 +191,6 @@ def _unshared_problems(nodes: Mapping[str, _InUse], known: KnownAccess) -> Itera
 
 
 def _listed_unshared_problems(lists: Survey, in_file: frozenset[str]) -> Iterator[Problem]:
-
     unshared, _ = carry_over(lists, in_file | lists.unshared)
     if not unshared:
         return

@@ -120,7 +120,6 @@ def read_gateways(cluster: Cluster, view: View, members: Sequence[Member], timeo
 
 def _read_gateway(cluster: Cluster, view: View, listing: Listing, deadline: Deadline) -> None:
     """Read all pages. Raises OSError, ValueError."""
-
     if serves_only_its_machine(view, listing.url):
         raise ValueError(ONLY_LOCAL)
     identity, agent = gateway_identity(view.name, listing.member.name), f"{OWN_PROGRAM}/{__version__}"

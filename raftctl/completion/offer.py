@@ -106,7 +106,6 @@ def _contexts(_line: Line, _begun: str) -> Iterable[str]:
 
 def _nodes(line: Line, _begun: str) -> Iterable[str]:
     """Return the nodes of the cluster file that the line names."""
-
     path = cluster_file_at(line.text("cluster_file"))
     if line.arguments and line.command and any(param.declaration is FILE_ARGUMENT for param in line.command.params):
         path = cluster_file_at(line.arguments[0])
@@ -185,14 +184,12 @@ class _Nodes:
 
 
 def _members(line: Line, _begun: str) -> Iterable[str]:
-
     with _Nodes(line) as nodes:
         return [member.name for member in nodes.ask(GetStatus(0)).status.members]
 
 
 def _keys(line: Line, begun: str) -> Iterable[str]:
     """Return the first keys that begin like this, in hexadecimal where the line says so."""
-
     hex_ = bool(line.raw.get("hex_"))
     typed = decode_text(begun[: len(begun) // 2 * 2] if hex_ else begun, hex_=hex_, what="key")
     found: list[str] = []

@@ -93,7 +93,6 @@ def key_advice(pki: Pki, path: Path, host: str) -> Advice:
 
 def _is_newer(pki: Pki, name: str, text: str) -> bool:
     """Return whether a machine's certificate comes from another copy of the directory, which has renewed it."""
-
     try:
         found = read_certificates(text.encode())[0]
         if found.identity.name != name or pki.is_revoked(found) or found.issuer not in pki.authority_names:
@@ -201,7 +200,6 @@ def shares_authority(pki: Pki, authorities: str) -> bool:
 
 def authorities_except(authorities: str, names: Collection[str]) -> list[str]:
     """Return the other certificates in the text of a ca.crt; none if it is damaged."""
-
     try:
         return [text for text in pem.certificates(authorities) if subjects_of(text.encode())[0] not in names]
     except ValueError:
@@ -210,7 +208,6 @@ def authorities_except(authorities: str, names: Collection[str]) -> list[str]:
 
 def authority_names_in(authorities: str) -> list[str]:
     """Return the CAs in the text of a ca.crt, the newest last; none if it is empty or damaged."""
-
     try:
         return subjects_of(authorities.encode())
     except ValueError:
@@ -219,14 +216,12 @@ def authority_names_in(authorities: str) -> list[str]:
 
 def untrusted_by(pki: Pki, authorities: str) -> list[Certificate]:
     """Return the CAs of pki/ that the text of another ca.crt lacks."""
-
     own = pem.certificates(pki.read(pki.authorities_file).decode("ascii", "replace"))
     return [read_certificates(text.encode())[0] for text in own if not _blocks(text) & _blocks(authorities)]
 
 
 def recorded_certificates(record: Deployment) -> list[tuple[Certificate, str]]:
     """Return each intact certificate that a record lists as issued, with its text."""
-
     found = []
     for text in record.issued.values():
         try:
@@ -241,7 +236,6 @@ def recorded_certificates(record: Deployment) -> list[tuple[Certificate, str]]:
 
 def recorded_clients(record: Deployment) -> list[tuple[Certificate, str]]:
     """Return a record's valid certificates of clients. A gateway's is left out, because it is lost with its machine."""
-
     return [(found, text) for found, text in _valid_clients(record) if not hosts_of(text.encode())]
 
 
@@ -253,7 +247,6 @@ def recorded_services(record: Deployment) -> list[tuple[Certificate, str]]:
 
 def recorded_gateway_hosts(record: Deployment) -> set[str]:
     """Return the hosts in a record's valid certificates of gateways."""
-
     return {host for _, text in _valid_clients(record) for host in hosts_of(text.encode())}
 
 
@@ -274,7 +267,6 @@ def valid_certificates(record: Deployment) -> list[tuple[Certificate, str]]:
 
 def installed_serials(report: MachineReport, node: str) -> dict[str, str]:
     """Return the intact certificates that a machine has for this node and its gateway, by name."""
-
     serials = {}
     for name, service in ((node, report.node), (node + GATEWAY_SUFFIX, report.gateway)):
         # A machine without a valid certificate cannot be locked out.

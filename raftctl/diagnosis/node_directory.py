@@ -186,7 +186,6 @@ def read_node_directory(data_dir: str) -> NodeDirectory:
 
 
 def _ask_waiting_node(data_dir: str) -> tuple[str, str, bool] | None:
-
     try:
         answer = request_reload(Path(data_dir), PEER_QUERY_TIMEOUT_S)
     except CommandError:
@@ -208,7 +207,6 @@ def _check_readable(data_dir: str) -> None:
 
 def _find_obstacle(data_dir: str, *, with_ports: bool) -> CommandError | None:
     """Return why a node could not start, in the words of `raftnode run`. `with_ports`: try its ports and lock."""
-
     try:
         with denials_explained(data_dir):
             if not with_ports:

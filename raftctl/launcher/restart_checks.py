@@ -53,7 +53,6 @@ def check_disks(nodes: Sequence[ClusterNode], advice: FileAdvice) -> None:
 
 def check_node(node: ClusterNode) -> None:
     """Refuse a node that would start in another way than it runs, or that would reject its settings or TLS files."""
-
     if difference := other_start(node.data_path):
         raise RefusedError(
             f"cannot start {node.name} in the same way as it runs",
@@ -74,7 +73,6 @@ def _settings_of(node: ClusterNode) -> NodeSettings:
 
 def check_gateway_files(file: ClusterFile, node: ClusterNode) -> None:
     """Refuse a node's gateway that would reject its TLS files."""
-
     name, pki = gateway_of(file, node).name, open_pki_beside(str(file.path))
     pki.check_exists()
     files = gateway_files(pki.directory / name)
@@ -91,7 +89,6 @@ def check_gateway_files(file: ClusterFile, node: ClusterNode) -> None:
 
 def check_grpc(gateway: ClusterNode) -> list[str]:
     """Refuse a gateway that would lose gRPC. Return a warning if its log does not show whether it had gRPC."""
-
     if HAS_GRPC or (has_served := has_served_grpc(gateway)) is False:
         return []
     why = "this installation lacks the extra etcd"

@@ -25,7 +25,6 @@ def admin_in(pki: Path) -> str:
 
 
 def _is_admitted(directory: Path) -> bool:
-
     try:
         certificate = Credentials(directory).certificate
         access = AccessList.load(directory.parent / ACCESS_FILE)

@@ -215,5 +215,4 @@ def _context(name: str, context: str) -> Origin:
 
 
 def _local_node(data_dir: str) -> Origin:
-
     return Origin(f"local node in {data_dir}", cache(lambda: source_of_node(data_dir)), data_dir=data_dir)

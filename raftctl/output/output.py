@@ -137,7 +137,6 @@ class Output:
         return True
 
     def _pieces[T](self, listing: StreamedList[T], parts: Iterable[Sequence[T]]) -> Iterator[str]:
-
         match self.format:
             case "json":
                 return json_pieces(listing, parts, self._closing_fields)
@@ -178,7 +177,6 @@ class Output:
 
     def flowing_table(self, header: Sequence[str], widths: Sequence[int] = ()) -> FlowingTable:
         """Return a table for a terminal. Print its lines with `emit_lines()`."""
-
         return FlowingTable(header, color=self._wants_color(), widths=widths)
 
     def emit_lines(self, lines: Iterable[str]) -> None:
@@ -235,7 +233,6 @@ class Output:
         return whole_table(writer.header, [writer.cells(row) for row in report.rows], color=self._wants_color())
 
     def _writer(self, columns: Sequence[Column], *, is_stream: bool = False) -> TableWriter:
-
         return TableWriter(
             columns,
             wide=self.format == "wide",
@@ -253,7 +250,6 @@ class Output:
 
 
 def _json(schema: str, data: Json) -> str:
-
     return json_text(with_schema(schema, data))
 
 

@@ -266,7 +266,6 @@ def _column_width(cells: list[int]) -> int:
 
 def rich_table(header: Sequence[str], rows: Sequence[Sequence[str]], widths: Sequence[int], gap: int) -> Table:
     """Return the table with its states in color, for a screen."""
-
     table = Table(box=None, pad_edge=False, padding=(0, gap, 0, 0), header_style="bold")
     for name, width in zip(header, widths, strict=True):
         table.add_column(name, overflow="fold", no_wrap=False, width=width)

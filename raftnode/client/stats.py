@@ -85,5 +85,4 @@ class ClientStats:
 
 def log_warning(text: str, error: BaseException | None = None) -> None:
     """Log a warning, with the traceback of `error`. If the program has not set up logging, it goes to stderr."""
-
     logging.getLogger(LOGGER).warning("%s", text, exc_info=error)

@@ -36,5 +36,4 @@ def check_machine(
         AssertionError: With the first command and field that differ, and the shortest sequence that was found.
         TypeError: The class cannot be replicated, or no arguments were found for a command.
     """
-
     run_trials(machine, seed, runs, steps, list(examples), processes=processes)

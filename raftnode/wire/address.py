@@ -108,7 +108,6 @@ def same_address(one: str, other: str) -> bool:
 
 def is_loopback(host: str) -> bool:
     """Return whether only this machine reaches a host. A name other than localhost is not looked up."""
-
     try:
         ip = ipaddress.ip_address(host)
     except ValueError:

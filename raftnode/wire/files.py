@@ -39,7 +39,6 @@ def _holds_data(path: str) -> bool:
 @cache
 def _warn(literal: str, expanded: str) -> None:
     """Log the warning once per process. Without a logging handler it goes to standard error."""
-
     logging.getLogger("raftnode.paths").warning(
         "warning: %s is used, because it exists; to use %s instead, move it there", literal, expanded
     )
@@ -94,7 +93,6 @@ def read_limited(file: BinaryIO) -> bytes:
 
 def load_toml(data: bytes) -> dict[str, Any]:
     """Return the TOML document in a file's bytes. Raises ValueError, which says what is wrong with the file."""
-
     text = decode_text(data)
     try:
         return tomllib.loads(text)

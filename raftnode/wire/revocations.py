@@ -100,5 +100,4 @@ def summary_of(revocations: Collection[str]) -> str:
 
 def digest_of(lines: Iterable[str]) -> str:
     """Return a digest that does not depend on the order."""
-
     return hashlib.sha256("\n".join(sorted(lines)).encode()).hexdigest()[:32]

@@ -193,7 +193,6 @@ def _refuse_file_name(ctx: CommandContext, value: str | None) -> None:
 def _write[R](ctx: CommandContext, change: KeyWrite, expected: type[R], *, locked: bool, dry_run: bool) -> R:
     if not locked:
         return write(ctx, change.key, change, expected, dry_run=dry_run)
-
     return write_locked(ctx, change, expected, dry_run=dry_run)
 
 

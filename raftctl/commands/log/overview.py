@@ -55,7 +55,6 @@ def info(ctx: CommandContext, *, data_dir: Annotated[str | None, DATA_DIR] = Non
 
 def _show_directory(ctx: CommandContext, data_dir: str) -> None:
     """Show where a data directory's log begins and ends. Raises CommandError."""
-
     with open_log(data_dir, checks_snapshots=True) as log:
         past_index, past_at = min(DirectorySource(log).bases().items(), default=(None, ""))
         record = {

@@ -136,7 +136,6 @@ def _print_again(ctx: CommandContext, sampler: _Sampler) -> None:
 
 def _draw(on: AbstractContextManager[Screen], sampler: _Sampler, every: float) -> None:
     """Show each sample on the whole terminal, until the user quits."""
-
     with on as screen:
         while True:
             try:

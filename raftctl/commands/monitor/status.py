@@ -179,7 +179,6 @@ def show(ctx: CommandContext, fetched: Fetched, emit: Callable[[Report], None]) 
 
 def _explain(ctx: CommandContext, view: View, warnings: list[Problem]) -> None:
     """Print why the cluster is not healthy, with the remedies in the form for this cluster."""
-
     remedies = ask_remedies(ctx, view, (*view.problems, *warnings))
     for reason in view._replace(problems=tuple(map(remedies.adapt, view.problems))).reasons:
         note("reason: " + reason)

@@ -92,7 +92,6 @@ def _cluster_name(ctx: CommandContext, cluster_file: str, name: str | None, auth
 def _rotate(
     ctx: CommandContext, authority: Pki, step: str, cluster_file: str, *, installs: bool, dry_run: bool
 ) -> None:
-
     authority.check_exists()
     option = install_options(ctx, authority) if installs else authority.option
     change, next_step = {
