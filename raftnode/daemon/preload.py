@@ -1,7 +1,7 @@
 """Loads the modules that Python, or `lazy import`, would load only when a node or a gateway first needs them.
 
 A process that serves must import nothing more. An import fails without a free descriptor, and after an upgrade it finds
-other files. tests/daemon/test_preload_processes.py checks this. The only exception is in `http/server.py`.
+other files. The only exception is in `http/server.py`.
 """
 
 # ruff: noqa: F401

@@ -10,7 +10,7 @@ from raftnode.gateway.connection import Connection
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 NO_GRPC: Final = "this gateway serves only JSON; gRPC needs the extra etcd, and the gateway's log says how to add it"
-LIBRARIES: Final = ("ngh2>=0.3,<0.4", "protobuf>=5.29.5")
+LIBRARIES: Final = ("ngh2>=0.3,<0.4", "protobuf>=7.37.1")
 """The extra `etcd`, as in pyproject.toml."""
 
 # A frame begins with its length (3 bytes), type, flags and stream (4 bytes).

@@ -5,6 +5,7 @@ import builtins
 import inspect
 import logging
 import re
+from annotationlib import Format, get_annotations
 from collections.abc import Callable, Iterator
 from datetime import timedelta
 from typing import Any
@@ -151,14 +152,14 @@ def test_every_class_that_help_names_can_be_imported_from_the_client() -> None:
     """A program annotates with it, or catches it."""
     known = {*raftnode.client.__all__, *vars(builtins), "Any", "Self", "None"}
     # Of the standard library, or an example's.
-    known |= {"Iterable", "Iterator", "Mapping", "Sequence", "PathLike", "TypeVar", "T", "ItemsView", "KeysView"}
+    known |= {"Iterable", "Iterator", "Mapping", "Sequence", "PathLike", "T", "ItemsView", "KeysView"}
     known |= {"ValuesView"}
     internal = {"Paginator", "ChangeQueue", "WatchCache", "Store", "Callable"}
     unknown: dict[str, set[str]] = {}
     for name, value in public_functions():
         texts = [inspect.getdoc(value) or ""]
         if inspect.isfunction(value):
-            texts = [*texts, *(str(note) for note in value.__annotations__.values())]
+            texts = [*texts, *get_annotations(value, format=Format.STRING).values()]
         # Words in CamelCase, and those in a signature.
         words = {word for text in texts[:1] for word in re.findall(r"\b[A-Z][a-z]+[A-Z]\w+\b", text)}
         words |= {word for text in texts[1:] for word in re.findall(r"\b[A-Z]\w*\b", text)}

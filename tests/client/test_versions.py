@@ -93,7 +93,7 @@ def test_a_leader_that_is_too_old_is_named_although_a_follower_answers() -> None
     """A follower of the oldest version still follows it."""
     with FakeCluster(3) as cluster, Client(cluster.nodes[2].address, timeout=1) as client:
         cluster.nodes[1].run_version("0.13.0")
-        with pytest.raises(NoLeader, match=r"n1 runs raftnode 0\.12\.0, which is too old"):
+        with pytest.raises(NoLeader, match=r"n1 runs raftnode 0\.13\.0, which is too old"):
             client.put("k", "v")
 
 

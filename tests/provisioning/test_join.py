@@ -24,7 +24,7 @@ from raftnode.wire.identity import Identity
 from raftnode.wire.revocations import RevocationStatus, digest_of
 from raftnode.wire.tls import Credentials
 from tests.support.certificates import authority
-from tests.support.fake_node import CLUSTER_ID, FakeCluster
+from tests.support.fake_node import CLUSTER_ID, ONLY_IN_FILE, FakeCluster
 from tests.support.permissions import deny
 from tests.support.replacement import replaced
 from tests.support.replicas import first_configuration
@@ -142,7 +142,7 @@ def test_a_node_that_joins_without_the_others_access_toml_is_warned(
     """It would let in the clients that the others refuse. Repeating the command shows whether it has the file now."""
     file = authority().issue(tmp_path / "data" / "tls", "raft://demo/node/n4") / "access.toml"
     revoked = b'[[revoked]]\nname = "dev"\n'
-    tls = wire.TlsStatus("required", access=hashlib.sha256(revoked).hexdigest())
+    tls = wire.TlsStatus("required", access=hashlib.sha256(revoked).hexdigest(), revocations=ONLY_IN_FILE)
     cluster.interfere = lambda node, request: (
         wire.StatusResult(0, msgspec.structs.replace(cluster.status(node), tls=tls))
         if isinstance(request, wire.GetStatus)

@@ -20,6 +20,7 @@ from msgspec.structs import astuple
 
 from raftnode import __version__
 from raftnode.client.deadline import Deadline
+from raftnode.config.access_file import AccessList
 from raftnode.core.types import FEATURE_LEVEL, EntryKind, LogEntry
 from raftnode.daemon.traffic_table import TrafficTable
 from raftnode.machine.kv.slots import Slots
@@ -43,6 +44,7 @@ from raftnode.wire.hello import (
 )
 from raftnode.wire.leases import NEEDS_LOG, lease_named
 from raftnode.wire.limits import LimitRefusals
+from raftnode.wire.revocations import RevocationStatus, digest_of
 from raftnode.wire.slots import HOLDERS
 from raftnode.wire.tls import HANDSHAKE_BYTE, Credentials, TlsError, TlsStream
 from raftnode.wire.traffic import Traffic, encode_page
@@ -52,6 +54,9 @@ CLUSTER_ID: Final = "c0ffee"
 HANG_UP: Final = "hang up"
 SILENCE: Final = "silence"
 LOOK_SECONDS: Final = 0.002
+
+ONLY_IN_FILE = RevocationStatus(digest_of(()), digest_of(["name:dev"]), AccessList().tokens_digest, unshared_count=1)
+"""Of a node whose access.toml revokes dev, and whose shared list is empty."""
 
 
 class Later(NamedTuple):
@@ -442,7 +447,7 @@ class FakeCluster:
             case wire.GetDetails():
                 return wire.DetailsResult(0, encode_details(self._details(node_id)))
             case wire.ProbeLinks():
-                return wire.LinksProbed(0, [peer for peer in request.peers if peer != node_id])
+                return wire.LinksProbed(0, [peer for peer in request.peers if peer != node_id], [])
             case wire.GetClients():
                 page = self.traffic[node_id].page(self.cluster_id, node_id, request.after, Traffic())
                 return wire.ClientsResult(0, encode_page(page))

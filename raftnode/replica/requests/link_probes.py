@@ -69,7 +69,7 @@ class LinkProbes(PendingRequests[_LinkProbe]):
             self._expired(probe)
 
     def _expired(self, pending: _LinkProbe) -> None:
-        self._answer(pending, LinksProbed(pending.request_id, sorted(pending.reached)))
+        self._answer(pending, LinksProbed(pending.request_id, sorted(pending.reached), untested=[]))
 
     def _removed(self, pending: _LinkProbe) -> None:
         del self._by_nonce[pending.nonce]

@@ -34,7 +34,7 @@ from raftnode.storage.data_dir import format_data_dir, read_identity
 from raftnode.wire import client as wire
 from raftnode.wire.hello import PROTOCOL_VERSION, Hello
 from tests.support.certificates import authority
-from tests.support.fake_node import FakeCluster
+from tests.support.fake_node import ONLY_IN_FILE, FakeCluster
 from tests.support.processes import READY_SECONDS, free_ports
 from tests.support.slow_resolver import slow_resolver
 
@@ -257,7 +257,8 @@ def test_a_node_with_another_access_toml_warns_and_joins(node, cluster, tmp_path
     tls = authority().issue(tmp_path / "data" / "tls", "raft://demo/node/n4")
     if content is not None:
         (tls / "access.toml").write_bytes(content)
-    leader = replace(cluster.status(1), tls=wire.TlsStatus("required", access=hashlib.sha256(REVOKED).hexdigest()))
+    theirs = wire.TlsStatus("required", access=hashlib.sha256(REVOKED).hexdigest(), revocations=ONLY_IN_FILE)
+    leader = replace(cluster.status(1), tls=theirs)
     monkeypatch.setattr(waiting, "take_survey", lambda file, trust: Survey({leader.address: leader}))
     node._pause = lambda wait, seconds=0.0: pytest.fail(wait.reason)
     node.get_data()

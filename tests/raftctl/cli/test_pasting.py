@@ -89,7 +89,7 @@ def test_a_missing_key_is_not_wrapped_like_a_command(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stderr.isatty", lambda: True)
-    monkeypatch.setattr("raftctl.output.shell_commands.terminal_width", lambda _: 60)
+    monkeypatch.setattr("raftctl.main.terminal_width", lambda _: 60)
     report(NotFound("there is no key 'howto: raftctl status  twice'", "at revision 7", ""), as_json=False)
     assert [line.rstrip() for line in capsys.readouterr().err.splitlines()] == [
         "error: there is no key 'howto: raftctl status  twice'",
@@ -116,7 +116,7 @@ def test_a_suggested_key_is_not_wrapped_like_a_command(
     cluster: FakeCluster, cli: Cli, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("sys.stderr.isatty", lambda: True)
-    monkeypatch.setattr("raftctl.output.shell_commands.terminal_width", lambda _: 60)
+    monkeypatch.setattr("raftctl.output.output.terminal_width", lambda _: 60)
     key = "howto: raftctl status  twice"
     assert cli("kv put", key, "v").code == 0
     missed = cli("kv get -e", cluster.endpoints, key[:-1], has_lookalike=True)

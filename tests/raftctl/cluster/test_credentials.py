@@ -120,9 +120,7 @@ def test_can_stop_warns_if_it_may_not_read_the_settings(secured: FakeCluster, cl
 def test_the_deadline_begins_when_the_credentials_are_loaded(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine, loading ssl may take longer than --timeout, and then no node would be asked."""
     loaded: list[float] = []
-    monkeypatch.setattr(
-        "raftctl.local.credentials.load_credentials", lambda *_: loaded.append(time.monotonic()) or Mock()
-    )
+    monkeypatch.setattr("raftctl.cli.context.load_credentials", lambda *_: loaded.append(time.monotonic()) or Mock())
     status = registry.load("status")
     with CommandContext(status, status.bind({"credentials": "pki/admin"})).cluster() as cluster:
         assert cluster.deadline.elapsed <= time.monotonic() - loaded[0]

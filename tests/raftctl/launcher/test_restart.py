@@ -175,7 +175,7 @@ def test_a_gateway_may_not_lose_grpc(cli, make, has_grpc, logged, verdict):
     """An upgrade into an environment without the extra etcd locked etcdctl out."""
     demo = make(3)
     demo.start_gateway("n1", 4001, 0)
-    demo.patch("raftnode.gateway.server.HAS_GRPC", has_grpc)
+    demo.patch("raftctl.launcher.restart_checks.HAS_GRPC", has_grpc)
     lines = (f"node=gateway event=gateway.serving url=http://a:1 grpc={value}\nevent=x\n" for value in logged.split())
     Path("demo/gateways/n1/raftnode.log").write_text("".join(lines))
     if verdict == "refused":

@@ -159,7 +159,7 @@ def drop_packets(cluster, *links, refusing=()):
             return None
         if node in refusing:
             return wire.Failed(0, wire.ErrorCode.BUSY, "too many probes")
-        return wire.LinksProbed(0, [peer for peer in request.peers if peer != node and (node, peer) not in links])
+        return wire.LinksProbed(0, [peer for peer in request.peers if peer != node and (node, peer) not in links], [])
 
     cluster.interfere = answer
 
