@@ -5,7 +5,9 @@ import os
 import subprocess
 import sys
 
-from raftnode.daemon.log import WAITING_MAX, BackgroundStream, LogWriter, RepeatedLog
+import pytest
+
+from raftnode.daemon.log import WAITING_MAX, BackgroundStream, LogWriter, RepeatedLog, traceback_of
 
 LINE = "x" * 999 + "\n"
 
@@ -65,3 +67,17 @@ def test_a_closed_standard_error_is_not_the_next_file_that_is_opened() -> None:
         "occupy(); os._exit(os.open('/', os.O_RDONLY))"
     )
     assert subprocess.run([sys.executable, "-c", code]).returncode == 3
+
+
+def test_a_traceback_has_each_error_once_with_its_calls() -> None:
+    def fail() -> None:
+        raise ValueError("inner") from KeyError("cause")
+
+    with pytest.raises(ValueError) as raised:
+        fail()
+    group = ExceptionGroup("outer", [raised.value])
+    group.__context__, raised.value.__cause__.__context__ = OSError("context"), group
+    first, inner, _, call, *causes = traceback_of(group).splitlines()
+    assert (first, inner) == ("ExceptionGroup: outer (1 sub-exception)", "ValueError: inner")
+    assert call == f'  File "{__file__}", line {fail.__code__.co_firstlineno + 1}, in fail'
+    assert causes == ["OSError: context", "KeyError: 'cause'"]
