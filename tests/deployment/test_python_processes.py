@@ -26,14 +26,14 @@ def program(path, lines):
 
 
 def python(path, version):
-    """Write a Python that claims a version. Its pip installs nothing, and fails if the file `broken` exists."""
+    """Write a Python that claims a version. Its pip installs nothing. The files `broken` and `interrupted` end it."""
     return program(
         path,
         f"""case $* in
           *"version_info[:2] !="*) [ "${{!#}}" = {version} ] ;;
           *"-m venv"*) mkdir -p "${{!#}}/bin" && cp "$0" "${{!#}}/bin/python" && cp "$0" "${{!#}}/bin/pip"
             echo {version} >"${{!#}}/pyvenv.cfg" ;;
-          *"-m pip"*) [ ! -e broken ] ;;
+          *"-m pip"*) if [ -e interrupted ]; then kill -INT 0; fi; [ ! -e broken ] ;;
           *) {REAL} ;;
         esac""",
     )
@@ -53,7 +53,7 @@ def machine(tmp_path, monkeypatch):
 
 
 def run(*words):
-    return subprocess.run(words, capture_output=True, text=True, stdin=subprocess.DEVNULL)
+    return subprocess.run(words, capture_output=True, text=True, stdin=subprocess.DEVNULL, start_new_session=True)
 
 
 def test_every_file_names_the_same_version():
@@ -163,15 +163,16 @@ def test_a_prefix_gets_the_python_of_its_wheels_and_keeps_its_programs_after_a_f
     assert ("Python 3.15 is not found" in install(new).stderr, Path("prefix").exists()) == (True, False)
     assert (install(old).returncode, made_by()) == (0, "3.11\n")
     python(tmp_path / "bin/python3.15", "3.15")
-    Path("broken").touch()
-    assert (install(new).returncode, made_by(), os.listdir("prefix")) == (1, "3.11\n", ["venv"])
-    Path("broken").unlink()
+    for trouble in map(Path, ("broken", "interrupted")):
+        trouble.touch()
+        assert (install(new).returncode != 0, made_by(), os.listdir("prefix")) == (True, "3.11\n", ["venv"])
+        trouble.unlink()
     assert (install(new).returncode, made_by(), os.listdir("prefix")) == (0, "3.15\n", ["venv"])
     python(tmp_path / "bin/python3.15", "3.11")
     assert (install(new).returncode, install(old).returncode, made_by()) == (0, 0, "3.11\n")
 
 
-@pytest.mark.parametrize("source", ["checkout", "wheels", "deb"])
+@pytest.mark.parametrize("source", ["checkout", "wheels", "deb", "installed"])
 def test_the_scripts_refuse_the_package_before_they_move_any_data(tmp_path, source):
     """restore.sh begins with --print-unit, which needs no root."""
     data = tmp_path / "var/lib/raftnode"
@@ -188,6 +189,10 @@ def test_the_scripts_refuse_the_package_before_they_move_any_data(tmp_path, sour
             tmp_path / "bin/dpkg-deb",
             f'if [ "$1" = --field ]; then echo 0.15.0+1.cp315; else cat {MACHINE}/find-python.sh; fi',
         )
-    done = run(CLUSTERS / "restore.sh", "backup.snap", "n1", *options)
+    scripts = CLUSTERS
+    if source == "installed":
+        scripts = shutil.copytree(CLUSTERS, tmp_path / "usr/share/doc/raftctl/examples/clusters")
+        program(tmp_path / "usr/lib/raftctl/find-python", (MACHINE / "find-python.sh").read_text())
+    done = run(scripts / "restore.sh", "backup.snap", "n1", *options)
     assert (done.returncode, "python3.15 is neither" in done.stderr) == (2, True), done.stderr
     assert (os.listdir(data.parent), Path("etc").exists()) == (["raftnode"], False)
