@@ -182,7 +182,7 @@ class Machine:
                 cleanup.callback(host, "ip", "-n", namespace, "route", "delete", "blackhole", address)
             yield
 
-    def _run(self, *words: str) -> subprocess.CompletedProcess[str]:
+    def _run(self, *words: str, timeout: float | None = STEP_SECONDS) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             ["nsenter", "--target", self._init, "--all", "--root", "--wd", *words],
             env=ENVIRONMENT,
@@ -190,13 +190,13 @@ class Machine:
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=STEP_SECONDS,
+            timeout=timeout,
         )
 
-    def type(self, lines: str, code: int = 0) -> str:
+    def type(self, lines: str, code: int = 0, timeout: float | None = STEP_SECONDS) -> str:
         """Run lines of bash as admin, in the home directory. Return all that they printed."""
         script = f"export LANG=C.UTF-8; set -eo pipefail\n{lines}"
-        done = self._run("runuser", "-l", "admin", "-s", "/bin/bash", "-c", script)
+        done = self._run("runuser", "-l", "admin", "-s", "/bin/bash", "-c", script, timeout=timeout)
         assert done.returncode == code, f"on {self.address}: {lines}\n{done.stdout}"
         return done.stdout
 

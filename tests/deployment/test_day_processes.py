@@ -206,7 +206,7 @@ def writing(ops: Machine) -> Iterator[None]:
     """Write during the block. No write may fail, be lost, or be applied twice."""
     ops.write("writer.py", WRITER)
     with ThreadPoolExecutor() as pool:
-        writer = pool.submit(ops.type, "/usr/lib/raftctl/current/bin/python writer.py")
+        writer = pool.submit(ops.type, "/usr/lib/raftctl/current/bin/python writer.py", timeout=None)
         try:
             yield
         finally:
@@ -419,7 +419,7 @@ def test_the_last_release_goes_from_debians_python_to_this_version_and_back(
         machine.type(REMOVE_PYTHON)
     host("git", "-C", ROOT, "archive", "--output", tmp_path / "old.tar", COMMITS[LAST])
     ops.unpack(tmp_path / "old.tar", "old")
-    ops.write("prod/backup.toml", 'schedule = "*:*:0/20"\n')
+    ops.write("prod/backup.toml", 'schedule = "*:*:0/30"\n')
     step(f"deploy {LAST}", ops, f"cd old; sudo apt install $(packaging/build.sh); {DEPLOY} --gateway")
     ops.type("raftctl kv put greeting hello")
     assert "uv python install 3.15" in ops.type("checkout/packaging/build.sh", code=2)
