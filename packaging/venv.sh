@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Prints the checkout's virtual environment, and creates it if necessary. The tours, tests/run and docs/build use it.
+# Prints the checkout's virtual environment, and creates it if necessary. The README and the scripts use it.
 #
 # That is .venv, unless .venv has another version of Python. It may then run nodes of an earlier release, so it stays as
 # it is, and gets a subdirectory. PYTHON chooses the interpreter for a new environment.

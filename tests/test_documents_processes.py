@@ -39,7 +39,7 @@ from tests.support.screenshot import picture_lines
 from tests.support.terminal import Terminal
 
 INSTALL = """\
-python3.15 -m venv .venv && . .venv/bin/activate
+venv=$(packaging/venv.sh) && . "$venv/bin/activate"   # makes .venv with Python 3.15
 pip install '.[speed]'
 """
 SESSION = """
