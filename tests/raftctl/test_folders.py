@@ -85,4 +85,4 @@ def test_every_group_has_a_command():
 def test_a_package_says_where_to_begin_and_names_only_its_own_files(path):
     text = ast.get_docstring(ast.parse(path.read_text()))
     assert re.search(r"Begin with \w+\.(py|sh)", text)
-    assert [name for name in re.findall(r"[\w/]+\.(?:py|sh)\b", text) if not (path.parent / name).exists()] == []
+    assert [name for name in re.findall(r"[\w/-]+\.(?:py|sh)\b", text) if not (path.parent / name).exists()] == []
