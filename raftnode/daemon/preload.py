@@ -19,3 +19,5 @@ import raftnode.cli_common.interrupts  # the exit
 
 # This loads the parser of dates, which the first certificate needs. A reload may turn TLS on.
 ssl.cert_time_to_seconds("Jan  1 00:00:00 2000 GMT")
+# This loads the patterns for the numbers and dates of TOML.
+tomllib.loads("first = 2000-01-01")

@@ -98,7 +98,7 @@ def test_nothing_is_imported_after_the_start(has_tls, monkeypatch):
                 assert b"# HELP raftnode" in answer.read()
         reload("demo/data/n2", '[log]\nlevle = "debug"\n')
         logged("demo/data/n2/raftnode.log", "did you mean")
-        reload("demo/data/n2", '\ufeff[log]\nlevel = "debug"\n')
+        reload("demo/data/n2", '\ufeff[log]\nlevel = "debug"\n[raft]\npriority = 0.5\n')
         logged("demo/data/n2/raftnode.log", "level=debug")
         if has_tls:
             assert run(["tls", "client", "intern", "--role", "reader", "-f", "demo"]) == 0

@@ -20,6 +20,7 @@ from raftnode.cli_common.errors import CommandError, ConflictError
 from raftnode.cli_common.text import printable
 from raftnode.client.connections.dialer import lookup_seconds
 from raftnode.client.connections.guard import ClusterGuard, load_tls_config
+from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.blocking import BlockingNetwork, run
 from raftnode.client.dispatch.dispatcher import Dispatcher
@@ -49,7 +50,6 @@ from raftnode.wire.client import MemberStatus, NodeStatus
 from raftnode.wire.files import open_regular
 from raftnode.wire.hello import REJECT_WAITING, Hello, Rejected, Waiting
 from raftnode.wire.tls import CredentialsError
-lazy from raftnode.client.connections.tls import TlsConfig
 
 ROUND_PAUSE_S: Final = 0.5
 REFUSAL_PAUSE_S: Final = 2.0
