@@ -298,5 +298,5 @@ def test_a_program_works_with_the_client_library_that_it_was_written_for(release
     """It uses a node of this version."""
     with running_node(tmp_path) as address:
         command = [release / "python", HERE / release.parent.name / "programs.py", address]
-        done = subprocess.run(command, env=environment(release), stderr=subprocess.PIPE, text=True)
+        done = subprocess.run(command, cwd=tmp_path, env=environment(release), stderr=subprocess.PIPE, text=True)
     assert done.returncode == 0, done.stderr

@@ -65,8 +65,16 @@ def step_on_a_node(machine: Machine, words: str) -> Run:
 
 @case()
 def step_report(machine: Machine) -> Run:
+    """The services cannot run the machine's Python. A failure may give another reason for that, but never hides it."""
     deployed(machine, "certificate", "format", "start")
-    return Run(step("report"), lambda done: json.loads(done.stdout.splitlines()[2]) | {"clock": None})
+    machine.stand_in("setpriv", "echo Permission denied >&2; exit 126")
+
+    def result(done) -> dict[str, object]:
+        report = json.loads(done.stdout.splitlines()[2])
+        assert report["python_problem"]
+        return report | {"clock": None, "python_problem": None}
+
+    return Run(step("report"), result)
 
 
 @case(slow=True)
