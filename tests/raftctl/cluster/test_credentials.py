@@ -27,6 +27,7 @@ from raftnode.wire.hello import (
     REJECT_TLS_REQUIRED,
     Rejected,
 )
+from raftnode.wire.identity import CLIENT, Identity
 from raftnode.wire.tls import Credentials
 from tests.raftctl.command_lines import arguments_for
 from tests.raftctl.conftest import Cli
@@ -370,6 +371,13 @@ def test_whoami_says_who_how_until_when_and_what(secured: FakeCluster, cli: Cli,
     assert got.endswith(" days), may: status, read, operate; only keys that begin with a/\n")
     record = cli("whoami -o json --credentials", str(alice)).json
     assert (record["name"], record["rights"]) == ("alice", ["status", "read", "operate"])
+
+
+def test_whoami_lists_both_kinds_of_prefix(secured, cli, alice):
+    identity = Identity("prod", CLIENT, "alice", ("writer",), prefixes=(b"svc/",), read_prefixes=(b"config/",))
+    secured.caller = wire.CallerResult(0, identity.uri, "certificate", serial="7EAC01", read_uri=identity.read_uri)
+    record = cli("whoami -o json --credentials", str(alice)).json
+    assert (record["prefixes"], record["read_prefixes"]) == (["svc/"], ["config/"])
 
 
 def test_whoami_at_a_plain_cluster_says_so(cluster: FakeCluster, cli: Cli) -> None:

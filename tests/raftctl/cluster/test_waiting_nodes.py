@@ -41,6 +41,7 @@ def test_a_member_without_data_is_waiting_for_people_and_down_for_programs(cli: 
     member = cli("status -o json").json["members"][2]
     assert (member["state"], member["up"]) == ("down", False)
     assert member["waiting"]["reason"] == "its data directory is empty"
+    assert cli("member list -o json").json["members"][2]["waiting"] == member["waiting"]
 
     got = cli("doctor -o json")
     (finding,) = got.json["findings"]

@@ -52,6 +52,13 @@ def test_a_member_with_invalid_settings_cannot_be_stopped(cluster: FakeCluster, 
     assert cli("member drain n2 --no-wait").code == 0, "it does not say that n2 can be stopped"
 
 
+def test_can_stop_warns_if_it_may_not_check_the_settings(cluster, cli):
+    denial = wire.Failed(0, wire.ErrorCode.DENIED, "any words")
+    cluster.interfere = lambda _, request: denial if isinstance(request, wire.GetDetails) else None
+    got = cli("member can-stop n2 -o json")
+    assert (got.code, got.json["warnings"]) == (0, ["the settings of n2 were not checked: that needs the role monitor"])
+
+
 def test_a_cluster_file_that_would_stop_a_member_is_reported_like_its_settings(cluster: FakeCluster, cli: Cli) -> None:
     cluster.details[2] = NodeDetails(cluster_file_problem="cluster.toml has the id other")
     got = cli("member can-stop n2")

@@ -91,6 +91,13 @@ def test_a_kept_certificate_is_revoked_by_the_advised_command(cli, demo):
     assert (cli(kept.advice[-1]).code, revoked(demo)) == (0, {serial("n4")})
 
 
+def test_a_replacement_revokes_the_certificate_of_the_member_that_leaves(cli, demo):
+    demo.nodes.members[3] = replace(demo.nodes.members[3], kind="learner")
+    old = serial("n3")
+    assert cli("member replace n3 n4 --yes -o json").json["revoked"] == [old]
+    assert (demo.members(), revoked(demo)) == (["n1", "n2", "n4"], {old})
+
+
 def test_a_replacement_keeps_it_on_request_also_when_repeated(cli, demo):
     demo.nodes.members[3] = replace(demo.nodes.members[3], kind="learner")
     for _ in range(2):
