@@ -4,13 +4,20 @@ import os
 import shlex
 import signal
 import urllib.request
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from raftctl.main import run
+from raftnode.client.connections.guard import load_tls_config
 from raftnode.client.deadline import Deadline
+from raftnode.provisioning.join import JoinRequest, join
+from raftnode.storage.data_dir import read_identity
 from tests.compatibility.gateway import call, tls_of
+from tests.daemon.boot.conftest import site  # noqa: F401
+from tests.daemon.boot.helpers import until
+from tests.support.certificates import authority
 from tests.support.processes import READY_SECONDS, free_ports, neighboring_ports, running_cluster
 
 SPY = """
@@ -112,6 +119,25 @@ def test_nothing_is_imported_after_the_start(has_tls, monkeypatch):
         logged("demo/data/n2/raftnode.log", "AttributeError")
     finally:
         assert run(["cluster", "down", "demo"]) == 0
+    assert imports() == []
+
+
+def test_a_node_of_the_boot_line_asks_for_its_vote_with_tls_and_imports_nothing(site, tmp_path):  # noqa: F811
+    """It has joined before this start, so it has not used a client yet."""
+    own = {name: authority().issue(tmp_path / f"tls-{name}", f"raft://prod/node/{name}") for name in site.addresses}
+    trust = load_tls_config(own["n3"])
+    site.write_file(["n1", "n2"])
+    for name in ("n1", "n2"):
+        site.start(name, "--credentials", own[name])
+    until(lambda: site.ask("n1", trust).answers and site.ask("n2", trust).answers)
+    request = JoinRequest((site.addresses["n1"],), "n3", site.addresses["n3"], tmp_path / "n3", timeout=READY_SECONDS)
+    join(replace(request, credentials=own["n3"], wants_vote=True))
+    site.start("n3", "--credentials", own["n3"], "--data-dir", tmp_path / "n3")
+    until(lambda: site.ask("n3", trust).answers)
+    assert "raftnode.daemon.preload" in imports()
+
+    site.write_file()
+    until(lambda: not read_identity("n3").wants_vote)
     assert imports() == []
 
 
