@@ -96,8 +96,10 @@ def test_the_culprit_is_in_the_first_row(site, load):
         samples = []
 
         def shows_load():
+            # On a slow machine, the two samples may have only the gateway's own requests between them.
             samples.append(site.clients())
-            return samples[-1]["clients"][0]["requests_per_second"]
+            rows = samples[-1]["clients"]
+            return any(row["requests_per_second"] for row in rows if (row["program"], row["via"]) == (program, via))
 
         with repeated(call):
             wait_until(shows_load)
