@@ -415,8 +415,7 @@ class UpkeepPlanner(RolloutPlanner):
                     "that certificate; to replace it"
                 )
                 plan.notes.append(advise(reason, "tls renew", holder, "--install", "-f", facts.file.path))
-        will_answer = facts.view is not None or plan.has(Do.START) or plan.has(Do.RESTART)
-        if revocations and will_answer:
+        if revocations:
             plan.add(Do.SHARE, *sorted(map(subject_of, revocations)))
 
     def _gets_valid_certificate(self, holder: str) -> bool:

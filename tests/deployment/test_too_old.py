@@ -109,6 +109,16 @@ def test_stopped_old_programs_are_not_started(world: World, has_package: bool, w
     assert world.deploy(upgrade=True, **wishes).left == []
 
 
+def test_the_upgrade_of_a_stopped_cluster_shares_the_revocations_of_its_file(world):
+    """A release before 0.14.0 has them only there."""
+    world.revoked = {"billing/0"}
+    make_old(world, *ALL)
+    world.deploy(retire=True)
+    assert world.shared == set()
+    world.deploy(restart=True, upgrade=True)
+    assert world.shared == {"billing/0"}
+
+
 def test_a_machine_that_was_off_during_the_stop_is_upgraded_without_another_one(world: World) -> None:
     make_old(world, *ALL)
     world.off.add("m3")
