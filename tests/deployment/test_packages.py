@@ -60,6 +60,14 @@ def test_only_a_package_of_the_last_release_depends_on_the_systems_python(tmp_pa
         assert packages.origin(Wanted(PLATFORM._replace(machine="aarch64"), wanted), facts) is None
 
 
+def test_a_kept_package_has_its_own_version_and_not_that_of_the_checkout(tmp_path):
+    """A restore on machines without Python 3.15 may install the kept package of 0.14.0."""
+    (tmp_path / "wheels").mkdir()
+    (tmp_path / "wheels/VERSION").write_text("0.14.0+1")
+    packages, wanted = Packages(None, tmp_path / "kept"), Wanted(PLATFORM, "")
+    assert packages.version_of(wanted, packages.keep(PLATFORM, tmp_path / "wheels")) == "0.14.0+1"
+
+
 @pytest.mark.parametrize(("version", "option"), [("0.14.0+1+py3.15", True), ("0.15.0+1.cp315", False)])
 def test_only_a_checkout_of_the_last_release_builds_for_the_systems_python(tmp_path, monkeypatch, version, option):
     monkeypatch.delenv("PYTHON", raising=False)
