@@ -166,6 +166,7 @@ NO_READERS = {
     "raftctl.store.revisions:in_the_log": "makes text of a key, whatever bytes it has",
     "raftctl.exports.export_file:_text_or_bytes": "makes text of any bytes",
     "raftctl.offline.corruption_hints:": "makes a constant from hexadecimal",
+    "raftnode.daemon.preload:": "parses a constant, to load the parser",
     "raftctl.commands.metrics:metrics": "makes text of metrics",
     "raftctl.deploy.tls_install:_copy_here": "makes text of what the shell reports",
     "raftctl.deploy.backups:examine": "reads what raftctl has printed on a machine",
