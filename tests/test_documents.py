@@ -7,18 +7,17 @@ import sys
 from collections.abc import Iterator
 from itertools import takewhile
 from pathlib import Path
-from typing import Any
 
 import pytest
-import typer
 
 import raftnode
 from docs.tools import api, pages
 from docs.tools.manual import MANUALS
 from raftctl.cli import registry
-from raftctl.cli.command import Opt
-from raftctl.cli.parser import leading_options
+from raftctl.cli.words import leading_options
 from raftnode import commands as raftnode_commands
+from raftnode.command_line.command import Opt
+from raftnode.command_line.parser import find_command
 from raftnode.wire.versions import OLDEST_VERSION
 from tests.support.documents import CHANGELOG, OPERATIONS, README, blocks, long_paragraphs
 from tests.support.paths import ROOT
@@ -104,12 +103,10 @@ def check_mention(program: str, arguments: list[str]) -> None:
         options = [param.declaration for param in registry.load(found[0]).params if isinstance(param.declaration, Opt)]
         names = {name for option in options for name in (*option.names, option.negative)}
     else:
-        known: Any = typer.main.get_command(raftnode_commands.app)
-        for word in takewhile(lambda word: not word.startswith("-"), arguments):
-            if hasattr(known, "commands"):
-                assert word in known.commands, f"raftnode has no command {arguments}"
-                known = known.commands[word]
-        names = {name for param in known.params for name in (*param.opts, *param.secondary_opts)}
+        named = list(takewhile(lambda word: not word.startswith("-"), arguments))
+        found = find_command(named, raftnode_commands.COMMANDS)
+        assert found or " ".join(named) in ("", *raftnode_commands.GROUPS), f"raftnode has no command {arguments}"
+        names = {param.declaration.flags for param in raftnode_commands.COMMANDS[found[0]].params} if found else set()
     given = {word.partition("=")[0] for word in takewhile("--".__ne__, arguments) if re.match(r"--?[a-z]", word)}
     assert given <= {*names, "--help", "--version"}, f"{program} does not take {arguments}"
 
@@ -217,7 +214,7 @@ def test_every_command_in_the_examples_is_one_that_the_programs_take(script: Pat
 def test_a_command_that_does_not_exist_is_noticed(line: str) -> None:
     """The check of the commands is one: it refuses an unknown command, an unknown option, a missing argument."""
     ((program, arguments),) = commands_in(line)
-    with pytest.raises(Exception, match=r"no command|does not take|Missing parameter|[Nn]o such command"):
+    with pytest.raises(Exception, match=r"no command|does not take|no such command"):
         check_command(program, arguments)
 
 

@@ -168,17 +168,19 @@ RULES = (
         _WHOLE_NODE | _own("embedded"),
     ),
     Rule("raftnode.__main__", _own("main", "daemon", "cli_common", "config")),
-    Rule("raftnode.main", _own("commands", "daemon", "cli_common", "config", "wire")),
+    Rule("raftnode.main", _own("commands", "usage", "command_line", "cli_common")),
+    Rule("raftnode.usage", _own("commands", "command_line", "cli_common")),
+    Rule("raftnode.command_line", _own("command_line", "cli_common", "config", "wire"), forbidden=EVENT_LOOP),
     Rule("raftnode.gateway", _own("gateway", "client", "daemon", "cli_common", "config", "wire")),
     Rule(
         "raftnode.commands",
-        _own("daemon", "provisioning", "cli_common", "config", "storage", "wire", "core"),
-        lazily=_own("gateway"),
+        _own("command_line", "cli_common", "config"),
+        lazily=_own("daemon", "gateway", "provisioning", "storage", "wire"),
     ),
     Rule(
         "raftctl",
         _own("wire", "cli_common", "config", "provisioning", "client", "storage", "machine", "metrics", "findings")
-        | {"raftctl"},
+        | {"raftctl", "raftnode.command_line"},
         forbidden=EVENT_LOOP | {"cryptography"},
     ),
     # They say why a node or a gateway would not start, in its own words.
@@ -193,6 +195,12 @@ RULES = (
             ("raftctl.diagnosis.node_directory", _own("daemon")),
             ("raftctl.launcher.restart_checks", _own("daemon", "gateway")),
         )
+    ),
+    Rule(
+        "raftctl.completion.offer",
+        _own("wire", "cli_common", "command_line", "config") | {"raftctl"},
+        lazily=_own("commands"),
+        forbidden=EVENT_LOOP | {"cryptography"},
     ),
     # It alone makes certificates, with a library that is slow to load.
     Rule("raftctl.pki.certificates", _own("wire")),

@@ -15,8 +15,9 @@ from typing import Final
 from docs.tools.manual import link_citations
 from docs.tools.pages import DOCS, fenced, paragraph
 from raftctl.cli import registry
-from raftctl.cli.command import COMMON_PARAMS, Command, Opt, Param
-from raftctl.cli.help_screen import examples, paragraphs, spellings, usage
+from raftctl.cli.command import COMMON_PARAMS, Command
+from raftnode.command_line.command import Opt, Param
+from raftnode.command_line.help_screen import examples, paragraphs, spellings, usage
 from raftnode.config.values import format_duration
 
 PAGE: Final = DOCS / "reference" / "raftctl.md"

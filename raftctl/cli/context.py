@@ -9,7 +9,7 @@ from itertools import takewhile
 from typing import Any, Final
 
 from raftctl.cli import registry
-from raftctl.cli.command import BUNDLE_PARAM, CONNECT_PARAMS, Arg, Command, check_bundle_option
+from raftctl.cli.command import BUNDLE_PARAM, CONNECT_PARAMS, Command, check_bundle_option
 from raftctl.local.contexts import (
     EndpointSource,
     contexts_flaws,
@@ -24,6 +24,7 @@ from raftctl.output.text import shown_time
 from raftnode.cli_common.advice import Advice, Arguments, advise, completed, join, raftctl
 from raftnode.cli_common.errors import CommandError, Unreachable, UsageError, access_error
 from raftnode.cli_common.text import printable
+from raftnode.command_line.command import Arg
 from raftnode.config.values import format_duration
 lazy from raftctl.bundle.recording import Recording
 lazy from raftctl.cli.target_advice import mismatch_advice

@@ -18,10 +18,10 @@ from raftctl.cli.other_names import (
     MEMBER_NAMES,
     SIZE_NAMES,
 )
-from raftctl.cli.parser import fill_bare, parse, sort_words
 from raftctl.cli.tasks import TASKS, delete_cluster, scale_cluster
 from raftctl.cli.translation import command_first, may_be_member, take_option, translate_command, valid_arguments
 from raftnode.cli_common.advice import advise
+from raftnode.command_line.parser import fill_bare, find_command, parse, sort_words
 lazy from raftctl.cli.named_file import asking_advice
 
 _OVERVIEWS: Final = ("doctor", "top", "cluster health", "member list", "log info")
@@ -42,7 +42,7 @@ def guess(words: Sequence[str]) -> Guess:
     cut = words.index("--") if "--" in words else len(words)
     line = translate_command(command_first(words[:cut]))
     literal = words[cut + 1 :]
-    if (task := registry.find(line, TASKS)) is not None:
+    if (task := find_command(line, TASKS)) is not None:
         name, given = task
         return Guess(line[0], TASKS[name](given, literal))
     found = registry.find(line)

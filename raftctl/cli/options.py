@@ -6,12 +6,13 @@ import sys
 from collections.abc import Mapping
 from typing import Final
 
-from raftctl.cli.command import Arg, Command, Opt, RawValue
+from raftctl.cli.command import Command
 from raftctl.output.text import positive_duration
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.interrupts import Interrupted
 from raftnode.cli_common.text import path_word
+from raftnode.command_line.command import Arg, Opt, RawValue
 from raftnode.wire.files import expand_home
 lazy from raftctl.output.shell_commands import terminal_width, wrap_lines
 

@@ -1,10 +1,11 @@
 """The command table. A command's module is loaded when the command is used."""
 
-from collections.abc import Container, Sequence
+from collections.abc import Sequence
 from importlib import import_module
 from typing import Final, NamedTuple
 
 from raftctl.cli.command import Command
+from raftnode.command_line.parser import find_command
 
 
 class Entry(NamedTuple):
@@ -143,10 +144,6 @@ MONITORS: Final = ("doctor", "cluster health")
 """The commands that monitors run, with --check."""
 
 
-def find(words: Sequence[str], commands: Container[str] = COMMANDS) -> tuple[str, list[str]] | None:
+def find(words: Sequence[str]) -> tuple[str, list[str]] | None:
     """Return the command at the start of `words` and the words that follow it."""
-    for length in (2, 1):
-        path = " ".join(words[:length])
-        if len(words) >= length and path in commands:
-            return path, list(words[length:])
-    return None
+    return find_command(words, COMMANDS)

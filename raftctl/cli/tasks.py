@@ -7,11 +7,11 @@ from typing import Final
 from raftctl.cli import registry
 from raftctl.cli.options import cluster_file_at, directory_for, names_cluster_file
 from raftctl.cli.other_names import FILE_NAMES, NAME_NAMES, SIZE_NAMES
-from raftctl.cli.parser import sort_words
 from raftctl.cli.translation import take_option, valid_arguments
 from raftnode.cli_common.advice import advise, advise_shell, join
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import quote_path
+from raftnode.command_line.parser import sort_words
 from raftnode.config import data_files
 lazy from raftctl.local.cluster_files import load_cluster_file
 

@@ -7,11 +7,11 @@ from dataclasses import dataclass, field
 from datetime import MAXYEAR, MINYEAR, UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
-from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.output.output import note
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import quote
+from raftnode.command_line.command import Opt
 from raftnode.config.values import parse_duration
 
 WHEN: Final = "10m, 03:10, yesterday, 2026-11-23T03:10:00Z"

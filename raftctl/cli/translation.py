@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
 from raftctl.cli import registry
-from raftctl.cli.command import COMMON_PARAMS, CONNECT_PARAMS, Arg, Command, Opt, Param
+from raftctl.cli.command import COMMON_PARAMS, CONNECT_PARAMS, Command
 from raftctl.cli.options import (
     FILE_ARGUMENT,
     ONLY_NODES,
@@ -28,10 +28,11 @@ from raftctl.cli.other_names import (
     NOT_TYPOS,
     OTHER_NAMES,
 )
-from raftctl.cli.parser import fill_bare, parse, sort_words
 from raftctl.cli.time_range import parse_range
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import misspelled
+from raftnode.command_line.command import Arg, Opt, Param
+from raftnode.command_line.parser import fill_bare, parse, sort_words
 from raftnode.wire.address import correct_address
 lazy from raftctl.local.cluster_files import load_cluster_file
 

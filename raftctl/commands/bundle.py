@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final
 from raftctl.bundle.archive import BundleWriter
 from raftctl.bundle.format import CONTENTS, EVERYTHING, README, SCHEMA, VERSION, BundledNode, Manifest, Missing
 from raftctl.bundle.gather import ANSWER_S, Gatherer
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import REPLACE_FILE
 from raftctl.cluster.connection import Cluster
@@ -22,6 +22,7 @@ from raftnode.cli_common.text import printable
 from raftnode.client.connections.member_address import MemberAddress
 from raftnode.client.dispatch.discovery import address_of_member
 from raftnode.client.dispatch.fanout import Answers
+from raftnode.command_line.command import Arg, Opt
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import GetStatus, StatusResult
 

@@ -5,7 +5,7 @@ import shlex
 from operator import itemgetter
 from typing import Annotated, Any, Final
 
-from raftctl.cli.command import CREDENTIALS, ENDPOINT_FLAGS, Arg, Opt, command
+from raftctl.cli.command import CREDENTIALS, ENDPOINT_FLAGS, command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import ROUND_S, fetch_view, take_details
 from raftctl.cluster.view import find_one_member
@@ -27,6 +27,7 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.text import printable
 from raftnode.client.variables import variables_for
+from raftnode.command_line.command import Arg, Opt
 
 NAME: Final = Arg("CONTEXT", "The context's name.")
 DRY_RUN: Final = Opt("--dry-run", "Show whether anything would change, and save nothing.")

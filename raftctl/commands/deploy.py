@@ -7,7 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Annotated, Final
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE, YES
 from raftctl.deploy import retrieval
@@ -31,6 +31,7 @@ from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcom
 from raftnode.cli_common.interrupts import Interrupted, tell_if_interrupted
 from raftnode.cli_common.text import printable
 from raftnode.client.variables import TOKEN_FILE
+from raftnode.command_line.command import Arg, Opt
 
 TASKS: Final = ("remove", "restore", "recover", "upgrade", "restart", "gateway")
 EXCLUSIONS: Final = {

@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.named_file import open_cluster_file
 from raftctl.cli.options import CHECK, CLUSTER_FILE
@@ -34,6 +34,7 @@ from raftctl.output.output import note
 from raftctl.output.shell_commands import screen_lines, terminal_width, wrap_error
 from raftnode.cli_common.advice import Advice, ShellCommand, advise, advise_shell, completed
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable, UsageError
+from raftnode.command_line.command import Opt
 
 DATA_DIRS: Final = Opt(
     "--data-dir",

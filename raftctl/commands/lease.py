@@ -6,7 +6,7 @@ from contextlib import closing
 from itertools import chain
 from typing import Annotated, Final
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, confirm, require_yes
 from raftctl.cluster.connection import Cluster
@@ -20,6 +20,7 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NotFound, UsageError
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.deadline import Deadline
+from raftnode.command_line.command import Arg, Opt
 from raftnode.wire import kv
 from raftnode.wire.client import GetLeases
 from raftnode.wire.counted import counted

@@ -4,7 +4,7 @@ import math
 import os
 from typing import Annotated, Final
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.locks.advice import free_lock, permanence, read_holders
 from raftctl.locks.running import Runner
@@ -16,6 +16,7 @@ from raftctl.store.values import decode_key, key_record
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.locks.lease import GRACE_S, TTL_S, TTL_S_MAX, grace_max
+from raftnode.command_line.command import Arg, Opt
 from raftnode.config.values import format_duration
 
 SLOTS_MAX: Final = 100

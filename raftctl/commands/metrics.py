@@ -2,11 +2,12 @@
 
 from typing import Annotated
 
-from raftctl.cli.command import Arg, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import ROUND_S, fetch_view, take_details
 from raftctl.cluster.view import find_one_member
 from raftctl.output.report import Report
+from raftnode.command_line.command import Arg
 from raftnode.metrics import NodeFigures, NodeMetrics, metrics_text
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from itertools import chain, count
 from typing import Annotated, Any, Final
 
-from raftctl.cli.command import Arg, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.diagnosis.local_node import ask_address
 from raftctl.diagnosis.node_directory import find_process, read_settings
@@ -31,6 +31,7 @@ from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotFound, RefusedError
 from raftnode.cli_common.old_nodes import old_nodes_error, too_old_error
 from raftnode.client.errors import NodeTooOld
+from raftnode.command_line.command import Arg
 from raftnode.config.deployed import deployed_from
 from raftnode.config.settings import SettingsError
 from raftnode.wire.address import normal_address, parse_address, same_address

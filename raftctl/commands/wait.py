@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Annotated, Final
 
-from raftctl.cli.command import SHOWN_MAX, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import ROUND_S, fetch_view
 from raftctl.cluster.health import count_up
@@ -16,6 +16,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import human_duration
 from raftnode.cli_common.advice import advise, join
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable, UsageError
+from raftnode.command_line.command import SHOWN_MAX, Opt
 from raftnode.config.values import parse_whole
 from raftnode.wire.counted import counted
 

@@ -13,67 +13,22 @@ from pathlib import Path
 from typing import Final, NamedTuple, Self
 
 from raftctl.cli import registry
-from raftctl.cli.command import BUNDLE_PARAM, COMMON_PARAMS, CONNECT_PARAMS, FILES, Arg, Command, Opt, Param, RawValue
+from raftctl.cli.command import BUNDLE_PARAM, COMMON_PARAMS, CONNECT_PARAMS, Command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, cluster_file_at
-from raftctl.cli.parser import fill_bare, leading_options, sort_words
+from raftctl.cli.words import leading_options
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.output.text import common_prefix, duration
 from raftnode.cli_common.errors import CommandError
+from raftnode.command_line.command import FILES, Arg, Opt, Param, RawValue
+from raftnode.command_line.parser import fill_bare, find_command, sort_words
 from raftnode.config import data_files
 from raftnode.config.event_types import EVENT_PATTERNS
 lazy from raftctl.store.search import list_keys, readable_prefixes
 lazy from raftctl.store.values import decode_text
+lazy from raftnode.commands import COMMANDS as RAFTNODE_COMMANDS
 lazy from raftnode.config.cluster_file import ClusterFile
 lazy from raftnode.wire.client import GetStatus, Request
-
-
-def _option(flag: str, metavar: str = "") -> Param:
-    """Return an option; without a `metavar` it is a flag."""
-    return Param(flag.strip("-").replace("-", "_"), Opt(flag, "", metavar), str if metavar else bool)
-
-
-RAFTNODE_COMMANDS: Final[Mapping[str, tuple[Param, ...]]] = {
-    "format": (
-        _option("--cluster-file", "FILE"),
-        _option("--name", "NODE"),
-        _option("--data-dir", "DIR"),
-        _option("--credentials", "DIR"),
-    ),
-    "run": (
-        _option("--cluster-file", "FILE"),
-        _option("--name", "NODE"),
-        _option("--data-dir", "DIR"),
-        _option("--rejoin"),
-        _option("--credentials", "DIR"),
-        _option("--config", "FILE"),
-        _option("--dev"),
-        _option("--listen", "HOST:PORT"),
-    ),
-    "join": (
-        _option("--cluster", "HOST:PORT[,...]"),
-        _option("--name", "NAME"),
-        _option("--address", "HOST:PORT"),
-        _option("--data-dir", "DIR"),
-        _option("--observer"),
-        _option("--credentials", "DIR"),
-        _option("--timeout", "DURATION"),
-    ),
-    "gateway": (
-        _option("--node", "HOST:PORT"),
-        _option("--listen", "HOST:PORT"),
-        _option("--advertise", "URL"),
-        _option("--etcd-version", "VERSION"),
-        _option("--max-txn-ops", "N"),
-        _option("--max-request-bytes", "N"),
-        _option("--credentials", "DIR"),
-        _option("--no-tls"),
-    ),
-    "config check": (_option("--config", "FILE"), _option("--data-dir", "DIR")),
-    "config reload": (_option("--data-dir", "DIR"), _option("--timeout", "DURATION")),
-}
-"""The parameters of raftnode's commands. A test compares them with the program's own."""
-
 
 BUDGET_S: Final = 0.17
 """How long the program may run. With the shell's own work, the user then waits at most 200 ms."""
@@ -274,8 +229,8 @@ def offer(program: str, words: Sequence[str]) -> Offer:
     """
     *before, last = words or [""]
     if program == "raftnode":
-        found = registry.find(before, RAFTNODE_COMMANDS)
-        typed = _Typed(last, RAFTNODE_COMMANDS[found[0]] if found else (), found[1] if found else before)
+        found = find_command(before, RAFTNODE_COMMANDS)
+        typed = _Typed(last, RAFTNODE_COMMANDS[found[0]].params if found else (), found[1] if found else before)
         paths: Iterable[str] = RAFTNODE_COMMANDS
     else:
         leading, rest = leading_options(before)

@@ -15,7 +15,6 @@ from msgspec.structs import replace
 
 from raftctl.cli import registry
 from raftctl.cli.context import run_command
-from raftctl.cli.parser import parse
 from raftctl.cluster.connection import Cluster
 from raftctl.deploy.certificates import admin_credentials
 from raftctl.deploy.facts import place_of
@@ -41,6 +40,7 @@ from raftctl.pki import open_pki_beside
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.deadline import Deadline
+from raftnode.command_line.parser import parse
 from raftnode.config import data_files
 from raftnode.config.settings import read_file
 

@@ -3,7 +3,6 @@
 import math
 from typing import Final, NamedTuple
 
-from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.log.reach import Past
 from raftctl.log.source import LogSource, from_first
@@ -12,6 +11,7 @@ from raftctl.offline.log_entries import stamp, timestamp
 from raftctl.output.text import shown_time
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NoLeaderError, NotFound, UsageError
+from raftnode.command_line.command import Opt
 from raftnode.config.values import rfc3339
 
 AT: Final = Opt("--at", "Use the state of this time or age, such as 03:10 or 10m.", "WHEN")

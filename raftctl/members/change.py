@@ -6,7 +6,6 @@ from typing import Any, Final, NamedTuple, NoReturn
 
 from msgspec.structs import replace
 
-from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm
 from raftctl.cluster.access import access_problems, read_access
@@ -30,6 +29,7 @@ from raftnode.cli_common.errors import (
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.cli_common.text import printable
 from raftnode.client.deadline import Deadline
+from raftnode.command_line.command import Opt
 from raftnode.wire.client import ChangeMembers, MemberOperation, MembersChanged, NodeStatus
 
 DRY_RUN: Final = Opt("--dry-run", "Let the leader evaluate the change, but do not make it.")

@@ -2,9 +2,9 @@
 
 from typing import Final
 
-from raftctl.cli.command import Opt
 from raftctl.output.text import with_article
 from raftnode.cli_common.errors import ConflictError, UsageError
+from raftnode.command_line.command import Opt
 
 LEARNER: Final = Opt("--learner", "Keep it a learner; do not make it a voter.")
 OBSERVER: Final = Opt("--observer", "Add it as a permanent read-only copy.")

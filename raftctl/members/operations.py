@@ -5,7 +5,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from raftctl.cli.command import Arg
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import require_yes
 from raftctl.cluster.connection import Cluster
@@ -21,6 +20,7 @@ from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.deadline import Deadline
 from raftnode.client.errors import NoLeader
+from raftnode.command_line.command import Arg
 from raftnode.wire.address import same_address
 from raftnode.wire.client import (
     GetStatus,

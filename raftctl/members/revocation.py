@@ -9,7 +9,6 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, NamedTuple
 
-from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
 from raftctl.cluster.connection import Cluster
@@ -25,6 +24,7 @@ from raftnode.cli_common.errors import CommandError, NotAllowedError, RefusedErr
 from raftnode.cli_common.interrupts import Interrupted, tell_if_interrupted
 from raftnode.cli_common.text import name_list
 from raftnode.client.deadline import Deadline
+from raftnode.command_line.command import Opt
 from raftnode.wire.client import GetStatus
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.hello import Waiting

@@ -5,12 +5,12 @@ import stat
 import sys
 from typing import IO, Any, Final
 
-from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.output.text import bytes_field, escape_bytes, escape_key
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import ConflictError, InternalError, UsageError
 from raftnode.cli_common.text import path_word
+from raftnode.command_line.command import Opt
 from raftnode.wire import kv, legacy
 from raftnode.wire.files import expand_home
 

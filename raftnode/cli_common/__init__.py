@@ -4,7 +4,6 @@ errors.py       the errors of commands, and their exit codes
 denials.py      the errors for refused connections
 old_nodes.py    the error for a cluster whose leader may be too old
 founders.py     explains why a new cluster of embedded nodes accepts no calls
-usage.py        the errors for invalid command lines
 advice.py       the commands that a message recommends
 dev_advice.py   the advice to run a temporary node, or to leave one
 text.py         makes untrusted text safe to print, and finds similar names

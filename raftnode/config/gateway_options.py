@@ -2,12 +2,11 @@
 
 import re
 from collections.abc import Callable, Mapping
-from functools import partial
 from typing import Any, Final, NamedTuple
 
 from raftnode.config.values import parse_whole
-from raftnode.wire.kv import VALUE_BYTES_MAX
-from raftnode.wire.txn import PARTS_MAX
+lazy from raftnode.wire.kv import VALUE_BYTES_MAX
+lazy from raftnode.wire.txn import PARTS_MAX
 
 
 class GatewayOptions(NamedTuple):
@@ -34,8 +33,8 @@ DEFAULTS: Final = GatewayOptions()
 PARSERS: Final[Mapping[str, Callable[[str], Any]]] = {
     "etcd_version": _version,
     # The calls for locks use a nested transaction, which counts twice.
-    "max_txn_ops": partial(parse_whole, least=2, most=PARTS_MAX),
-    "max_request_bytes": partial(parse_whole, least=1024, most=VALUE_BYTES_MAX),
+    "max_txn_ops": lambda text: parse_whole(text, 2, PARTS_MAX),
+    "max_request_bytes": lambda text: parse_whole(text, 1024, VALUE_BYTES_MAX),
 }
 """By field. Each raises ValueError with the allowed values."""
 

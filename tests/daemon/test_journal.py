@@ -12,7 +12,7 @@ import pytest
 from raftctl.main import run
 from raftnode.daemon.log import LEVELS, LogWriter, background_stderr
 
-BUG = "import raftnode.main as program; program.run_options = None; program.main()"
+BUG = "import raftnode.main as program; program.dispatch = None; program.main()"
 
 
 def stream_of(found: os.stat_result) -> str:

@@ -25,6 +25,7 @@ from raftnode.cli_common.errors import (
     EXIT_USAGE,
     CommandError,
 )
+from raftnode.commands import COMMANDS
 from raftnode.core.membership import Configuration
 from raftnode.core.types import EntryKind, LogEntry
 from raftnode.daemon.start_check import lost_while_running
@@ -174,16 +175,9 @@ def test_version_and_help(raftnode: Command) -> None:
 
 def test_every_command_and_option_is_in_the_reference() -> None:
     """The table of each command has exactly the options of its command line."""
-    import typer
-
-    from raftnode.commands import app
-
-    root = typer.main.get_command(app)
-    commands = dict(root.commands)
-    commands |= {f"config {name}": command for name, command in commands.pop("config").commands.items()}
-    for name, command in commands.items():
-        listed = [row[0].split()[0] for row in rows(reference("raftnode", f"raftnode {name}"))]
-        assert listed == [option for parameter in command.params for option in parameter.opts], name
+    for path, command in COMMANDS.items():
+        listed = [row[0].split()[0] for row in rows(reference("raftnode", f"raftnode {path}"))]
+        assert listed == [param.declaration.flags for param in command.params], path
 
 
 def test_every_exit_code_is_in_the_reference() -> None:

@@ -79,7 +79,7 @@ def command_targets(directory: Path) -> list[Target]:
     made = corpus()
     statuses = [body for body in made.answers if isinstance(decode_answer(body), StatusResult)]
     return [
-        Target("node.toml", made.node_toml, _file(directory / "node.toml", _settings_loader())),
+        Target("node.toml", made.node_toml, _file(directory / "node.toml", _load_settings)),
         Target("cluster.toml", made.cluster_toml, _file(directory / "cluster.toml", _load_cluster_file)),
         Target("contexts.toml", [CONTEXTS], _contexts(directory / "contexts.toml")),
         Target("the environment", list(ENVIRONMENT), _environment(directory / "contexts of the environment.toml")),
@@ -160,18 +160,10 @@ def _read_earlier(path: Path) -> None:
         assert ratios(msgspec.structs.asdict(read_earlier(str(path))), read_earlier(str(path)))
 
 
-def _settings_loader() -> Callable[[Path], None]:
-    # One for all inputs, as a process has: typer keeps every standard output that it ever wrote to.
-    out = io.StringIO()
-
-    def load(path: Path) -> None:
-        out.seek(0)
-        out.truncate()
-        with contextlib.suppress(SettingsError), contextlib.redirect_stdout(out):
-            NodeSettings.load(path)
-            config_check(path)
-
-    return load
+def _load_settings(path: Path) -> None:
+    with contextlib.suppress(SettingsError), contextlib.redirect_stdout(io.StringIO()):
+        NodeSettings.load(path)
+        config_check.function(path)
 
 
 def _load_cluster_file(path: Path) -> None:

@@ -78,13 +78,13 @@ class History:
     def format(self, name: str, text: str) -> int:
         file = self.cluster.path / "boot.toml"
         file.write_text(text)
-        return exit_code(commands.format_command, file, name)
+        return exit_code(commands.format_command.function, file, name)
 
     def join(self, name: str, node: Node) -> int:
         others = [address for other, address in self.cluster.addresses.items() if other != name]
         through = self.random.choice(others) if node.kind == "removed" else ",".join(others)
         address = self.address(self.random.choice(node.ports))
-        return exit_code(commands.join, through, name, address, self.cluster.data_dir(name))
+        return exit_code(commands.join.function, through, name, address, self.cluster.data_dir(name))
 
     def run_boot_lines(self) -> None:
         for name, node in self.nodes.items():
@@ -130,7 +130,9 @@ class History:
         assert self.format(name, self.files[-1]) == 6, "a new voter in the file would form another cluster"
         node.kind, node.joins = "learner", True
         self.write_file()
-        commands.join(self.cluster.endpoints[0], name, self.cluster.addresses[name], self.cluster.data_dir(name))
+        commands.join.function(
+            self.cluster.endpoints[0], name, self.cluster.addresses[name], self.cluster.data_dir(name)
+        )
         self.run_boot_lines()
         self.start()
 

@@ -109,7 +109,7 @@ def test_a_node_that_joins_with_other_files_is_told_to_copy_its_own(
     """Without a certificate in its data directory it would run without TLS, and every other node would refuse it."""
 
     def said(credentials: Path, data_dir: Path) -> str:
-        commands.join(cluster.endpoints, "n4", "127.0.0.1:1", data_dir, credentials=credentials)
+        commands.join.function(cluster.endpoints, "n4", "127.0.0.1:1", data_dir, credentials=credentials)
         return capsys.readouterr().err
 
     os.chown(tmp_path, user, -1)
@@ -151,7 +151,7 @@ def test_a_node_that_joins_without_the_others_access_toml_is_warned(
     for content, warned in ((None, True), (b"", True), (revoked, False)):
         if content is not None:
             file.write_bytes(content)
-        commands.join(cluster.endpoints, "n4", "127.0.0.1:1", tmp_path / "data")
+        commands.join.function(cluster.endpoints, "n4", "127.0.0.1:1", tmp_path / "data")
         assert ("revoked clients may be able to connect to it" in capsys.readouterr().err) == warned
 
 
@@ -199,12 +199,12 @@ def test_another_address_in_the_boot_line_does_not_move_a_member(
     cluster: FakeCluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     authority().issue(tmp_path / "data" / "tls", "raft://demo/node/n4")
-    commands.join(cluster.endpoints, "n4", "127.0.0.1:1", tmp_path / "data")
+    commands.join.function(cluster.endpoints, "n4", "127.0.0.1:1", tmp_path / "data")
     with closing(DataDir.open(tmp_path / "data")) as data_dir:
         data_dir.next_boot()
-    commands.join(cluster.endpoints, "n4", "localhost:1", tmp_path / "data")
+    commands.join.function(cluster.endpoints, "n4", "localhost:1", tmp_path / "data")
     assert "member update" not in "".join(capsys.readouterr())
-    commands.join(cluster.endpoints, "n4", "127.0.0.1:2", tmp_path / "data")
+    commands.join.function(cluster.endpoints, "n4", "127.0.0.1:2", tmp_path / "data")
     assert "raftctl member update n4 --address 127.0.0.1:2 -e" in "".join(capsys.readouterr())
 
 

@@ -7,9 +7,9 @@ from typing import Any
 from hypothesis import strategies as st
 
 from raftctl.cli import registry
-from raftctl.cli.parser import parse
 from raftctl.output.shell_commands import wrap
 from raftnode.cli_common.text import printable
+from raftnode.command_line.parser import parse
 
 PIECES = [*(bytes([byte]) for byte in b"a -'\"\\$;,()`\n\t\0\xff"), b"  ", b"--", b"raftctl", b"\\n", "\u00e9".encode()]
 

@@ -4,18 +4,15 @@ import json
 import re
 import shlex
 from collections.abc import Iterator, Sequence
-from functools import cache
 from typing import Any, Final, NamedTuple
 
-import typer
-from typer.exceptions import TyperException
-
 from raftctl.cli import registry
-from raftctl.cli.command import FILES, Arg
-from raftctl.cli.parser import fill_bare, leading_options, parse
+from raftctl.cli.words import leading_options
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import nearest
-from raftnode.commands import app
+from raftnode.command_line.command import FILES, Arg
+from raftnode.command_line.parser import fill_bare, find_command, parse
+from raftnode.commands import COMMANDS
 
 PLACEHOLDERS: Final = {"ROLE": "reader", "N": "1", "DURATION": "1s", "WHEN": "10m", "INDEX": "1"}
 """What stands for a word in capitals that must have a certain form."""
@@ -115,31 +112,15 @@ def raftctl_problem(words: Sequence[str]) -> str:
 
 def raftnode_problem(words: Sequence[str]) -> str:
     """Return why raftnode refuses a command line; "" if it does not."""
-    command: Any = _raftnode()
-    rest = list(words)
-    while hasattr(command, "commands"):
-        if not rest or rest[0] not in command.commands:
-            return "there is no such command"
-        command = command.commands[rest.pop(0)]
-    if rest == ["--help"]:
-        return ""
-    try:
-        command.make_context(command.name, rest).close()
-    except TyperException as error:
-        return str(error)
-    return ""
-
-
-@cache
-def _raftnode() -> typer.core.TyperGroup:
-    group = typer.main.get_command(app)
-    assert isinstance(group, typer.core.TyperGroup)
-    return group
+    if (found := find_command(words, COMMANDS)) is None:
+        return "there is no such command"
+    is_valid = found[1] == ["--help"] or parse(COMMANDS[found[0]], found[1]) is not None
+    return "" if is_valid else f"raftnode {found[0]} does not take {found[1]}"
 
 
 def _begins_command(program: str, words: Sequence[str]) -> bool:
     if program == "raftnode":
-        return words[0] in _raftnode().commands
+        return words[0] in {path.split()[0] for path in COMMANDS}
     names = {word for path in registry.COMMANDS for word in path.split()[:1]}
     return words[0].startswith("-") or nearest(words[0], names) is not None
 
@@ -156,10 +137,5 @@ def check_command(program: str, arguments: list[str]) -> None:
         if not any("$" in word for word in arguments):
             command.bind(raw)
         return
-    known = _raftnode()
-    with known.make_context("raftnode", list(arguments)) as context:
-        rest = [*context._protected_args, *context.args]
-        while hasattr(known, "resolve_command"):
-            name, known, rest = known.resolve_command(context, rest)
-            if not hasattr(known, "resolve_command"):
-                known.make_context(name, rest, parent=context)
+    problem = raftnode_problem(arguments)
+    assert not problem, problem

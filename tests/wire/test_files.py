@@ -7,8 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 from raftnode.client.connections.guard import load_tls_config
+from raftnode.command_line.parser import parse
+from raftnode.commands import run
 from raftnode.config.cluster_file import ClusterFile
-from raftnode.main import run_options
 from raftnode.wire.files import expand_home, exposure
 from raftnode.wire.tls import Credentials
 from tests.support.certificates import authority
@@ -35,7 +36,7 @@ def test_both_programs_and_the_library_know_it(home: Path) -> None:
     file = Path("cluster.toml")
     file.write_text('[cluster]\nname = "c"\n[[node]]\nid = 1\nname = "n1"\naddress = "h:1"\ndata_dir = "~/n1"\n')
     assert ClusterFile.load(file).nodes[0].data_dir == home / "n1"
-    assert run_options(["--data-dir=~/n1"]) == {"data_dir": home / "n1"}
+    assert run.bind(parse(run, ["--data-dir=~/n1"]))["data_dir"] == home / "n1"
     authority().issue(home / "alice", "raft://demo/client/alice?role=reader")
     trust = load_tls_config("~/alice")
     assert trust is not None

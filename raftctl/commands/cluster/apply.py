@@ -8,7 +8,7 @@ from contextlib import nullcontext
 from functools import partial
 from typing import Annotated, Any, Final
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.named_file import check_answering_cluster, open_cluster_file
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, YES, require_yes
@@ -45,6 +45,7 @@ from raftctl.pki import pki_beside
 from raftnode.cli_common.advice import advise, command_lines, keep_option, raftctl
 from raftnode.cli_common.errors import CommandError, RefusedError, UnknownOutcomeError
 from raftnode.cli_common.text import printable, quote
+from raftnode.command_line.command import Opt
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
 from raftnode.wire.address import same_address
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, MembersChanged

@@ -8,7 +8,7 @@ import os
 import sys
 from typing import Annotated, Any, Final
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import view_with_leader
 from raftctl.output.report import Column, Report
@@ -29,6 +29,7 @@ from raftnode.cli_common.errors import CommandError, NotAllowedError
 from raftnode.cli_common.interrupts import tell_if_interrupted
 from raftnode.client.connections.guard import ClusterGuard
 from raftnode.client.connections.member_address import MemberAddress
+from raftnode.command_line.command import Opt
 from raftnode.wire.counted import counted
 from raftnode.wire.kv import VALUE_BYTES_MAX, List, ListResult
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 from uuid import uuid4
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.launcher.backup import Backup, verified_backup
 from raftctl.launcher.certificates import issue_all, save_context, turn_off
@@ -29,6 +29,7 @@ from raftctl.pki import open_pki_beside
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConflictError, RefusedError, UsageError
 from raftnode.cli_common.text import name_list, path_word
+from raftnode.command_line.command import Arg, Opt
 from raftnode.config import paths
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, founders, render
 from raftnode.config.data_files import IDENTITY, LOCAL_DATA, SETTINGS

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Annotated, Final
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, ONLY_NODES
 from raftctl.launcher.disks import is_running
@@ -23,6 +23,7 @@ from raftctl.local.cluster_files import (
 )
 from raftctl.output.report import Column, Report, list_report
 from raftnode.cli_common.advice import advise_shell
+from raftnode.command_line.command import Opt
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
 

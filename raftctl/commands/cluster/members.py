@@ -5,7 +5,7 @@ from contextlib import ExitStack
 from functools import partial
 from typing import Annotated, Any, Final
 
-from raftctl.cli.command import CREDENTIALS, Arg, Opt, command
+from raftctl.cli.command import CREDENTIALS, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, YES
 from raftctl.events.removals import read_removals
@@ -24,6 +24,7 @@ from raftctl.output.report import Report
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import advise, completed
 from raftnode.cli_common.errors import UsageError
+from raftnode.command_line.command import Arg, Opt
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 
 DRY_RUN: Final = Opt("--dry-run", "Show the steps, and change nothing.")

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from contextlib import nullcontext
 from typing import Annotated
 
-from raftctl.cli.command import CREDENTIALS, Opt, command
+from raftctl.cli.command import CREDENTIALS, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, ONLY_NODES, YES, confirm, require_yes
 from raftctl.launcher.cluster import LocalCluster
@@ -17,6 +17,7 @@ from raftctl.local.cluster_files import load_cluster_file
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.text import name_list
+from raftnode.command_line.command import Opt
 
 
 @command("cluster restart", runs_nodes=True, timed=True, timeout=30.0)

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Annotated
 
-from raftctl.cli.command import CREDENTIALS, Opt, command
+from raftctl.cli.command import CREDENTIALS, command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_ARGUMENT, FILE_OPTION, ONLY_NODES
 from raftctl.launcher.endpoints import export_line
@@ -19,6 +19,7 @@ from raftctl.launcher.startup import Startup
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.text import quote
+from raftnode.command_line.command import Opt
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.wire.address import same_address
 

@@ -2,7 +2,7 @@
 
 from typing import Annotated
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.time_range import chosen_moment
 from raftctl.exports.export_past import PastExport
@@ -16,6 +16,7 @@ from raftctl.store.revisions import REVISION
 from raftctl.store.values import decode_key
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
+from raftnode.command_line.command import Arg, Opt
 from raftnode.wire.counted import counted
 
 THROUGH = Opt("--through", "Also apply the puts up to this revision, but no deletions.", "N")

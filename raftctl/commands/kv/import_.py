@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from typing import Annotated, Any
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.exports.export_file import ExportReader, NotAsWritten
 from raftctl.exports.import_formats import READERS, EtcdReader, FormatReader, recognize
@@ -21,6 +21,7 @@ from raftctl.store.requests import DRY_RUN
 from raftctl.store.values import decode_text
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConflictError, UsageError
+from raftnode.command_line.command import Arg, Opt
 from raftnode.wire.counted import counted
 
 FORMAT = Opt("--format", "The file's format. For an edited export, use jsonl.", "WORD", ("export", *READERS))

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Final
 
 from msgspec.structs import replace
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
 from raftctl.output.report import Column, Report, StreamedList
@@ -15,6 +15,7 @@ from raftctl.store.requests import CONSISTENCY, resolve_prefix, same_looking_key
 from raftctl.store.revisions import REVISION, require_leader
 from raftctl.store.values import HEX, ValueCells, decode_key, pair_record
 from raftnode.client.deadline import Deadline
+from raftnode.command_line.command import Arg, Opt
 from raftnode.wire import kv
 
 _Cells = tuple[str | None, str | None]

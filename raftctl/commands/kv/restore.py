@@ -4,7 +4,7 @@ import os
 from contextlib import closing
 from typing import Annotated, Any, NamedTuple
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, confirm, require_yes
 from raftctl.cli.time_range import chosen_moment
@@ -30,6 +30,7 @@ from raftctl.store.values import decode_key
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NotAllowedError, NotFound, UsageError
 from raftnode.client.deadline import Deadline
+from raftnode.command_line.command import Arg, Opt
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire.counted import counted
 

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Any, Final
 
-from raftctl.cli.command import Arg, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.commands.kv.txn_lines import Word, words_of
 from raftctl.commands.kv.txn_words import transaction
@@ -11,6 +11,7 @@ from raftctl.output.text import escape_key
 from raftctl.store.requests import DRY_RUN, write
 from raftctl.store.values import HEX, ValueCells, get_command, key_record, pair_record, standard_input
 from raftnode.cli_common.errors import ConflictError
+from raftnode.command_line.command import Arg
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
 

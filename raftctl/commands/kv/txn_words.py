@@ -10,13 +10,13 @@ refused.
 from collections.abc import Iterable, Sized
 from typing import Final
 
-from raftctl.cli.command import whole_number
 from raftctl.commands.kv.txn_lines import InputError, Word
 from raftctl.output.text import duration
 from raftctl.store.values import decode_key, decode_text
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
+from raftnode.command_line.command import whole_number
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
 

@@ -6,7 +6,7 @@ from functools import partial
 from itertools import zip_longest
 from typing import Annotated
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.reconnect import Reconnector
 from raftctl.cluster.connection import Cluster, command_error
@@ -24,6 +24,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.client.keys.reading import SILENCE_S, Gap
 from raftnode.client.watches.lag import LagMonitor
 from raftnode.client.watches.reader import WatchReader
+from raftnode.command_line.command import Arg, Opt
 from raftnode.wire import kv
 from raftnode.wire.client import Read
 

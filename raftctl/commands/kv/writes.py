@@ -3,7 +3,7 @@
 from functools import partial
 from typing import Annotated, Any
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES
 from raftctl.output.report import Report
@@ -13,6 +13,7 @@ from raftctl.store.values import decode_key, decode_text, file_meant, key_record
 from raftnode.cli_common.advice import ShellCommand, advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import quote
+from raftnode.command_line.command import Arg, Opt
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire import kv
 lazy from raftctl.commands.kv.delete_prefix import delete_prefix

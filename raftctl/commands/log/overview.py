@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Any, Final
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import DATA_DIR
 from raftctl.cluster.fetch import fetch_view
@@ -14,6 +14,7 @@ from raftctl.offline.log_entries import Rate, Statistics, Tally, rates
 from raftctl.output.report import Column, Report, list_report
 from raftctl.output.text import escape_text, format_bytes, shown_time
 from raftnode.cli_common.text import printable
+from raftnode.command_line.command import Opt
 from raftnode.wire.counted import counted
 lazy from raftctl.log.directory_log import DirectorySource
 lazy from raftctl.offline.data_dir import open_log

@@ -4,7 +4,7 @@ from typing import Annotated, Any, Final
 
 from msgspec import structs, to_builtins
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
 from raftctl.launcher.processes import locked_by
@@ -12,6 +12,7 @@ from raftctl.offline.data_dir import members_record, of_later_version, storage_e
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, format_bytes, shown_time
 from raftnode.cli_common.errors import ConditionFalse
+from raftnode.command_line.command import Opt
 from raftnode.storage.inspect import DataDirReader
 from raftnode.wire.counted import counted
 

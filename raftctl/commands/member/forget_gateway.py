@@ -2,7 +2,7 @@
 
 from typing import Annotated
 
-from raftctl.cli.command import Arg, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import view_with_leader
 from raftctl.cluster.gateway_probe import ask_gateways
@@ -13,6 +13,7 @@ from raftctl.store.requests import DRY_RUN, read
 from raftctl.store.values import kv_result
 from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.errors import RefusedError
+from raftnode.command_line.command import Arg
 from raftnode.wire import kv
 from raftnode.wire.gateway import member_key
 

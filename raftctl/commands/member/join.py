@@ -2,7 +2,7 @@
 
 from typing import Annotated
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.view import Member, View
 from raftctl.local.contexts import check_member_address
@@ -24,6 +24,7 @@ from raftctl.members.kinds import LEARNER, OBSERVER, asked_kind, final_kind
 from raftctl.members.revocation import check_not_revoked
 from raftctl.output.text import with_article
 from raftnode.cli_common.advice import raftctl
+from raftnode.command_line.command import Arg, Opt
 from raftnode.wire.client import MemberAction, MemberOperation
 
 

@@ -4,7 +4,7 @@ from contextlib import nullcontext
 from functools import partial
 from typing import Annotated
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES
 from raftctl.cluster.connection import Cluster
@@ -43,6 +43,7 @@ from raftctl.members.replacement import absence_warning, check_swap, excuse_abse
 from raftctl.members.revocation import KEEP, KEEP_REASON, Revocation, check_not_revoked, unfinished
 from raftnode.cli_common.advice import advise, keep_option, raftctl
 from raftnode.cli_common.errors import NoLeaderError, UsageError
+from raftnode.command_line.command import Arg, Opt
 from raftnode.wire.client import MemberAction, MemberOperation
 
 

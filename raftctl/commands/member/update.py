@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing
 from typing import Annotated, Any, Final, NamedTuple
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.fetch import as_leader_sees
 from raftctl.cluster.view import find_one_member, no_member, only_member
@@ -25,6 +25,7 @@ from raftctl.offline.data_dir import members_record, storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text
 from raftnode.cli_common.errors import RefusedError
+from raftnode.command_line.command import Opt
 from raftnode.storage.address_overrides import AddressOverride, current_address, read_overrides, save_overrides
 from raftnode.storage.data_dir import DataDir
 from raftnode.storage.inspect import DataDirReader

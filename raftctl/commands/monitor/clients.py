@@ -4,7 +4,7 @@ import time
 from contextlib import AbstractContextManager
 from typing import Annotated, Final
 
-from raftctl.cli.command import Arg, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import WATCH, refuse_duration_as_member
 from raftctl.cli.reconnect import repeat
@@ -18,6 +18,7 @@ from raftctl.output.report import Report
 from raftctl.output.table import terminal_columns
 from raftnode.cli_common.errors import Unreachable
 from raftnode.client.deadline import Deadline
+from raftnode.command_line.command import Arg
 lazy from raftctl.output.screen import Page, Screen
 
 SAMPLE_S: Final = 2.0

@@ -6,7 +6,7 @@ Once the leader and a majority have answered, the command waits only briefly for
 from collections.abc import Callable
 from typing import Annotated, NamedTuple
 
-from raftctl.cli.command import Arg, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import WATCH, names_cluster_file, refuse_duration_as_member
 from raftctl.cli.reconnect import repeat
@@ -24,6 +24,7 @@ from raftctl.output.output import note
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError
+from raftnode.command_line.command import Arg
 lazy from raftctl.cli.named_file import asking_advice
 lazy from raftctl.cluster.gateway_health import Gateway, gateway_problems
 lazy from raftctl.commands.monitor.live_screen import draw_live

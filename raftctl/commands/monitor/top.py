@@ -6,12 +6,13 @@ comes first. A narrow terminal omits some columns.
 
 from typing import Annotated
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.reconnect import repeat
 from raftctl.cluster.top_report import Sampler, top_report
 from raftctl.commands.monitor.live_screen import draw_live
 from raftctl.output.text import positive_duration
+from raftnode.command_line.command import Opt
 
 
 @command("top", connects=True, timeout=2.0)

@@ -2,7 +2,7 @@
 
 from typing import Annotated, Final
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import ROUND_S, fetch_view
@@ -36,6 +36,7 @@ from raftctl.snapshots.nodes import (
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, UnknownOutcomeError, Unreachable, UsageError
 from raftnode.cli_common.interrupts import tell_if_interrupted
+from raftnode.command_line.command import Opt
 from raftnode.wire.client import ListSnapshots, SnapshotTaken, TriggerSnapshot
 
 

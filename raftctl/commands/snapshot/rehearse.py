@@ -20,7 +20,7 @@ from uuid import uuid4
 
 from msgspec.structs import replace
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.comparison import KeyPage, KeysFound, first_surplus, item_text, page_query, read_page
 from raftctl.cluster.connection import Cluster
@@ -53,6 +53,7 @@ from raftnode.cli_common.errors import (
 from raftnode.cli_common.interrupts import tell_if_interrupted, uninterrupted
 from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline
+from raftnode.command_line.command import Arg, Opt
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.settings import template

@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 from typing import Annotated
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE
 from raftctl.exports.export_sources import snapshot_file
@@ -19,6 +19,7 @@ from raftctl.snapshots.restoring import restore_node
 from raftnode.cli_common.advice import advise, advise_shell
 from raftnode.cli_common.errors import InternalError, RefusedError
 from raftnode.cli_common.text import quote
+from raftnode.command_line.command import Arg, Opt
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.config.tls_path import tls_dir_of
 from raftnode.provisioning.format import leave_template

@@ -11,7 +11,7 @@ from functools import partial
 from itertools import chain
 from typing import Annotated, Final, NamedTuple
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import FILE_MODE, REPLACE_FILE
 from raftctl.cluster.connection import Cluster
@@ -57,6 +57,7 @@ from raftnode.cli_common.errors import (
 from raftnode.cli_common.founders import awaits_founders, unmet_founders
 from raftnode.client.connections.member_address import forwarding_advice
 from raftnode.client.deadline import Deadline
+from raftnode.command_line.command import Arg, Opt
 from raftnode.storage.snapshot_file import BlockReader, with_revocations
 from raftnode.wire.client import (
     GetLog,

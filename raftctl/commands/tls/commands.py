@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from contextlib import nullcontext, suppress
 from typing import Annotated
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE
 from raftctl.commands.tls.issued import (
@@ -31,6 +31,7 @@ from raftctl.pki.rules import CLIENT_DAYS, NODE_DAYS, certificate_host, lifetime
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
+from raftnode.command_line.command import Arg, Opt
 from raftnode.config.access_file import Token, render_token
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name

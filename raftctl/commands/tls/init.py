@@ -3,7 +3,7 @@
 from contextlib import nullcontext
 from typing import Annotated
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE
 from raftctl.commands.tls.issued import DIRECTORY, DRY_RUN, find_pki
@@ -12,6 +12,7 @@ from raftctl.deploy.tls_places import find_cluster_file, find_places, own_cluste
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import RefusedError, UsageError
+from raftnode.command_line.command import Opt
 from raftnode.config.values import rfc3339
 from raftnode.wire.address import parse_node_name
 lazy from raftctl.pki.directory import Pki

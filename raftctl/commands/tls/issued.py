@@ -6,7 +6,6 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.deploy.state import CLUSTER_FILE, State, load_state
 from raftctl.deploy.tls_install import install
@@ -20,6 +19,7 @@ from raftnode.cli_common.advice import advise_shell
 from raftnode.cli_common.errors import RefusedError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.client.variables import CREDENTIALS
+from raftnode.command_line.command import Opt
 from raftnode.config.values import rfc3339
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.identity import CLIENT, NODE, Identity

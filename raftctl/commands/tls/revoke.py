@@ -4,7 +4,7 @@ from collections.abc import Collection, Mapping
 from functools import partial
 from typing import Annotated, Any
 
-from raftctl.cli.command import Arg, Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import CLUSTER_FILE
 from raftctl.cluster.revocations import ASK_S
@@ -18,6 +18,7 @@ from raftctl.output.report import Report
 from raftnode.cli_common.advice import Advice, advise
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.cli_common.text import name_list
+from raftnode.command_line.command import Arg, Opt
 from raftnode.wire.revocations import by_name, subject_of
 lazy from raftctl.pki.directory import Pki
 

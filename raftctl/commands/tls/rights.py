@@ -3,11 +3,11 @@
 import os
 from typing import Final, NamedTuple
 
-from raftctl.cli.command import Opt
 from raftctl.cli.context import CommandContext
 from raftctl.output.text import escape_key
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import quote
+from raftnode.command_line.command import Opt
 from raftnode.wire.address import parse_node_name
 from raftnode.wire.identity import CLIENT, ROLES, Identity, Right, check_prefixes
 from raftnode.wire.rights import KEY_ROLES, other_roles, with_keys

@@ -4,7 +4,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Annotated, Any, NamedTuple
 
-from raftctl.cli.command import Opt, command
+from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.access import OF_GATEWAYS, KnownAccess, access_problems, differing_nodes, look_at_access
 from raftctl.cluster.certificates import certificate_problems, client_problems, reload_problems
@@ -19,6 +19,7 @@ from raftctl.output.report import Column, Report
 from raftctl.output.rights import grants, rights_record
 from raftctl.output.text import escape_text
 from raftctl.pki import open_pki
+from raftnode.command_line.command import Opt
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import TlsStatus
 lazy from raftctl.pki.directory import Pki

@@ -154,7 +154,7 @@ def reload_error(path):
     while deadline.pause():
         try:
             with suppress(Unreachable):
-                commands.config_reload(path / "data")
+                commands.config_reload.function(path / "data")
                 return ""
         except UsageError as error:
             return error.why

@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from raftctl.cli import registry
-from raftctl.cli.command import Param
 from raftctl.completion.offer import offer
+from raftnode.command_line.command import Param
 from tests.raftctl.conftest import Cli
 
 

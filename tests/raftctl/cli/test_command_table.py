@@ -6,11 +6,12 @@ import shlex
 
 import pytest
 
-from raftctl.cli import help_screen, registry
-from raftctl.cli.command import Opt
-from raftctl.cli.parser import sort_words
+from raftctl.cli import command_lists, registry
 from raftctl.main import run
 from raftnode.cli_common.errors import UsageError
+from raftnode.command_line import help_screen
+from raftnode.command_line.command import Opt
+from raftnode.command_line.parser import sort_words
 
 ALL = sorted(registry.COMMANDS)
 
@@ -86,7 +87,7 @@ def test_the_help_of_log_range_names_the_method_of_the_core_and_explains_where()
 
 
 def test_the_first_help_begins_with_the_commands_that_inspect_a_cluster() -> None:
-    names = [line.split()[0] for line in help_screen.group_help("").partition("Commands:\n")[2].splitlines()]
+    names = [line.split()[0] for line in command_lists.group_help("").partition("Commands:\n")[2].splitlines()]
     assert names[:9] == ["status", "top", "clients", "doctor", "member", "log", "snapshot", "events", "cluster"]
     assert sorted(names) == sorted({path.split()[0] for path in registry.COMMANDS})
 

@@ -108,13 +108,13 @@ def test_a_change_says_what_it_leaves_behind_first(cluster: FakeCluster, number:
 @pytest.mark.parametrize(
     "words",
     [
-        "raftctl raftctl.cli.parser version",
+        "raftctl raftctl.cli.words version",
         "raftnode raftnode.main --version",
         "raftnode raftnode.provisioning.ownership config check --config node.toml",
     ],
 )
 def test_ctrl_c_while_modules_are_loaded(words: str) -> None:
-    """In the last case typer catches it."""
+    """In the last case the command has begun."""
     done = subprocess.run([sys.executable, "-c", WHILE_LOADING, *words.split()], capture_output=True, timeout=50)
     assert done.returncode == -signal.SIGINT
     assert b"Traceback" not in done.stderr

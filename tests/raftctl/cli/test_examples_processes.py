@@ -14,11 +14,12 @@ from pathlib import Path
 
 import pytest
 
-from raftctl.cli import help_screen, registry
+from raftctl.cli import registry
 from raftctl.cluster.connection import Cluster
 from raftctl.local.cluster_files import load_cluster_file
 from raftctl.recovery.dated_id import dated_id
 from raftnode.client.deadline import Deadline
+from raftnode.command_line import help_screen
 from raftnode.wire import kv
 from raftnode.wire.leases import Grant
 from tests.support.old_python import on_macos

@@ -8,12 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import typer
 
 from raftctl.cli import registry
-from raftctl.cli.command import Arg
 from raftnode.cli_common.errors import EXIT_NOT_RUN, EXIT_STATUS
-from raftnode.commands import app
+from raftnode.command_line.command import Arg
+from raftnode.commands import COMMANDS as RAFTNODE_COMMANDS
 from raftnode.wire.client import ErrorCode, Failed, GetStatus
 from tests.daemon.command import Command as RaftNode
 from tests.raftctl.command_lines import ARGUMENTS
@@ -105,12 +104,9 @@ def test_raftnode_takes_garbage_for_every_option(
 ) -> None:
     """With the same garbage for those that it needs."""
     raftnode = RaftNode(monkeypatch, capsys)
-    group: Any = typer.main.get_command(app)
-    commands = {name: each for name, each in group.commands.items() if name != "config"}
-    commands |= {f"config {name}": each for name, each in group.commands["config"].commands.items()}
-    for path, command in commands.items():
-        needed = [param.opts[0] for param in command.params if param.required]
+    for path, command in RAFTNODE_COMMANDS.items():
+        needed = [param.declaration.flags for param in command.params if param.required]
         for value in VALUES:
-            for option in (*needed, *(param.opts[0] for param in command.params if not param.required)):
+            for option in (*needed, *(param.declaration.flags for param in command.params if not param.required)):
                 line = [*path.split(), *(f"{each}={value}" for each in needed if each != option), f"{option}={value}"]
                 check(Outcome(raftnode(*line), raftnode.out, raftnode.err), line)

@@ -10,6 +10,7 @@ from raftctl.cli import registry
 from raftctl.cli.other_names import OTHER_NAMES
 from raftctl.cli.tasks import TASKS
 from raftctl.cli.translation import translate_command
+from raftnode.command_line.parser import find_command
 from tests.raftctl.conftest import Cli
 from tests.support.fake_node import FakeCluster
 
@@ -336,7 +337,7 @@ def test_every_name_in_the_table_leads_to_an_end() -> None:
     options = {word for path in registry.COMMANDS for word in _option_names(path)}
     for ours, theirs in OTHER_NAMES.items():
         words = shlex.split(ours)
-        found = registry.find(words, {*registry.COMMANDS, *TASKS})
+        found = find_command(words, {*registry.COMMANDS, *TASKS})
         assert not words or found or ours in registry.GROUPS or words[0] in options
         assert {word for word in words if word.startswith("-")} <= {*options, "--help"}
         for pattern in theirs:

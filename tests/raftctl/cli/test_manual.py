@@ -6,8 +6,8 @@ import pytest
 
 from docs.tools import commands
 from raftctl.cli import registry
-from raftctl.cli.command import Opt, Param
-from raftctl.cli.help_screen import spellings
+from raftnode.command_line.command import Opt, Param
+from raftnode.command_line.help_screen import spellings
 from tests.support.reference import reference
 
 

@@ -8,16 +8,17 @@ import typer
 from typer.exceptions import TyperException
 
 from raftctl.cli import registry
-from raftctl.cli import typer_app as app
-from raftctl.cli.command import Param
-from raftctl.cli.parser import fill_bare, leading_options, parse
+from raftctl.cli.words import leading_options
 from raftnode.cli_common.errors import UsageError
+from raftnode.command_line import typer_app as app
+from raftnode.command_line.command import Param
+from raftnode.command_line.parser import fill_bare, parse
 from tests.raftctl.conftest import Cli
 
 
 def by_typer(path: str, words: list[str]) -> dict[str, Any]:
     """Return what typer makes of a command line. Raises TyperException."""
-    command: Any = typer.main.get_command(app.build([path]))
+    command: Any = typer.main.get_command(app.build([registry.load(path)], registry.GROUPS))
     for name in path.split():
         command = command.commands[name]
     with command.make_context(path, list(words)) as context:

@@ -16,7 +16,7 @@ PACKAGES: Final = [Path(package.__path__[0]) for package in (raftctl, raftnode)]
 
 NO_MESSAGES: Final = {
     "shells.py": "completion scripts for shells",
-    "help_screen.py": "examples, which tests/raftctl/cli/test_examples_processes.py runs",
+    "command_lists.py": "examples, which tests/raftctl/cli/test_examples_processes.py runs",
     "legacy.py": "what earlier nodes said",
 }
 

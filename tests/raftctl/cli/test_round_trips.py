@@ -9,11 +9,11 @@ from hypothesis import strategies as st
 
 from raftctl.cli import registry
 from raftctl.cli.context import CommandContext
-from raftctl.cli.parser import parse
 from raftctl.cli.time_range import format_cursor, parse_range
 from raftctl.output.text import duration, human_duration, key_shown_as, local_time
 from raftctl.store.revisions import in_the_log
 from raftctl.store.values import decode_key, get_command
+from raftnode.command_line.parser import parse
 from raftnode.config.settings import SETTINGS, Setting
 from raftnode.config.values import SECONDS_MAX, format_duration, rfc3339
 from tests.raftctl.shell import KEYS, pasted

@@ -4,18 +4,14 @@ import shlex
 import subprocess
 import time
 from pathlib import Path
-from typing import Any
 
 import pytest
-import typer
 from hypothesis import given
 from hypothesis import strategies as st
 
 from raftctl.cli import registry
-from raftctl.cli.command import Opt
-from raftctl.completion.offer import CANDIDATES, FILES, RAFTNODE_COMMANDS
+from raftctl.completion.offer import CANDIDATES, FILES
 from raftctl.completion.shells import read_line
-from raftnode.commands import app
 from raftnode.wire import client as wire
 from raftnode.wire import kv
 from tests.raftctl.conftest import Cli
@@ -146,23 +142,6 @@ def test_bash_reads_what_is_inserted_as_the_word() -> None:
 def test_a_line_is_split_as_it_was_quoted(words: list[str]) -> None:
     """Whatever stands in it."""
     assert read_line(f"{shlex.join(words)} ", "=:@").words == [*words, ""]
-
-
-def test_what_is_known_of_raftnode_is_what_it_has() -> None:
-    """Its own parser takes long to load."""
-    own: dict[str, set[str]] = {}
-
-    def walk(command: Any, *path: str) -> None:
-        for name, sub in getattr(command, "commands", {}).items():
-            walk(sub, *path, name)
-        if not hasattr(command, "commands"):
-            own[" ".join(path)] = {f"{name} {p.metavar or ''}" for p in command.params for name in p.opts}
-
-    walk(typer.main.get_command(app))
-    declared = {path: [p.declaration for p in params] for path, params in RAFTNODE_COMMANDS.items()}
-    assert own == {
-        path: {f"{o.flags} {o.metavar}" for o in options if isinstance(o, Opt)} for path, options in declared.items()
-    }
 
 
 def test_each_value_can_be_offered_or_cannot_be_known() -> None:

@@ -193,7 +193,7 @@ def test_a_node_that_joined_after_the_last_known_change_is_a_member(cli: Cli, ma
     assert cli("member undrain n2 -e", endpoints(made)).code == 0
     assert cli("cluster down --node n3 -f", str(made)).code == 0
     address = f"127.0.0.1:{free_ports(1)[0]}"
-    commands.join(endpoints(made), "n4", address, made.parent / "data" / "n4", timeout=f"{READY_SECONDS}s")
+    commands.join.function(endpoints(made), "n4", address, made.parent / "data" / "n4", timeout=f"{READY_SECONDS}s")
     assert cli("cluster down -f", str(made)).code == 0
     text = made.read_text().replace("data/n1", "elsewhere/n1").replace("data/n2", "elsewhere/n2")
     made.write_text(f'{text}[[node]]\nid = 4\nname = "n4"\naddress = "{address}"\ndata_dir = "data/n4"\n')

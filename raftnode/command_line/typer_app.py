@@ -1,4 +1,4 @@
-"""The typer application, built from the command table: it says what is wrong with a command line.
+"""The typer application, built from a program's commands: it says what is wrong with a command line.
 
 Its commands have the parameters of ours, but do nothing. So it is safe to pass it only a part of a line.
 """
@@ -11,10 +11,8 @@ import typer
 from typer.core import TyperGroup
 from typer.exceptions import TyperException
 
-from raftctl.cli import registry
-from raftctl.cli.command import Arg, Command, Param
 from raftnode.cli_common.errors import EXIT_INTERRUPTED, UsageError
-from raftnode.cli_common.usage import problem_text
+from raftnode.command_line.command import Arg, BaseCommand, Param
 
 
 class _Group(TyperGroup):
@@ -27,8 +25,8 @@ class _Group(TyperGroup):
         return super().resolve_command(ctx, args)
 
 
-def build(paths: Iterable[str]) -> typer.Typer:
-    """Return the application with these commands and every group."""
+def build(commands: Iterable[BaseCommand], group_names: Iterable[str]) -> typer.Typer:
+    """Return the application with these commands and groups."""
     settings: dict[str, Any] = {
         "cls": _Group,
         "add_completion": False,
@@ -38,16 +36,16 @@ def build(paths: Iterable[str]) -> typer.Typer:
     }
     app = typer.Typer(**settings)
     app.callback()(lambda: None)
-    groups = {name: typer.Typer(**settings) for name in registry.GROUPS}
+    groups = {name: typer.Typer(**settings) for name in group_names}
     for name, group in groups.items():
         app.add_typer(group, name=name)
-    for path in paths:
-        home, _, name = path.rpartition(" ")
-        groups.get(home, app).command(name)(_callback(registry.load(path)))
+    for command in commands:
+        home, _, name = command.path.rpartition(" ")
+        groups.get(home, app).command(name)(_callback(command))
     return app
 
 
-def _callback(command: Command) -> Callable[..., None]:
+def _callback(command: BaseCommand) -> Callable[..., None]:
     def callback(**_given: Any) -> None:
         pass
 
@@ -85,19 +83,27 @@ def _declared(param: Param) -> Any:
     return typer.Option(*names, metavar=metavar)
 
 
-def usage_error(arguments: Sequence[str]) -> UsageError:
-    """Return the error for a command line that has no known command, or that `parser.parse` has refused."""
-    found = registry.find(arguments)
-    # Loading the modules of all commands would take longer than loading typer.
-    group = typer.main.get_command(build([found[0]] if found else []))
+def usage_error(program: str, groups: Iterable[str], arguments: Sequence[str], *commands: BaseCommand) -> UsageError:
+    """Return the error for a command line that has no known command, or that `parser.parse` has refused.
+
+    `commands` need only have the one that the line names. Loading all of raftctl's takes longer than loading typer.
+    """
+    group = typer.main.get_command(build(commands, groups))
     try:
         # typer catches KeyboardInterrupt, and returns this exit code.
-        if group.main(list(arguments), prog_name="raftctl", standalone_mode=False) == EXIT_INTERRUPTED:
+        if group.main(list(arguments), prog_name=program, standalone_mode=False) == EXIT_INTERRUPTED:
             raise KeyboardInterrupt
     except UsageError as error:
         return error
     except TyperException as error:
         context = getattr(error, "ctx", None)
-        path = context.command_path if context is not None else "raftctl"
-        return UsageError(problem_text(error), "nothing was done", f"see: {path} --help")
-    return UsageError("the command line is not valid", "nothing was done", "see: raftctl --help")
+        path = context.command_path if context is not None else program
+        return UsageError(_problem_text(error), "nothing was done", f"see: {path} --help")
+    return UsageError("the command line is not valid", "nothing was done", f"see: {program} --help")
+
+
+def _problem_text(error: TyperException) -> str:
+    """Return what is wrong with a command line, without typer's similar options: most of them mean something else."""
+    describe = getattr(error, "format_message", None)
+    message = str(error if describe is None or getattr(error, "possibilities", None) else describe())
+    return message[:1].lower() + message[1:].rstrip(".")

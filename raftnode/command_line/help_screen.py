@@ -1,4 +1,4 @@
-"""The text of `--help`, which fits on one screen. The manual page has the details."""
+"""The text of a command's `--help`, which fits on one screen if it can. The manual page has the details."""
 
 import ast
 import inspect
@@ -7,15 +7,13 @@ import textwrap
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from raftctl.cli import registry
-from raftctl.cli.command import COMMON_PARAMS, FORMATS, Arg, Command, Opt, Param
-from raftctl.cli.parser import sort_words
+from raftnode.command_line.command import Arg, BaseCommand, Opt, Param
+from raftnode.command_line.parser import sort_words
 from raftnode.config.values import format_duration
 
 WIDTH: Final = 80
 INDENT: Final = "  "
 NO_BREAK: Final = "\N{NO-BREAK SPACE}"
-MANUAL: Final = "The whole manual: man raftctl"
 HEIGHT: Final = 23
 """The lines of a terminal, without the line of the next prompt."""
 
@@ -25,52 +23,20 @@ NAMES_MAX: Final = 30
 HELP: Final = Param("help", Opt("-h/--help", "Show this help."), bool, default=False)
 
 
-def asked_help(arguments: Sequence[str]) -> str | None:
-    """Return the help that a command line asks for; None if it asks for none, or for an unknown command's."""
-    if (found := registry.find(arguments)) is not None:
-        command = registry.load(found[0])
-        return command_help(command) if "help" in sort_words((*command.params, HELP), found[1]).raw else None
-    words = sort_words((*COMMON_PARAMS, HELP), arguments)
-    if "help" not in words.raw or not set(words.positional[:1]) <= registry.GROUPS.keys():
-        return None
-    return group_help(words.positional[0] if words.positional else "")
+def asks_for_help(params: Sequence[Param], arguments: Sequence[str]) -> bool:
+    """Return whether -h or --help is an option among these words, and not the value of another."""
+    return HELP.name in sort_words((*params, HELP), arguments).raw
 
 
-def group_help(group: str, *, brief: bool = False) -> str:
-    """Return the commands of a group with their summaries; for "", all groups, and the commands without one.
-
-    With `brief`, rare commands share a line. `--help` has one line for each, because scripts read it.
-    """
-    rows = [
-        (path.rpartition(" ")[2], entry.summary)
-        for path, entry in registry.COMMANDS.items()
-        if path.rpartition(" ")[0] == group
-    ]
-    option = f"{INDENT}{spellings(HELP)}  {_text(HELP)}"
-    if group:
-        return "\n".join([f"Usage: raftctl {group} COMMAND", option, "", "Commands:", *_table(rows), MANUAL]) + "\n"
-    summaries = dict(rows) | registry.GROUPS
-    names = dict.fromkeys([*registry.LISTED_FIRST, *summaries])
-    rare = registry.BRIEFLY_LISTED if brief else ()
-    *table, _ = _table([(name, summaries[name]) for name in names if name not in rare])
-    if rare:
-        table.append(INDENT + ", ".join(rare))
-    first = "Usage: raftctl COMMAND, for example: raftctl cluster init demo"
-    cluster = f"{INDENT}Name a cluster with -e HOST:PORT, --context CONTEXT or RAFTCTL_ENDPOINTS."
-    return "\n".join([first, f"{option}. {MANUAL}", cluster, "Commands:", *table]) + "\n"
-
-
-def command_help(command: Command) -> str:
+def command_help(command: BaseCommand) -> str:
     """Return what a command does, its example, and its options with their defaults.
 
     Common and minor options are explained only if there is room.
     """
-    text = " ".join(paragraphs(command)[0].split())
     first, *more = (line for example in examples(command) for line in _continued(example))
     head = [
         f"Usage: {usage(command)}",
-        "",
-        *textwrap.wrap(text, WIDTH, initial_indent=INDENT, subsequent_indent=INDENT),
+        *(line for text in paragraphs(command)[: command.help_paragraphs] for line in ("", *_wrapped(text))),
         f"{INDENT}Example: {first}",
         *(f"{INDENT}         {line}" for line in more),
         "",
@@ -79,20 +45,25 @@ def command_help(command: Command) -> str:
     minor = [param for param in command.own_params if isinstance(param.declaration, Opt) and param.declaration.minor]
     for named in ((), common, (*minor, *common)):
         names = ", ".join((spellings(param) + _default(command, param)).replace(" ", NO_BREAK) for param in named)
-        others = textwrap.wrap(names, WIDTH, initial_indent=INDENT, subsequent_indent=INDENT, break_on_hyphens=False)
-        table = _table(_rows(command, [param for param in (*command.shown_params, *common) if param not in named]))
-        lines = [*head, *table, *(line.replace(NO_BREAK, " ") for line in others), MANUAL]
+        others = _wrapped(names)
+        table = columns(_rows(command, [param for param in (*command.shown_params, *common) if param not in named]))
+        lines = [*head, *table, *(line.replace(NO_BREAK, " ") for line in others), command.manual]
         if len(lines) <= HEIGHT:
             break
     return "\n".join(lines) + "\n"
 
 
-def usage(command: Command) -> str:
+def _wrapped(text: str) -> list[str]:
+    text = text.replace("\n", " ")
+    return textwrap.wrap(text, WIDTH, initial_indent=INDENT, subsequent_indent=INDENT, break_on_hyphens=False)
+
+
+def usage(command: BaseCommand) -> str:
     """Return a command with its arguments and its required options."""
-    return " ".join([f"raftctl {command.path}", *filter(None, map(_place, command.shown_params)), "[OPTIONS]"])
+    return " ".join([command.program, command.path, *filter(None, map(_place, command.shown_params)), "[OPTIONS]"])
 
 
-def docstring(command: Command) -> str:
+def docstring(command: BaseCommand) -> str:
     """Return the docstring of a command's function. `python -OO` drops docstrings, so then the source is read."""
     if (text := inspect.getdoc(command.function)) is not None:
         return text
@@ -103,13 +74,13 @@ def docstring(command: Command) -> str:
     return ast.get_docstring(function) or ""
 
 
-def paragraphs(command: Command) -> list[str]:
+def paragraphs(command: BaseCommand) -> list[str]:
     """Return the docstring's paragraphs without the example, with their line breaks."""
     text = docstring(command).partition("Example: ")[0]
     return [paragraph for paragraph in text.strip().split("\n\n") if paragraph]
 
 
-def examples(command: Command) -> list[str]:
+def examples(command: BaseCommand) -> list[str]:
     """Return the command lines of the example."""
     return [line.strip() for line in docstring(command).partition("Example: ")[2].splitlines()]
 
@@ -145,26 +116,25 @@ def spellings(param: Param) -> str:
     return f"{names}[={declaration.metavar}]" if declaration.bare else f"{names} {declaration.metavar}"
 
 
-def _text(param: Param) -> str:
+def short_help(param: Param) -> str:
     """Return the first sentence of a parameter's help, and its choices."""
     text = re.split(r"[.;](?: |$)", param.declaration.help, maxsplit=1)[0]
     return text + (f": {', '.join(param.unnamed_choices)}" if param.unnamed_choices else "")
 
 
-def _default(command: Command, param: Param) -> str:
+def _default(command: BaseCommand, param: Param) -> str:
     """Return a parameter's default in brackets, after a space; empty if it has none, or is a flag."""
-    default = {"timeout": format_duration(command.timeout), "output": FORMATS[0]}.get(param.name, param.default)
-    default = param.declaration.default_text or default
+    default = command.shown_default(param)
     if isinstance(default, bool) or default in (None, (), ""):
         return ""
     return f" [{format_duration(default) if isinstance(default, float) else default}]"
 
 
-def _rows(command: Command, params: Sequence[Param]) -> list[tuple[str, str]]:
-    return [(spellings(param), _text(param) + _default(command, param)) for param in params]
+def _rows(command: BaseCommand, params: Sequence[Param]) -> list[tuple[str, str]]:
+    return [(spellings(param), short_help(param) + _default(command, param)) for param in params]
 
 
-def _table(rows: Sequence[tuple[str, str]]) -> Iterator[str]:
+def columns(rows: Sequence[tuple[str, str]]) -> Iterator[str]:
     """Give the lines of two columns, and an empty one."""
     width = max(len(names) for names, _ in rows if len(names) <= NAMES_MAX)
     for names, text in rows:
