@@ -14,7 +14,7 @@ from raftnode.wire.gateway import gateway_identity
 from raftnode.wire.hello import DENIED_CERTIFICATE, REJECT_DENIED, Rejected
 from raftnode.wire.identity import NODE, Caller, Identity
 from raftnode.wire.peer import ShareRevocations
-from raftnode.wire.revocations import ConnectedGateway, ShownCertificates
+from raftnode.wire.revocations import ConnectedGateway, ShownCertificates, digest_of
 from tests.replica.access import ALLOWED, SAMPLES, denied, join
 from tests.support.replicas import DATA, Cluster, add_learner, change, failed, get, local_value, promote, put, remove
 
@@ -402,3 +402,17 @@ def test_a_node_whose_certificate_is_refused_says_so_while_that_lasts():
     assert cluster.nodes[3].event_types().count("node.revoked") == 1
     cluster.run_for(5)
     assert "revoked" not in cluster.replica(3).status().no_leader_reason
+
+
+@pytest.mark.parametrize("has_list", [True, False])
+def test_a_confirmation_does_not_outlast_its_connection(has_list):
+    """The Welcome has the list that is in force. Only an answer says that it is on the disk."""
+    cluster, admin = secured()
+    assert revoke(admin, 1, BILLING).stored_by == [1, 2, 3]
+    leader = cluster.replica(1)
+    cluster.kill(3)
+    leader.peer_connected(3, cluster.nodes[3].serial, digest_of({BILLING} if has_list else ()))
+    assert known(admin, 1).stored_by == [1, 2]
+    cluster.restart(3)
+    cluster.run_for(2)
+    assert known(admin, 1).stored_by == [1, 2, 3]

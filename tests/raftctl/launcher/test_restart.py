@@ -87,6 +87,21 @@ def test_the_files_of_the_last_node_are_checked_first(cli, make, text):
     assert "n1" in refused(cli, demo).err
 
 
+def test_files_that_broke_during_the_run_are_refused_at_the_nodes_turn(cli, make):
+    """The node would stop, and not start again."""
+    demo = make(3)
+    status = demo.nodes.status
+
+    def editing(node):
+        if terminated(demo):
+            settings("n3", "[raft")
+        return status(node)
+
+    demo.patch(demo.nodes, "status", editing)
+    done = cli("cluster restart demo")
+    assert (done.code, terminated(demo), "n3/node.toml" in done.err) == (7, ["n2"], True), done.err
+
+
 @pytest.mark.parametrize(
     ("cluster_quota", "own", "name", "is_refused"),
     [(8, 1, "n3", True), (8, 2, "n3", True), (8, 3, "n3", False), (8, 1, "n4", False), (1, 1, "n3", False)],
