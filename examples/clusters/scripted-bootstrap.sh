@@ -126,7 +126,7 @@ fi
 [ -f "$cluster_file" ] || fail "there is no cluster file $cluster_file" "name it with --cluster-file"
 credentials=${credentials:-$(dirname "$cluster_file")/pki/$name}
 
-base_python=${python:-$(PATH=/usr/bin:$PATH system_python 2>/dev/null || find_python "$prefix" || system_python)} || exit
+base_python=${python:-$(find_base_python)} || exit
 facts=$(python=$base_python read_node "$cluster_file" "$name" "$prefix")
 { read -r _; read -r kind; read -r address; read -r voters; read -r endpoints; read -r planned; } <<<"$facts"
 data=$(data_directory "$facts" "$name" "$prefix")

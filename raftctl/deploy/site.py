@@ -42,7 +42,7 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.client.deadline import Deadline
 from raftnode.command_line.parser import parse
 from raftnode.config import data_files
-from raftnode.config.settings import read_file
+from raftnode.config.settings import parse_toml, read_file
 
 
 class Site:
@@ -100,7 +100,7 @@ class Site:
 
     def files_for(self, place: Placement) -> Files:
         """Return the files that every step on this machine needs."""
-        return {CLUSTER_FILE: self._content} if place in map(place_of, self.file.nodes) else {}
+        return step_files(self.path, self._content, place.name) if place in map(place_of, self.file.nodes) else {}
 
     def run(self, place: Placement, *words: str, files: Files | None = None) -> bytes:
         """Run a step of machine/steps.sh, and return its output. Raises MachineError."""
@@ -144,6 +144,12 @@ class Site:
         if self.machines.is_fixed:
             options.append(f"--timeout={self.timeout}s")
         return run_quietly(path, *words, *options, default_timeout=self.timeout)
+
+
+def step_files(path: Path, content: bytes, name: str) -> dict[str, bytes]:
+    """Return a cluster file, and a node's address and data_dir as written. A step then needs no Python to read them."""
+    (node,) = (node for node in parse_toml(path, content)["node"] if node["name"] == name)
+    return {CLUSTER_FILE: content, "node.txt": f"{node['address']}\n{node.get('data_dir', '')}\n".encode()}
 
 
 def run_quietly(path: str, *words: str, default_timeout: float | None = None) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from raftctl.deploy.machines import SCRIPTS
+from raftctl.deploy.site import step_files
 from raftctl.deploy.tls_files import extract
 from tests.scripts.cases import Run, case
 from tests.scripts.machine import HERE, Machine, write
@@ -25,10 +26,17 @@ def step(*words: str) -> list[str]:
     return ["steps.sh", "n1", "60", *words]
 
 
+def send_cluster_file(machine: Machine) -> None:
+    file = machine.home / "cluster.toml"
+    for name, content in step_files(file, file.read_bytes(), "n1").items():
+        (machine.home / name).write_bytes(content)
+
+
 def deployed(machine: Machine, *earlier: str, main_pid: int = 0) -> Path:
     """Install the programs, take the `earlier` steps, and return the data directory as it is seen from outside."""
     machine.boot_systemd(main_pid)
     new_node(machine, DATA)
+    send_cluster_file(machine)
     for name in SCRIPTS:
         shutil.copy(ROOT / "raftctl/deploy/machine" / name, machine.home)
     shutil.copytree(machine.home / "pki/n1", machine.home / "tls")
@@ -95,7 +103,8 @@ def step_schedule_backups(machine: Machine) -> Run:
 def step_without_a_cluster_file(machine: Machine, words: str) -> Run:
     """Only the unit says where the data is. Another directory must stay as it is."""
     deployed(machine, "certificate", "format", "start", "schedule_backups daily")
-    (machine.home / "cluster.toml").unlink()
+    for name in ("cluster.toml", "node.txt"):
+        (machine.home / name).unlink()
     other = write(machine.root / "var/lib/raftnode/identity.json", '{"content": {}}')
     return compared(machine, words, is_unharmed=lambda: other.exists() and len(identities(machine.root)) == 2)
 
@@ -105,6 +114,7 @@ def step_of_a_restore(machine: Machine, name: str) -> Run:
     deployed(machine, "certificate")
     save_backups(machine, "backup.snap")
     write_new_id(machine, data_dir=DATA)
+    send_cluster_file(machine)
     if name == "restore":
         machine.must_run(*step("backup"))
     return Run(step(name), lambda _: {name for name in machine.system() if "cluster.toml" not in name})

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 
+from raftctl.deploy.site import step_files
 from tests.scripts.cluster_cases import keys_in, start_cluster
 from tests.scripts.machine import CLUSTERS, Machine, write
 from tests.scripts.node_cases import (
@@ -218,3 +219,29 @@ def test_a_restore_says_what_it_knows_of_data_with_the_new_id(machine: Machine) 
     file.write_text(re.sub(r"-\d+-\w{8}\+bumped", "", file.read_text()))
     joined = machine.run(RESTORE, "b.snap", *options)
     assert (joined.returncode, "warning: this node joined" in joined.stderr) == (0, True), joined.stderr
+
+
+@pytest.mark.parametrize(
+    ("data_dir", "prefix", "planned"),
+    [
+        ("", "/etc/raftnode", "/var/lib/raftnode"),
+        ("data/x", "/etc/raftnode", "/var/lib/raftnode"),
+        ("/srv//a b/../c d/", "/etc/raftnode", "/srv/c d"),
+        ("", "/opt/raft", "/opt/raft/data/n1"),
+        ("./x/", "/opt/raft", "/opt/raft/x"),
+        ("~", "/etc/raftnode", "/home/of me"),
+        ("~/$(echo x) *", "/etc/raftnode", "/home/of me/$(echo x) *"),
+        ("~root/x", "/opt/raft", os.path.expanduser("~root/x")),
+        ("~no.such-user/x", "/opt/raft", "/opt/raft/~no.such-user/x"),
+        ("~$(echo)/x", "/opt/raft", "/opt/raft/~$(echo)/x"),
+        ("~+/x", "/opt/raft", "/opt/raft/~+/x"),
+    ],
+)
+def test_deploy_and_the_scripts_read_a_data_dir_alike(tmp_path, data_dir, prefix, planned):
+    """The scripts read the cluster file, and a step of `deploy` gets the two values of its node."""
+    file = write_cluster_file(tmp_path / "cluster.toml", data_dir=data_dir)
+    _, sent = step_files(file, file.read_bytes(), "n1")["node.txt"].decode().splitlines()
+    script = 'set -eu; . "$0"; read_node "$1" n1 "$3" | sed -n 6p; planned_directory "$2" n1 "$3"'
+    environment = {"PATH": os.environ["PATH"], "HOME": "/home/of me", "python": sys.executable}
+    words = ["bash", "-c", script, CLUSTERS / "common.bash", file, sent, prefix]
+    assert subprocess.check_output(words, env=environment, text=True).splitlines() == [planned, planned]

@@ -75,6 +75,7 @@ take_lock() {
 }
 
 step_report() { # "probe" to check that a new node could listen at its address
+  base_python=$(find_base_python) || exit
   if [ ! -e "$data/identity.json" ] && [ -n "$address" ]; then
     check_mounted "$data"
     check_no_other_data
@@ -84,6 +85,7 @@ step_report() { # "probe" to check that a new node could listen at its address
 }
 
 step_install() {
+  base_python=$(find_base_python) || exit
   install_package "$work/$1"
   python=$(packaged_python)
   if [ -d "$1" ]; then
@@ -274,13 +276,12 @@ case $step in copy | read_backup | read_staged | package) exec 9>&- ;; esac
 
 prefix=$(find_prefix) is_packaged=yes package='' cluster_id=- address=''
 python=$(find_python "$prefix") || python=''
-base_python=$(PATH=/usr/bin:$PATH system_python 2>/dev/null || find_python "$prefix" || system_python) || exit
 data=$(unit_data)
-# The machine of a node that is no longer in the cluster file does not get that file.
-if [ -e cluster.toml ]; then
-  facts=$(python=$base_python read_node cluster.toml "$name" "$prefix")
-  address=$(sed -n 3p <<<"$facts")
-  [ "$data" = "$prefix/data/$name" ] || data=$(data_directory "$facts" "$name" "$prefix")
+# The machine of a node that is no longer in the cluster file gets neither that file, nor its node's two values.
+if [ -e node.txt ]; then
+  { read -r address; IFS= read -r data_dir; } <node.txt
+  planned=$(planned_directory "$data_dir" "$name" "$prefix")
+  [ "$data" = "$prefix/data/$name" ] || data=$(data_directory "$planned" "$name" "$prefix")
 fi
 data=${data:-$system_data}
 check_paths
