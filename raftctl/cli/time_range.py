@@ -2,8 +2,7 @@
 
 import re
 import time
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections.abc import Mapping, Sequence
 from datetime import MAXYEAR, MINYEAR, UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
@@ -25,24 +24,25 @@ UNTIL: Final = Opt("--until", "Show events before a time, or an age such as 10m.
 AHEAD: Final = timedelta(hours=1)
 """For --until, a time of day that is at most this far ahead means today's, which is the same as now."""
 
-_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d.*|(?:19|20)\d{6}(?:[Tt].*)?")
-_TIME_OF_DAY: Final = re.compile(r"(\d?\d):(\d\d)(?::(\d\d))?")
+# Most runs have no time to read, so `re` compiles these when they are needed.
+_DATE: Final = r"\d{4}-\d\d-\d\d.*|(?:19|20)\d{6}(?:[Tt].*)?"
+_TIME_OF_DAY: Final = r"(\d?\d):(\d\d)(?::(\d\d))?"
 """A cursor cannot look like this, because each run of a node numbers its events from a billion on."""
-_DAY: Final = re.compile(rf"(today|yesterday)(?:[ T]{_TIME_OF_DAY.pattern})?", re.IGNORECASE)
+_DAY: Final = rf"(?i)(today|yesterday)(?:[ T]{_TIME_OF_DAY})?"
 """Without a time of day, it is where the day begins."""
-_CURSOR: Final = re.compile(r"\d{1,19}:\d{1,19}(,\d{1,19}:\d{1,19})*", re.ASCII)
-_AGO: Final = re.compile(r"((?:[\d.]+ ?[a-z]+ ?)+) ago")
-_UNIT_WORD: Final = re.compile(r"(?:(s)ec(?:ond)?|(m)in(?:ute)?|(h)our|(d)ay)s?")
-_TWO_NUMBERS: Final = re.compile(r"(\d?\d)\.(\d\d)")
+_CURSOR: Final = r"(?a)\d{1,19}:\d{1,19}(,\d{1,19}:\d{1,19})*"
+_AGO: Final = r"((?:[\d.]+ ?[a-z]+ ?)+) ago"
+_UNIT_WORD: Final = r"(?:(s)ec(?:ond)?|(m)in(?:ute)?|(h)our|(d)ay)s?"
+_TWO_NUMBERS: Final = r"(\d?\d)\.(\d\d)"
 """A number of seconds, but much of Europe writes a time or a date like this."""
-_OTHER_SEPARATOR: Final = re.compile(
+_OTHER_SEPARATOR: Final = (
     r"(?P<start>(?P<day>[\d-]{7,9}\d\D)\d\d(?::\d\d(?=[.,]))?)(?:[.,]|-(?!\d\d:))(?P<end>\d\d?)(?P<rest>(?!\d).*)"
 )
 """A date with a time such as 14.30 or 14-15, which Python reads as 14:00 with a fraction or with a zone."""
-_EARLY_FRACTION: Final = re.compile(r"([\d-]{7,9}\d\D\d\d)(:\d\d)?([.,].*)")
+_EARLY_FRACTION: Final = r"([\d-]{7,9}\d\D\d\d)(:\d\d)?([.,].*)"
 """A date with a fraction before the seconds, which Python rejects."""
-_DATE_WITH_ZONE: Final = re.compile(r"\d{4}-\d\d-\d\d\+\d\d:?\d\d")
-_HAS_TIME: Final = re.compile(r":|\d[ T]\d", re.IGNORECASE)
+_DATE_WITH_ZONE: Final = r"\d{4}-\d\d-\d\d\+\d\d:?\d\d"
+_HAS_TIME: Final = r"(?i):|\d[ T]\d"
 _FIRST_BOUND: Final = datetime(1000, 1, 1, tzinfo=UTC).timestamp()
 _LAST_BOUND: Final = datetime(MAXYEAR, 12, 31, 23, 59, 59, tzinfo=UTC).timestamp()
 
@@ -54,14 +54,13 @@ class _Reading(NamedTuple):
     spelling: str
 
 
-@dataclass(frozen=True)
-class Range:
+class Range(NamedTuple):
     """The events to show: after `cursor`, which has a sequence number for each node id, and between two moments.
 
     The moments are in seconds since the epoch; None: no bound.
     """
 
-    cursor: dict[int, int] = field(default_factory=dict)
+    cursor: Mapping[int, int] = frozendict()
     since: float | None = None
     until: float | None = None
 
@@ -78,7 +77,7 @@ def chosen_range(ctx: CommandContext, since: str | None, until: str | None, *, c
 
 def chosen_moment(ctx: CommandContext, text: str) -> float:
     """Return the time of --at, in seconds since the epoch. Raises UsageError."""
-    if text.isdigit() and not _DATE.fullmatch(text):
+    if text.isdigit() and not re.fullmatch(_DATE, text):
         why = "it may be a revision or a number of seconds"
         raise UsageError(f"--at cannot be {text}", why, f"write --revision {text}, or --at {text}s")
     moment = _moment("--at", text, ctx.now)
@@ -91,7 +90,7 @@ def chosen_moment(ctx: CommandContext, text: str) -> float:
 def _readings(text: str, parsed: datetime | float, now: float) -> list[_Reading]:
     """Return what a text may mean, beginning with `parsed`; nothing if it has only one meaning."""
     if not isinstance(parsed, datetime):
-        if not (found := _TWO_NUMBERS.fullmatch(text)):
+        if not (found := re.fullmatch(_TWO_NUMBERS, text)):
             return []
         one, other = int(found[1]), int(found[2])
         age = _Reading(f"{one + other / 100:g} seconds ago", f"{round(now - parsed, 2):g}s")
@@ -99,15 +98,15 @@ def _readings(text: str, parsed: datetime | float, now: float) -> list[_Reading]
             return [age, _Reading("a time of day", f"{one % 24}:{found[2]}")]
         date = f"{datetime.fromtimestamp(now).year}-{other:02}-{one:02}"
         return [age, _Reading("a date", date)] if one <= 31 and 1 <= other <= 12 else []
-    if found := _OTHER_SEPARATOR.fullmatch(text):
+    if found := re.fullmatch(_OTHER_SEPARATOR, text):
         meant = f"{found['start']}:{found['end']:0<2}{found['rest']}"
         return [_Reading(parsed.timetz().isoformat(), parsed.isoformat()), _Reading(meant[len(found["day"]) :], meant)]
-    if _DATE_WITH_ZONE.fullmatch(text):
+    if re.fullmatch(_DATE_WITH_ZONE, text):
         midnight = _Reading("midnight in that zone", f"{text[:10]}T00:00{text[10:]}")
         return [_Reading(f"{parsed:%H:%M} local time", parsed.isoformat()), midnight]
     first, second = parsed.timestamp(), parsed.replace(fold=1).timestamp()
     # A day has only one beginning, and the second pass may still be ahead.
-    if first == second or first <= now < second or not _HAS_TIME.search(text):
+    if first == second or first <= now < second or not re.search(_HAS_TIME, text):
         return []
     sides = ("before", "after") if first < second else ("after", "before")
     local = [datetime.fromtimestamp(moment).astimezone() for moment in (first, second)]
@@ -128,7 +127,7 @@ def _note_zone(option: str, text: str, parsed: datetime | float) -> None:
 
 def parse_range(since: str | None, until: str | None, now: float, *, cursors: bool = True) -> Range:
     """Return the range of the two options at the time `now`. `cursors`: --since may be one. Raises UsageError."""
-    if cursors and since is not None and _CURSOR.fullmatch(since) and not _TIME_OF_DAY.fullmatch(since):
+    if cursors and since is not None and re.fullmatch(_CURSOR, since) and not re.fullmatch(_TIME_OF_DAY, since):
         return Range(parse_cursor(since), None, None if until is None else _bound(_moment("--until", until, now)))
     begin = None if since is None else _moment("--since", since, now, cursors=cursors)
     end = None if until is None else _moment("--until", until, now, begin)
@@ -183,20 +182,20 @@ def _parse(
             f"write {option} {text[:2]}:{text[2:]}, or {option} {int(text)}s",
         )
     try:
-        if _DATE.fullmatch(text):
+        if re.fullmatch(_DATE, text):
             return _parse_date(text)
         today = datetime.fromtimestamp(now)
-        if found := _DAY.fullmatch(text):
+        if found := re.fullmatch(_DAY, text):
             day, *time_of_day = found.groups()
             return _at(today, time_of_day) - timedelta(days=day.lower() == "yesterday")
-        if found := _TIME_OF_DAY.fullmatch(text):
+        if found := re.fullmatch(_TIME_OF_DAY, text):
             moment = _at(today, found.groups())
             before = moment - timedelta(days=1)
             is_near = option == "--until" and moment - today <= AHEAD
             is_today = moment.timestamp() <= now or is_near or (begin is not None and before.timestamp() < begin)
             return moment if is_today else before
-        if found := _AGO.fullmatch(text.lower()):
-            return now - parse_duration(_UNIT_WORD.sub(r"\1\2\3\4", found[1]).replace(" ", ""))
+        if found := re.fullmatch(_AGO, text.lower()):
+            return now - parse_duration(re.sub(_UNIT_WORD, r"\1\2\3\4", found[1]).replace(" ", ""))
         return now - parse_duration(text)
     except ValueError, OverflowError:
         cursor = ", or the cursor of an event" if cursors else ""
@@ -207,7 +206,7 @@ def _parse(
 
 def _parse_date(text: str) -> datetime:
     """Return a date, which may have a time and a zone. Raises ValueError."""
-    if found := _EARLY_FRACTION.fullmatch(text):
+    if found := re.fullmatch(_EARLY_FRACTION, text):
         text = f"{found[1]}{found[2] or ':00'}:00{found[3]}"
     moment = datetime.fromisoformat(text.upper())
     if moment.tzinfo is None and moment.year in (MINYEAR, MAXYEAR):

@@ -18,14 +18,14 @@ from raftnode.client.dispatch.fanout import Answers
 from raftnode.client.errors import failed_error
 from raftnode.wire.address import same_address
 from raftnode.wire.client import DetailsResult, Failed, GetDetails, StatusResult
-from raftnode.wire.details import NodeDetails, decode_details
 from raftnode.wire.frame import FrameError
+lazy from raftnode.wire.details import NodeDetails, decode_details
 
 
 class NodeReport(NamedTuple):
     """A node's details, and its clock compared with ours."""
 
-    details: NodeDetails
+    details: "NodeDetails"  # noqa: UP037
     ahead_s: float = 0.0
     """How far its clock is ahead of ours, if it answered halfway between the request and the answer's arrival.
 

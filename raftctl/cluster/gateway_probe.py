@@ -1,13 +1,13 @@
 """Asks the etcd gateways that the nodes list for their health. For `status`, `tls status` and `doctor`."""
 
-import http.client
 import socket
-import ssl
 import threading
 import time
 from collections.abc import Callable, Collection
 from typing import Final
-from urllib.parse import urlsplit
+lazy import http.client
+lazy import ssl
+lazy from urllib.parse import urlsplit
 
 from raftctl.cluster.gateway_health import UNHEALTHY, UNKNOWN, UNREACHABLE, Gateway
 from raftctl.cluster.gateways import ASK_S, read_metrics

@@ -40,9 +40,9 @@ from raftnode.client.dispatch.discovery import address_of_member
 from raftnode.client.dispatch.fanout import Answers
 from raftnode.wire import legacy
 from raftnode.wire.client import NodeStatus, StatusResult, have_certificates
-from raftnode.wire.codes import dial_refusal
 from raftnode.wire.hello import REJECT_DENIED, Waiting
 from raftnode.wire.tolerance import MemberState
+lazy from raftnode.wire.codes import dial_refusal
 
 SAVE_FIRST: Final = "if voters are permanently lost, do not restart the others until you have saved their data"
 

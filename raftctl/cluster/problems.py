@@ -5,17 +5,17 @@ import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
-from raftctl.output.table import aligned, column_widths
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import completed, raftctl
 from raftnode.cli_common.text import name_list
 from raftnode.client.connections.membership import CONTACT_MS, hears_leader
 from raftnode.wire.address import cannot_connect
 from raftnode.wire.client import MemberStatus, NodeStatus
-from raftnode.wire.codes import dial_refusal
 from raftnode.wire.counted import counted
 from raftnode.wire.hello import DISTRUST, REJECT_CLUSTER, REJECT_NODE, REJECT_VERSION
 from raftnode.wire.tolerance import MemberState
+lazy from raftctl.output.table import aligned, column_widths
+lazy from raftnode.wire.codes import dial_refusal
 
 
 class Problem(NamedTuple):

@@ -9,8 +9,6 @@ from typing import Final, NamedTuple
 
 from raftctl.cluster.connection import Cluster, command_error
 from raftctl.cluster.fetch import ROUND_S, fetch_view
-from raftctl.cluster.gateway_health import Gateway
-from raftctl.cluster.gateway_probe import ask_gateways
 from raftctl.cluster.view import DOWN, Member, View
 from raftnode.cli_common.errors import CommandError
 from raftnode.client.deadline import Deadline
@@ -19,6 +17,8 @@ from raftnode.client.errors import failed_error
 from raftnode.wire.client import AddRevocations, GetRevocations, Request, Revocations
 from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.revocations import ShownCertificates, by_name, by_serial
+lazy from raftctl.cluster.gateway_health import Gateway
+lazy from raftctl.cluster.gateway_probe import ask_gateways
 
 ASK_S: Final = 2.0
 """How long a node may take to answer, even after the command's deadline."""

@@ -7,7 +7,6 @@ from http import HTTPStatus
 from typing import Final
 
 from raftctl.cluster.connection import Cluster, command_error
-from raftctl.cluster.gateway_probe import ONLY_LOCAL, serves_only_its_machine
 from raftctl.cluster.view import Member, View
 from raftnode import __version__
 from raftnode.cli_common.advice import advise
@@ -18,6 +17,7 @@ from raftnode.client.errors import failed_error
 from raftnode.wire.client import ErrorCode, Failed, GetClients
 from raftnode.wire.gateway import gateway_identity
 from raftnode.wire.traffic import CLIENTS_PATH, Traffic, TrafficPage, decode_page
+lazy from raftctl.cluster.gateway_probe import ONLY_LOCAL, serves_only_its_machine
 lazy from raftctl.cluster.gateway_request import get
 
 OWN_PROGRAM: Final = "raftctl clients"

@@ -9,8 +9,8 @@ from raftnode.cli_common.advice import keep_option, raftctl
 from raftnode.cli_common.founders import awaits_founders, unmet_founders
 from raftnode.cli_common.text import name_list
 from raftnode.wire.client import NodeStatus
-from raftnode.wire.codes import JoinState
 from raftnode.wire.hello import Waiting
+lazy from raftnode.wire.codes import JoinState
 
 FORMING: Final = "cluster.forming"
 """A new cluster has a leader, but accepts no writes yet."""

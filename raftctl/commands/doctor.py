@@ -20,21 +20,21 @@ from raftctl.cluster.errors import has_waiting_nodes
 from raftctl.cluster.fetch import UNKNOWN_DIR
 from raftctl.cluster.status_report import headline
 from raftctl.cluster.view import HEALTHY, View
-from raftctl.deploy.state import load_state
 from raftctl.diagnosis.diagnose import ask_cluster, diagnose, run_check
-from raftctl.diagnosis.directories import diagnose_directories
 from raftctl.diagnosis.findings import Facts, Finding, Severity, count_findings, findings_report, worst
 from raftctl.diagnosis.gather import gather
-from raftctl.diagnosis.local_node import ask_occupant, ask_running_node
 from raftctl.diagnosis.node_directory import read_node_directory
 from raftctl.diagnosis.shared import merge_shared
 from raftctl.local.deployment import is_deployment
-from raftctl.offline.data_dir import warn_if_cached
 from raftctl.output.output import note
 from raftctl.output.shell_commands import screen_lines, terminal_width, wrap_error
 from raftnode.cli_common.advice import Advice, ShellCommand, advise, advise_shell, completed
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NoLeaderError, Unreachable, UsageError
 from raftnode.command_line.command import Opt
+lazy from raftctl.deploy.state import load_state
+lazy from raftctl.diagnosis.directories import diagnose_directories
+lazy from raftctl.diagnosis.local_node import ask_occupant, ask_running_node
+lazy from raftctl.offline.data_dir import warn_if_cached
 
 DATA_DIRS: Final = Opt(
     "--data-dir",

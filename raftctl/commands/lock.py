@@ -7,9 +7,6 @@ from typing import Annotated, Final
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.locks.advice import free_lock, permanence, read_holders
-from raftctl.locks.running import Runner
-from raftctl.locks.signals import Signals
-from raftctl.locks.terms import Terms
 from raftctl.output.report import Report
 from raftctl.output.text import bytes_field, duration, escape_bytes, escape_key, positive_duration
 from raftctl.store.values import decode_key, key_record
@@ -18,6 +15,9 @@ from raftnode.cli_common.errors import UsageError
 from raftnode.client.locks.lease import GRACE_S, TTL_S, TTL_S_MAX, grace_max
 from raftnode.command_line.command import Arg, Opt
 from raftnode.config.values import format_duration
+lazy from raftctl.locks.running import Runner
+lazy from raftctl.locks.signals import Signals
+lazy from raftctl.locks.terms import Terms
 
 SLOTS_MAX: Final = 100
 

@@ -10,7 +10,6 @@ from itertools import chain
 from typing import Final, NoReturn
 
 from raftctl.cli.context import CommandContext
-from raftctl.cli.named_file import check_answering_cluster
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.errors import rivals_among_endpoints, sides_among_endpoints
 from raftctl.cluster.fetch import ROUND_S, UNKNOWN_DIR, UNKNOWN_TLS_DIR
@@ -34,6 +33,7 @@ from raftnode.client.errors import ConnectionDenied, NotAllowed, WrongCluster
 from raftnode.config.cluster_file import ClusterFile
 from raftnode.wire.client import NodeStatus
 from raftnode.wire.counted import counted
+lazy from raftctl.cli.named_file import check_answering_cluster
 
 Check = Callable[[Facts], Iterator[Finding]]
 

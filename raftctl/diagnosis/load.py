@@ -2,14 +2,14 @@
 
 from typing import Final
 
-from raftctl.cluster.client_rates import clients_of
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.gateway_health import UNHEALTHY
-from raftctl.cluster.traffic import OWN_PROGRAM, read_nodes
 from raftctl.cluster.view import View
 from raftctl.diagnosis.findings import Facts
 from raftctl.diagnosis.nodes import find_slow_disks, slow_writes
 from raftnode.wire.counted import counted, format_bytes
+lazy from raftctl.cluster.client_rates import clients_of
+lazy from raftctl.cluster.traffic import OWN_PROGRAM, read_nodes
 
 HIGH_REQUESTS: Final = 100
 HIGH_BYTES: Final = 1 << 20

@@ -6,28 +6,28 @@ from pathlib import Path
 from typing import Final
 
 from raftctl.diagnosis.past import PastCheck
-from raftctl.launcher.file_advice import explain_missing_data
-from raftctl.launcher.processes import lock_held, locked_by
-from raftctl.offline.data_dir import storage_errors, with_progress
 from raftctl.recovery.survivors import UNUSABLE, Survivor, read_survivor
 from raftnode.cli_common.errors import CommandError, ConflictError, UsageError
 from raftnode.config import data_files
-from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.paths import exists, is_directory
 from raftnode.config.settings import NodeSettings, SettingsError, read_values
 from raftnode.config.tls_path import tls_dir_of
-from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S
 from raftnode.provisioning.ownership import chown_command, denials_explained, describe_foreign, foreign_file
 from raftnode.storage.data_dir import read_identity
-from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem
-from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
 from raftnode.storage.revocation_file import read_revocations
 from raftnode.wire.files import open_regular
 from raftnode.wire.revocations import by_serial
 from raftnode.wire.tls import Certificate, Credentials, CredentialsError
+lazy from raftctl.launcher.file_advice import explain_missing_data
+lazy from raftctl.launcher.processes import lock_held, locked_by
+lazy from raftctl.offline.data_dir import storage_errors, with_progress
+lazy from raftnode.config.access_file import ACCESS_FILE, AccessList
 lazy from raftnode.daemon.reload import request_reload
 lazy from raftnode.daemon.start_check import check_security, check_start
+lazy from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S
+lazy from raftnode.storage.event_files import EventFiles
+lazy from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
 
 
 @dataclass(frozen=True)

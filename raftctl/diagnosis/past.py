@@ -5,9 +5,9 @@ from dataclasses import dataclass
 from typing import Final
 
 from raftnode.config import data_files
-from raftnode.storage.event_files import EventFiles
 from raftnode.storage.filesystem import RealFilesystem
-from raftnode.storage.inspect import DataDirReader
+lazy from raftnode.storage.event_files import EventFiles
+lazy from raftnode.storage.inspect import DataDirReader
 
 READ_BYTES_MAX: Final = 16 << 20
 """A past of this size takes about a second to check, if it has the smallest writes."""

@@ -34,14 +34,7 @@ from raftctl.cluster.problems import REPLACED, Problem
 from raftctl.cluster.view import View
 from raftctl.cluster.waiting import FORMING, JOINING
 from raftctl.diagnosis.healing import REPLACE_DAMAGED
-from raftctl.launcher.file_advice import FileAdvice
-from raftctl.launcher.gateways import first_port_of
-from raftctl.launcher.newcomer import directory_of, is_owner
-from raftctl.launcher.processes import locked_by, other_start
-from raftctl.launcher.roster import launched_at
-from raftctl.launcher.started_gateways import started_gateways
 from raftctl.local import node as installed
-from raftctl.local.cluster_files import holder_of
 from raftctl.local.deployment import local_cluster_of, ran_under_cluster_up
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import Advice, ShellCommand, advise_shell, completed, raftctl
@@ -51,8 +44,15 @@ from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode, move_away
 from raftnode.config.deployed import deployed_from
 from raftnode.config.tls_path import tls_dir_of
-from raftnode.provisioning.peer_records import readable_identity
 from raftnode.storage.damage import ONLY_WITH_QUORUM
+lazy from raftctl.launcher.file_advice import FileAdvice
+lazy from raftctl.launcher.gateways import first_port_of
+lazy from raftctl.launcher.newcomer import directory_of, is_owner
+lazy from raftctl.launcher.processes import locked_by, other_start
+lazy from raftctl.launcher.roster import launched_at
+lazy from raftctl.launcher.started_gateways import started_gateways
+lazy from raftctl.local.cluster_files import holder_of
+lazy from raftnode.provisioning.peer_records import readable_identity
 
 MANUAL_PAGE: Final = "raft-operations(7)"
 LOST_DIRECTORY: Final = "A LOST DIRECTORY in raftnode-embedded(7)"

@@ -9,9 +9,6 @@ from raftctl.cluster.certificates import client_problems, inherited_problem
 from raftctl.diagnosis.findings import Facts, Finding, Severity
 from raftctl.diagnosis.nodes import find_slow_links
 from raftctl.diagnosis.remedies import Step
-from raftctl.launcher.file_advice import FileAdvice
-from raftctl.launcher.roster import leaders_roster, nodes_beside
-from raftctl.members.plan import by_member_name, plan_steps
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import ConflictError
@@ -21,6 +18,9 @@ from raftnode.config.settings import SETTINGS, TIMES_MAX
 from raftnode.findings import long_settings, setting_seconds
 from raftnode.wire.address import is_loopback, parse_address
 from raftnode.wire.details import NodeDetails
+lazy from raftctl.launcher.file_advice import FileAdvice
+lazy from raftctl.launcher.roster import leaders_roster, nodes_beside
+lazy from raftctl.members.plan import by_member_name, plan_steps
 
 OWN: Final = frozenset({"node.listen", "raft.priority", "tls.mode"})
 """The settings that are not compared. `find_plain_connections()` checks the TLS mode that is in effect."""

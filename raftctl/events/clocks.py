@@ -4,7 +4,6 @@ Earlier errors are unknown, with one exception: an event in the future was recor
 """
 
 from collections.abc import Iterable, Mapping
-from statistics import median_low
 from typing import Final
 
 from msgspec.structs import replace
@@ -19,7 +18,7 @@ CLOCK_TOLERANCE_S: Final = 1.0
 
 def median_ahead(ahead: Mapping[int, float]) -> float:
     """Return how far the median clock is ahead of this machine's. `ahead` has the measurements, by node id."""
-    return median_low(ahead.values()) if ahead else 0.0
+    return sorted(ahead.values())[(len(ahead) - 1) // 2] if ahead else 0.0
 
 
 def clock_offsets(ahead: Mapping[int, float]) -> dict[int, float]:

@@ -8,9 +8,9 @@ from raftctl.events.fields import INF, caller_of, duration_of, seconds_of, text_
 from raftctl.events.incident import Incident, lasting
 from raftctl.events.leaderships import Leadership
 from raftctl.events.outages import Outage
-from raftctl.events.sentences import why_role_changed
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
+lazy from raftctl.events.sentences import why_role_changed
 
 MARGIN_S: Final = 0.5
 """The events of an election include those this long before and after it."""

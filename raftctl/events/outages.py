@@ -1,8 +1,9 @@
 """Finds the outages: the gaps between the periods in which a leader could commit."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from itertools import pairwise
+
+import msgspec
 
 from raftctl.events.fields import INF
 from raftctl.events.leaderships import Leadership, Period
@@ -10,8 +11,7 @@ from raftctl.events.members import Members
 from raftnode.wire.client import EventRecord
 
 
-@dataclass(frozen=True)
-class Outage:
+class Outage(msgspec.Struct, frozen=True):
     """A time in which writes were impossible.
 
     Attributes:

@@ -10,10 +10,10 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from raftctl.events.fields import is_leaderless, text_of
-from raftctl.output.formats import json_text
 from raftctl.output.text import escape_text, format_bytes, human_duration, local_time
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause, role_cause
+lazy from raftctl.output.formats import json_text
 
 TEMPLATES: Final[Mapping[str, str]] = {
     "node.started": "started[ version {version}]",

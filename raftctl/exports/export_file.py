@@ -17,13 +17,13 @@ from zlib import crc32
 import msgspec
 
 from raftctl.exports.input_file import CHUNK_BYTES, InputFile
-from raftctl.offline.data_dir import of_later_version
-from raftctl.output.formats import json_text
 from raftctl.output.text import bytes_field
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConditionFalse
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
+lazy from raftctl.offline.data_dir import of_later_version
+lazy from raftctl.output.formats import json_text
 
 SCHEMA: Final = "raftctl.kv.export/1"
 END_SCHEMA: Final = "raftctl.kv.export.end/1"

@@ -10,10 +10,10 @@ import msgspec
 
 from raftctl.exports.export_file import END_SCHEMA, SCHEMA, UNFINISHED, FirstLine, Item
 from raftctl.exports.input_file import InputFile
-from raftctl.exports.json_stream import JsonStream
 from raftctl.output.text import escape_key
 from raftnode.wire import kv
 from raftnode.wire.counted import counted
+lazy from raftctl.exports.json_stream import JsonStream
 
 UNKNOWN_TTL: Final = -1
 """The `ttl_ms` of a key that has a lease or a session. The file does not say when these end."""

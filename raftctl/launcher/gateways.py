@@ -12,15 +12,15 @@ from itertools import chain, count
 from pathlib import Path
 from typing import Final
 
-from raftctl.launcher.processes import Child, launch, lock_held, locked_by, raftnode_command
-from raftctl.launcher.waiting import POLL_S, check_alive
-from raftctl.local.atomic_write import whole_file
 from raftnode.cli_common.errors import CommandError, UnknownOutcomeError, UsageError
 from raftnode.cli_common.text import quote
 from raftnode.client.deadline import Deadline
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.wire.gateway import GATEWAY_SUFFIX
+lazy from raftctl.launcher.processes import Child, launch, lock_held, locked_by, raftnode_command
+lazy from raftctl.launcher.waiting import POLL_S, check_alive
+lazy from raftctl.local.atomic_write import whole_file
 
 URL_FILE: Final = "url"
 OFFSET_FILE: Final = "offset"

@@ -4,9 +4,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from raftctl.launcher.gateways import URL_FILE, gateway_of
-from raftctl.launcher.processes import locked_by
 from raftnode.config import data_files
 from raftnode.config.cluster_file import ClusterFile
+lazy from raftctl.launcher.processes import locked_by
 
 
 class LocalGateway(NamedTuple):

@@ -4,9 +4,9 @@ import os
 from pathlib import Path
 from typing import Final
 
-from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.settings import SettingsError
 from raftnode.wire.identity import Caller
+lazy from raftnode.config.access_file import ACCESS_FILE, AccessList
 lazy from raftnode.wire.tls import Credentials, CredentialsError
 
 ADMIN: Final = "admin"

@@ -13,7 +13,6 @@ If the file is a link, the link stays and its target is replaced. A device or a 
 import errno
 import hashlib
 import os
-import shutil
 import stat
 import sys
 import threading
@@ -21,6 +20,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext, suppress
 from fnmatch import fnmatchcase
 from typing import Final
+lazy import shutil
 
 from raftctl.output.output import Output
 from raftctl.output.progress import reported

@@ -7,13 +7,10 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from raftctl.local.admin import admin_in
 from raftctl.local.contexts import EndpointSource
-from raftctl.local.credentials import load_credentials
 from raftctl.output.output import note
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, UsageError
-from raftnode.client.connections.tls import TlsConfig
 from raftnode.client.deadline import Deadline
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.variables import CREDENTIALS, read_path
@@ -22,16 +19,19 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode
 from raftnode.config.paths import exists
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.config.tls_path import tls_dir_of
-from raftnode.provisioning.format import existing_identity
-from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S, LostData
-from raftnode.provisioning.peer_query import Caller, ask_nodes, caller_for
-from raftnode.provisioning.peer_records import readable_identity
-from raftnode.storage.address_overrides import own_address, read_overrides
-from raftnode.storage.data_dir import DataDirError, read_identity
-from raftnode.storage.inspect import StorageError
 from raftnode.wire.address import parse_address, parse_member_address, same_address
 from raftnode.wire.client import GetStatus
 from raftnode.wire.files import expand_home
+lazy from raftctl.local.admin import admin_in
+lazy from raftctl.local.credentials import load_credentials
+lazy from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.provisioning.format import existing_identity
+lazy from raftnode.provisioning.lost_data import PEER_QUERY_TIMEOUT_S, LostData
+lazy from raftnode.provisioning.peer_query import Caller, ask_nodes, caller_for
+lazy from raftnode.provisioning.peer_records import readable_identity
+lazy from raftnode.storage.address_overrides import own_address, read_overrides
+lazy from raftnode.storage.data_dir import DataDirError, read_identity
+lazy from raftnode.storage.inspect import StorageError
 
 EXAMPLE: Final = advise("see node.toml(5), or create one", "cluster init DIR")
 WRONG_DIRECTORY: Final = advise("run this in your cluster's directory, or create one", "cluster init DIR")

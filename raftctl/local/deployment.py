@@ -9,13 +9,13 @@ from typing import Final
 
 import msgspec
 
-from raftctl.local.cluster_files import load_cluster_file
 from raftctl.local.contexts import share_address
 from raftnode.cli_common.errors import CommandError, ConditionFalse
 from raftnode.config import data_files
-from raftnode.config.cluster_file import ClusterFile
-from raftnode.config.deployed import deployed_from
 from raftnode.wire.files import decode_text
+lazy from raftctl.local.cluster_files import load_cluster_file
+lazy from raftnode.config.cluster_file import ClusterFile
+lazy from raftnode.config.deployed import deployed_from
 
 _STATE: Final = "deployed/state.json"
 

@@ -5,12 +5,12 @@ from typing import NamedTuple
 
 from raftctl.log.source import PART_ENTRIES, LogSource, from_first
 from raftctl.offline.log_entries import command_of
-from raftctl.offline.snapshot_contents import read_records
 from raftctl.output.output import note
 from raftnode.cli_common.errors import CommandError
 from raftnode.wire import kv
 from raftnode.wire.leases import Grant, Revoke, lease_named
 from raftnode.wire.txn import Assign, DeleteRange, Txn
+lazy from raftctl.offline.snapshot_contents import read_records
 
 
 class KeyRange(NamedTuple):

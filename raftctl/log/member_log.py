@@ -5,8 +5,6 @@ from typing import Final
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
-from raftctl.cluster.fetch import ROUND_S, fetch_view
-from raftctl.cluster.view import Member, View, find_one_member
 from raftctl.log.source import LogSource
 from raftctl.output.output import wipe_progress
 from raftctl.output.progress import reading_reporter
@@ -15,6 +13,8 @@ from raftnode.cli_common.errors import InternalError, Unreachable
 from raftnode.client.deadline import Deadline
 from raftnode.wire.client import GetLog, ListSnapshots, LogEntryView, LogResult, SnapshotInfo, TimeSpan
 from raftnode.wire.entries import FEATURE_LEVEL
+lazy from raftctl.cluster.fetch import ROUND_S, fetch_view
+lazy from raftctl.cluster.view import Member, View, find_one_member
 lazy from raftctl.snapshots.download import read_chunks
 lazy from raftnode.storage.snapshot_file import StoredSnapshot
 

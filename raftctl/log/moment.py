@@ -4,15 +4,19 @@ import math
 from typing import Final, NamedTuple
 
 from raftctl.cli.context import CommandContext
-from raftctl.log.reach import Past
-from raftctl.log.source import LogSource, from_first
-from raftctl.log.times import Doubt, Edge, TimeSearch, first_command
-from raftctl.offline.log_entries import stamp, timestamp
 from raftctl.output.text import shown_time
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NoLeaderError, NotFound, UsageError
 from raftnode.command_line.command import Opt
 from raftnode.config.values import rfc3339
+lazy from raftctl.log.reach import Past
+lazy from raftctl.log.source import LogSource, from_first
+lazy from raftctl.log.times import Doubt, Edge, TimeSearch, first_command
+lazy from raftctl.offline.log_entries import stamp, timestamp
+
+COMMITTED: Final = "committed"
+ALL: Final = "all"
+"""The choices of --entries: up to which entry a data directory's log is replayed."""
 
 AT: Final = Opt("--at", "Use the state of this time or age, such as 03:10 or 10m.", "WHEN")
 

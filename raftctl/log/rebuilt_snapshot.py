@@ -3,18 +3,14 @@
 import os
 import time
 from collections.abc import Collection, Sequence
-from typing import Any, Final
+from typing import Any
 
 from raftctl.cli.context import CommandContext
-from raftctl.cli.time_range import chosen_moment
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.revocations import survey
 from raftctl.cluster.view import find_one_member
 from raftctl.local.atomic_write import Writer, destination, is_standard_output
-from raftctl.log.batches import warn_if_inside_deletion, warn_of_unchecked
-from raftctl.log.moment import Moment, moment_of, revision_at
-from raftctl.log.reach import Past, from_any_member, past_in
-from raftctl.log.replay import lister, replay_to
+from raftctl.log.moment import ALL, Moment, moment_of, revision_at
 from raftctl.offline.data_dir import Rebuilt, rebuild
 from raftctl.offline.revocations import Gathered
 from raftctl.output.report import Report
@@ -25,9 +21,10 @@ from raftnode.cli_common.errors import CommandError, UsageError
 from raftnode.config.values import rfc3339
 from raftnode.storage.snapshot_file import BlockWriter
 from raftnode.wire.counted import counted
-
-COMMITTED: Final = "committed"
-ALL: Final = "all"
+lazy from raftctl.cli.time_range import chosen_moment
+lazy from raftctl.log.batches import warn_if_inside_deletion, warn_of_unchecked
+lazy from raftctl.log.reach import Past, from_any_member, past_in
+lazy from raftctl.log.replay import lister, replay_to
 
 
 def save_offline(

@@ -6,14 +6,14 @@ from typing import Final
 from raftctl.cli.context import CommandContext
 from raftctl.log.reach import Past
 from raftctl.log.source import PART_ENTRIES
-from raftctl.offline.data_dir import of_later_version
 from raftctl.store.paging import Lister, Timed, timed
 from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
-from raftnode.storage.inspect import SerializationError, StorageError
 from raftnode.storage.replay import Replayer
 from raftnode.wire import kv
 from raftnode.wire.client import LogEntryView
+lazy from raftctl.offline.data_dir import of_later_version
+lazy from raftnode.storage.inspect import SerializationError, StorageError
 
 CHANGES_MAX: Final = 16_384
 """A replay does not need the store's history. This much of it is cheap to keep, and to discard."""

@@ -3,8 +3,8 @@
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Final
+lazy from pathlib import Path
 
 from raftctl.cli.context import CommandContext
 from raftctl.cluster.connection import Cluster
@@ -34,11 +34,11 @@ from raftnode.client.dispatch.dispatcher import EXPLAIN_S
 from raftnode.client.dispatch.fanout import ask_all
 from raftnode.client.errors import HttpEndpoint, NoNodeAnswers
 from raftnode.config import data_files
-from raftnode.config.cluster_file import join_command
 from raftnode.wire.address import parse_node_name, same_address
 from raftnode.wire.client import GetStatus, MemberAction, MemberOperation
 from raftnode.wire.counted import counted
 lazy from raftnode.client.connections.tls import TlsConfig
+lazy from raftnode.config.cluster_file import join_command
 
 SLICE_S: Final = 1.0
 """How long the leader waits per request, so that progress can be shown in between."""

@@ -14,7 +14,6 @@ from raftctl.cluster.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
 from raftctl.cluster.health import build_view, view_of
 from raftctl.cluster.quota import falling_quota
 from raftctl.cluster.view import View
-from raftctl.members.revocation import Revocation
 from raftctl.output.report import Report
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import (
@@ -31,6 +30,7 @@ from raftnode.cli_common.text import printable
 from raftnode.client.deadline import Deadline
 from raftnode.command_line.command import Opt
 from raftnode.wire.client import ChangeMembers, MemberOperation, MembersChanged, NodeStatus
+lazy from raftctl.members.revocation import Revocation
 
 DRY_RUN: Final = Opt("--dry-run", "Let the leader evaluate the change, but do not make it.")
 WAIT: Final = Opt("--wait", "Wait until every member that is up has the change (the default).", negative="--no-wait")

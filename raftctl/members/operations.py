@@ -12,9 +12,7 @@ from raftctl.cluster.fetch import LEADER_S, POLL_S, ROUND_S, as_leader_sees
 from raftctl.cluster.health import build_view
 from raftctl.cluster.problems import SETTLED_MS, is_out_of_reach
 from raftctl.cluster.view import Member, View
-from raftctl.members.catch_up import check_foreign_node
 from raftctl.members.change import ALL_CHECKS, Checks, MemberChange, wait_everywhere
-from raftctl.members.revocation import Revocation
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, NoLeaderError, RefusedError, UnknownOutcomeError, Unreachable
 from raftnode.cli_common.interrupts import tell_if_interrupted
@@ -29,6 +27,8 @@ from raftnode.wire.client import (
     NodeStatus,
     TransferLeadership,
 )
+lazy from raftctl.members.catch_up import check_foreign_node
+lazy from raftctl.members.revocation import Revocation
 
 MEMBER: Final = Arg("MEMBER", "The member's name, id or address.")
 

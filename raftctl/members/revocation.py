@@ -13,11 +13,7 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import confirm, require_yes
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.fetch import view_with_leader
-from raftctl.cluster.revocations import Spread, Survey, everywhere, spread, survey, try_out
 from raftctl.cluster.view import Named, View, find_member
-from raftctl.local.cluster_files import cluster_id_here, load_compared_file
-from raftctl.local.deployment import with_deployed_id
-from raftctl.members.replacement import RemovedNode
 from raftctl.pki import open_pki
 from raftnode.cli_common.advice import advise, raftctl
 from raftnode.cli_common.errors import CommandError, NotAllowedError, RefusedError, UnknownOutcomeError
@@ -30,6 +26,10 @@ from raftnode.wire.gateway import GATEWAY_SUFFIX
 from raftnode.wire.hello import Waiting
 from raftnode.wire.identity import CLIENT, NODE
 from raftnode.wire.revocations import by_serial
+lazy from raftctl.cluster.revocations import Spread, Survey, everywhere, spread, survey, try_out
+lazy from raftctl.local.cluster_files import cluster_id_here, load_compared_file
+lazy from raftctl.local.deployment import with_deployed_id
+lazy from raftctl.members.replacement import RemovedNode
 lazy from raftctl.pki.directory import Pki
 
 KEEP: Final = Opt("--keep-certificate", "Do not revoke: the member is to return.")

@@ -9,14 +9,12 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final
 
-from raftctl.offline.log_entries import call_of, timestamp
 from raftctl.output.output import note
 from raftctl.output.progress import reading_reporter
 from raftctl.output.text import format_bytes
 from raftnode import __version__
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import CommandError, ConditionFalse, NotFound, RefusedError, UsageError
-from raftnode.machine.kv.machine import KvMachine
 from raftnode.machine.sessions.machine import SessionMachine
 from raftnode.provisioning.ownership import denials_explained
 from raftnode.storage.data_dir import NodeIdentity
@@ -27,7 +25,16 @@ from raftnode.storage.filesystem import (
     RealFilesystem,
     UncachedFilesystem,
 )
-from raftnode.storage.inspect import (
+from raftnode.storage.page_cache import can_uncache
+from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
+from raftnode.wire.client import LogEntryView
+from raftnode.wire.describe import describe_entries
+from raftnode.wire.entries import stamp_of
+from raftnode.wire.frame import FrameError
+from raftnode.wire.peer import MemberContext, decode_member_context
+lazy from raftctl.offline.log_entries import call_of, timestamp
+lazy from raftnode.machine.kv.machine import KvMachine
+lazy from raftnode.storage.inspect import (
     DataDirError,
     DataDirReader,
     LogCompacted,
@@ -35,14 +42,7 @@ from raftnode.storage.inspect import (
     StorageError,
     WalDamaged,
 )
-from raftnode.storage.page_cache import can_uncache
-from raftnode.storage.replay import find_extent, replay
-from raftnode.storage.snapshot_file import StoredSnapshot, read_chunks
-from raftnode.wire.client import LogEntryView
-from raftnode.wire.describe import describe_entries
-from raftnode.wire.entries import stamp_of
-from raftnode.wire.frame import FrameError
-from raftnode.wire.peer import MemberContext, decode_member_context
+lazy from raftnode.storage.replay import find_extent, replay
 
 PROGRESS_BYTES: Final = 256 * 1024
 

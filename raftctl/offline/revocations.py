@@ -2,13 +2,13 @@
 
 from typing import NamedTuple
 
-from raftnode.config.access_file import ACCESS_FILE, AccessList
 from raftnode.config.paths import exists
-from raftnode.config.settings import SettingsError
-from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
-from raftnode.storage.filesystem import RealFilesystem
-from raftnode.storage.inspect import StorageError
-from raftnode.storage.revocation_file import read_revocations
+lazy from raftnode.config.access_file import ACCESS_FILE, AccessList
+lazy from raftnode.config.settings import SettingsError
+lazy from raftnode.config.tls_path import recorded_tls_dir, tls_dir_of
+lazy from raftnode.storage.filesystem import RealFilesystem
+lazy from raftnode.storage.inspect import StorageError
+lazy from raftnode.storage.revocation_file import read_revocations
 
 
 class Gathered(NamedTuple):

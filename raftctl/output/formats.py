@@ -5,8 +5,8 @@ earlier error leaves no output.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from json import dumps
 from typing import Any, Final
+lazy from json import dumps
 
 from raftctl.output.report import Json, StreamedList
 from raftnode.cli_common.text import printable

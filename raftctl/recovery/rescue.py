@@ -9,7 +9,6 @@ from typing import Final, NamedTuple
 
 from raftctl.local.contexts import config_path, load_contexts
 from raftctl.recovery.dated_id import LONG, dated_id
-from raftctl.recovery.survivors import DAMAGED, Survivor, voters_of
 from raftnode.cli_common.errors import CommandError
 from raftnode.cli_common.text import quote, quote_path
 from raftnode.client.variables import CREDENTIALS
@@ -19,6 +18,7 @@ from raftnode.config.cluster_file import ClusterNode, render
 from raftnode.config.paths import exists
 from raftnode.config.settings import NodeSettings, SettingsError
 from raftnode.wire.address import is_loopback, parse_address
+lazy from raftctl.recovery.survivors import DAMAGED, Survivor, voters_of
 
 PKI: Final = "PKI"
 """Stands in a command for the directory of the authority, if it is not known."""

@@ -9,18 +9,18 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
-from raftctl.offline.data_dir import chunks_of, members_record, read_again, with_progress
 from raftctl.offline.revocations import Gathered, revocations_in_directory
-from raftctl.offline.snapshot_contents import read_ttls
 from raftnode.cli_common.errors import UsageError, permission_denied
 from raftnode.storage.data_dir import origin_of, read_instances
 from raftnode.storage.filesystem import Filesystem
-from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
-from raftnode.storage.replay import Extent, find_extent, last_members
 from raftnode.wire import kv
 from raftnode.wire.entries import WriteEntry, decode_entry
 from raftnode.wire.frame import FrameError
 from raftnode.wire.leases import Grant
+lazy from raftctl.offline.data_dir import chunks_of, members_record, read_again, with_progress
+lazy from raftctl.offline.snapshot_contents import read_ttls
+lazy from raftnode.storage.inspect import DataDirError, DataDirReader, StorageError
+lazy from raftnode.storage.replay import Extent, find_extent, last_members
 
 WHOLE: Final = "whole"
 DAMAGED: Final = "damaged"

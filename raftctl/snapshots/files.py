@@ -11,7 +11,6 @@ from functools import partial
 from typing import Any, BinaryIO, Final, NamedTuple
 
 from raftctl.cli.context import CommandContext
-from raftctl.local.atomic_write import cannot_read
 from raftctl.offline.corruption_hints import ByteStats, explained, name_alteration
 from raftctl.offline.data_dir import chunks_of, damaged, of_later_version, storage_errors
 from raftctl.offline.snapshot_contents import Contents, UnknownPartFormat, read_contents, read_level, read_machine
@@ -19,7 +18,6 @@ from raftctl.output.progress import ProgressDisplay
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import NotFound, UsageError
 from raftnode.storage.filesystem import RealFilesystem, UncachedFilesystem
-from raftnode.storage.inspect import check_place
 from raftnode.storage.page_cache import drop_cached
 from raftnode.storage.snapshot_file import (
     BLOCK,
@@ -36,6 +34,8 @@ from raftnode.storage.snapshots import SnapshotStore
 from raftnode.wire.calls import MachineHeader
 from raftnode.wire.entries import FEATURE_LEVEL
 from raftnode.wire.frame import FrameError
+lazy from raftctl.local.atomic_write import cannot_read
+lazy from raftnode.storage.inspect import check_place
 
 STANDARD_INPUT: Final = "-"
 READ_BYTES: Final = 1024 * 1024

@@ -4,16 +4,16 @@ from collections.abc import Callable, Sequence
 
 from raftctl.cluster.connection import Cluster
 from raftctl.cluster.view import Member
-from raftctl.offline.data_dir import storage_errors
 from raftctl.offline.revocations import Gathered, revocations_in_directory
 from raftctl.output.text import escape_text
 from raftctl.snapshots.nodes import ask_member
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.dispatch.discovery import SILENT_S
-from raftnode.storage.data_dir import DataDirError, read_identity
-from raftnode.storage.filesystem import RealFilesystem
-from raftnode.storage.inspect import check_place
 from raftnode.wire.client import GetRevocations
+lazy from raftctl.offline.data_dir import storage_errors
+lazy from raftnode.storage.data_dir import DataDirError, read_identity
+lazy from raftnode.storage.filesystem import RealFilesystem
+lazy from raftnode.storage.inspect import check_place
 
 
 def from_member(cluster: Cluster, source: Member, shared: frozenset[str]) -> Gathered:

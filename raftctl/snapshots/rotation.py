@@ -16,7 +16,6 @@ from typing import Final, NamedTuple
 
 from raftctl.cluster.view import View
 from raftctl.local.atomic_write import cannot_read
-from raftctl.offline.data_dir import storage_errors
 from raftnode.cli_common.errors import CommandError, InternalError, UsageError
 from raftnode.config.system import locked_directory
 from raftnode.storage.filesystem import RealFilesystem
@@ -24,6 +23,7 @@ from raftnode.storage.snapshot_file import (
     read_head,
 )
 from raftnode.wire.address import parse_node_name
+lazy from raftctl.offline.data_dir import storage_errors
 
 _TIME: Final = r"\d{8}T\d{6}\.\d{3}Z"
 

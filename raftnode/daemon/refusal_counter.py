@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable, Sequence
 from msgspec.structs import asdict, replace
 
 from raftnode.daemon.log import LogWriter
-from raftnode.replica.reporting.audit import RateLimiter, host_of
+from raftnode.replica.reporting.audit import host_of
+from raftnode.replica.reporting.rate_limiter import RateLimiter
 from raftnode.wire.limits import RECENT_S, Holder, Limit, LimitRefusals
 
 

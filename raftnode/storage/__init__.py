@@ -4,7 +4,7 @@ The data directory:
 
     data_dir.py            its identity, its lock, its log and its snapshots
     data_dir_check.py      notices that it was emptied, replaced or unmounted
-    damage.py              the advice for a node that cannot start on it
+    damage.py              the error for a damaged file, and the advice for it
     guard.py               refuses to write if its path leads to another data directory
     address_overrides.py   the members' new addresses in addresses.json
     revocation_file.py     the shared revocations in revoked.json

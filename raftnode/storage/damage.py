@@ -1,4 +1,4 @@
-"""The advice for a node that cannot start because its data is damaged.
+"""The error for a damaged file, and the advice for a node that cannot start because of it.
 
 The node cannot know whether it has the last copy of the data, so the advice states the condition. It needs no command
 on the node's machine, because a pod that crashes can run none.
@@ -18,6 +18,20 @@ DAMAGE_ADVICE: Final = (
     "--keep-certificate; in Kubernetes, just delete its claim, then its pod); with or without a quorum, see A NODE "
     "DOES NOT START in raft-operations(7), or for a pod docs/how-to/helm.md#replace-a-volume"
 )
+
+LATER_ADVICE: Final = (
+    "nothing is damaged if a later version of raftnode ran here: run that version again, or a newer one"
+)
+"""The advice for undamaged data in a form that this version does not know."""
+
+
+class FileDamaged(DataDamaged):
+    """A file differs from what was written. `summary` says where and how; `advice` is for a node that cannot start."""
+
+    def __init__(self, summary: str, advice: str) -> None:
+        self.summary = summary
+        self.advice = advice
+        super().__init__(f"{summary}; {advice}")
 
 
 def damage_advice(error: BaseException) -> str:

@@ -11,8 +11,8 @@ import posixpath
 import stat
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
 from typing import Final, Protocol
+lazy from pathlib import Path
 
 from raftnode.core.errors import StorageError
 from raftnode.storage.directory import pass_to_owner, sync_names

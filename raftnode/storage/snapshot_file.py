@@ -25,11 +25,10 @@ import msgspec
 
 from raftnode.core.errors import SerializationError
 from raftnode.core.membership import Configuration, SnapshotMeta, decode_configuration
-from raftnode.storage.damage import DAMAGE_ADVICE
-from raftnode.storage.filesystem import Filesystem
+from raftnode.storage.damage import DAMAGE_ADVICE, LATER_ADVICE, FileDamaged
 from raftnode.storage.page_cache import UNCACHE_BYTES
-from raftnode.storage.segment import LATER_ADVICE, FileDamaged
 from raftnode.wire.revocations import Revocation
+lazy from raftnode.storage.filesystem import Filesystem
 
 FORMAT_VERSION: Final = 1
 FORMAT_EXACT: Final = 2

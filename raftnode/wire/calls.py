@@ -11,9 +11,9 @@ and the default at each place. A shape is the checksum that version 0.2.0 knows.
 members and the defaults of nested classes.
 """
 
-import json
 from collections.abc import Mapping
 from typing import Final
+lazy import json
 
 import msgspec
 

@@ -8,8 +8,8 @@ import pytest
 
 from raftnode.config.event_types import EVENT_LEVELS
 from raftnode.daemon.log import LogWriter
-from raftnode.replica.reporting.audit import RateLimiter
 from raftnode.replica.reporting.events import EventLog
+from raftnode.replica.reporting.rate_limiter import RateLimiter
 from raftnode.storage.event_files import EVENTS_PER_BOOT, EventFiles
 from raftnode.wire.client import EventRecord
 from raftnode.wire.codes import RoleCause

@@ -17,11 +17,7 @@ from raftctl.cluster.fetch import POLL_S, view_with_leader
 from raftctl.cluster.quota import falling_quota
 from raftctl.cluster.view import DOWN, Member, View, find_member, find_one_member
 from raftctl.cluster.waiting import advice_of, reason_of
-from raftctl.launcher.file_advice import FileAdvice
-from raftctl.launcher.removed_nodes import former_member, outlives_removal
-from raftctl.launcher.roster import unlisted_nodes
 from raftctl.local.cluster_files import data_dir_of
-from raftctl.members.catch_up import certificate_hint, change_when_caught_up
 from raftctl.members.change import MemberChange, effect_text, say_if_access_differs
 from raftctl.members.operations import (
     Reach,
@@ -50,6 +46,10 @@ from raftnode.config.cluster_file import ClusterFile, ClusterNode, join_command
 from raftnode.wire.address import same_address
 from raftnode.wire.client import ChangeMembers, MemberAction, MemberOperation, MembersChanged
 from raftnode.wire.counted import counted
+lazy from raftctl.launcher.file_advice import FileAdvice
+lazy from raftctl.launcher.removed_nodes import former_member, outlives_removal
+lazy from raftctl.launcher.roster import unlisted_nodes
+lazy from raftctl.members.catch_up import certificate_hint, change_when_caught_up
 
 DEAD_AFTER: Final = Opt(
     "--dead-after", "Remove, demote or move only members that have been down this long.", "DURATION", convert=duration

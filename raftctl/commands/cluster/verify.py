@@ -13,7 +13,6 @@ from typing import Annotated, Any, Final
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.named_file import check_answering_cluster, open_cluster_file
 from raftctl.cli.options import FILE_ARGUMENT
 from raftctl.cluster.comparison import Difference
 from raftctl.cluster.fetch import ROUND_S, fetch_view
@@ -25,6 +24,7 @@ from raftctl.output.report import Column, Report, table_rows
 from raftctl.output.text import escape_text
 from raftnode.cli_common.advice import advise, advise_shell, join, keep_option, raftctl
 from raftnode.cli_common.errors import ConditionFalse, NoLeaderError, Unreachable
+lazy from raftctl.cli.named_file import check_answering_cluster, open_cluster_file
 
 
 @command("cluster verify", connects=True, timeout=30.0)

@@ -4,15 +4,15 @@ from collections.abc import Iterable
 from fnmatch import fnmatchcase
 from typing import Any, Final
 
-from raftctl.events.sentences import fields_text
 from raftctl.events.stream import LostEvents, StreamedEvent
-from raftctl.events.table import level_of
 from raftctl.output.report import Column
 from raftctl.output.text import escape_text
 from raftnode.cli_common.errors import UsageError
 from raftnode.cli_common.text import did_you_mean, nearest
 from raftnode.command_line.command import Opt
 from raftnode.config.event_types import EVENT_LEVELS, EVENT_PATTERNS
+lazy from raftctl.events.sentences import fields_text
+lazy from raftctl.events.table import level_of
 
 TYPE: Final = Opt("--type", "Show only types that match, such as 'member.*'.", "GLOB")
 

@@ -4,13 +4,10 @@ from typing import Annotated
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
-from raftctl.cli.time_range import chosen_moment
-from raftctl.exports.export_past import PastExport
 from raftctl.exports.export_sources import Exporter, snapshot_file
 from raftctl.log.moment import AT, require_one
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
-from raftctl.snapshots.files import name_of
 from raftctl.store.requests import resolve_prefix
 from raftctl.store.revisions import REVISION
 from raftctl.store.values import decode_key
@@ -18,6 +15,9 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.command_line.command import Arg, Opt
 from raftnode.wire.counted import counted
+lazy from raftctl.cli.time_range import chosen_moment
+lazy from raftctl.exports.export_past import PastExport
+lazy from raftctl.snapshots.files import name_of
 
 THROUGH = Opt("--through", "Also apply the puts up to this revision, but no deletions.", "N")
 SNAPSHOT = Opt("--snapshot", "Read this snapshot instead of asking nodes; - is standard input.", "SNAPSHOT")

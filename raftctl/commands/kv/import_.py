@@ -12,10 +12,8 @@ from raftctl.exports.import_formats import READERS, EtcdReader, FormatReader, re
 from raftctl.exports.import_selection import Selection
 from raftctl.exports.import_writes import Importer
 from raftctl.exports.input_file import InputFile, open_input
-from raftctl.exports.json_stream import WrongFormat
 from raftctl.output.report import Report
 from raftctl.output.text import escape_key
-from raftctl.recovery.dated_id import SHORT
 from raftctl.store.pipeline import Pipeline
 from raftctl.store.requests import DRY_RUN
 from raftctl.store.values import decode_text
@@ -23,6 +21,8 @@ from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import ConflictError, UsageError
 from raftnode.command_line.command import Arg, Opt
 from raftnode.wire.counted import counted
+lazy from raftctl.exports.json_stream import WrongFormat
+lazy from raftctl.recovery.dated_id import SHORT
 
 FORMAT = Opt("--format", "The file's format. For an edited export, use jsonl.", "WORD", ("export", *READERS))
 FROM = Opt("--from", "Import only keys with this prefix.", "PREFIX", default_text="the export's prefix")

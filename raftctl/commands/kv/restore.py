@@ -7,7 +7,6 @@ from typing import Annotated, Any, NamedTuple
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.options import YES, confirm, require_yes
-from raftctl.cli.time_range import chosen_moment
 from raftctl.cluster.connection import Cluster
 from raftctl.exports.deletion_search import DeletionSearch, Found
 from raftctl.exports.deletions import Deletion, Removed
@@ -33,6 +32,7 @@ from raftnode.client.deadline import Deadline
 from raftnode.command_line.command import Arg, Opt
 from raftnode.config.values import WHOLE_MAX
 from raftnode.wire.counted import counted
+lazy from raftctl.cli.time_range import chosen_moment
 
 DELETION = Opt("--deletion", "Undo the deletion that has this revision.", "N", bounds=(1, WHOLE_MAX))
 THROUGH = Opt("--through", "With --deletion: also undo the deletions up to this revision.", "N", bounds=(1, WHOLE_MAX))

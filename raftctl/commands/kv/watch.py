@@ -11,13 +11,10 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.reconnect import Reconnector
 from raftctl.cluster.connection import Cluster, command_error
 from raftctl.cluster.fetch import ROUND_S, fetch_view
-from raftctl.commands.kv.watch_program import Program
-from raftctl.local.programs import tell_systemd
 from raftctl.output.output import note
 from raftctl.output.text import escape_key
 from raftctl.store.requests import read, resolve_prefix
 from raftctl.store.values import HEX, ValueCells, change_record, decode_key, kv_result
-from raftctl.store.watch_state import StateFile
 from raftnode.cli_common.advice import advise
 from raftnode.cli_common.errors import UsageError
 from raftnode.client.deadline import Deadline
@@ -27,6 +24,9 @@ from raftnode.client.watches.reader import WatchReader
 from raftnode.command_line.command import Arg, Opt
 from raftnode.wire import kv
 from raftnode.wire.client import Read
+lazy from raftctl.commands.kv.watch_program import Program
+lazy from raftctl.local.programs import tell_systemd
+lazy from raftctl.store.watch_state import StateFile
 
 Event = kv.Change | Gap
 

@@ -8,16 +8,16 @@ from raftctl.cli.context import CommandContext
 from raftctl.cli.options import DATA_DIR
 from raftctl.cluster.fetch import fetch_view
 from raftctl.cluster.view import Member
-from raftctl.log.places import NODE, log_source
 from raftctl.log.source import LogSource, from_first
-from raftctl.offline.log_entries import Rate, Statistics, Tally, rates
 from raftctl.output.report import Column, Report, list_report
 from raftctl.output.text import escape_text, format_bytes, shown_time
 from raftnode.cli_common.text import printable
 from raftnode.command_line.command import Opt
 from raftnode.wire.counted import counted
 lazy from raftctl.log.directory_log import DirectorySource
+lazy from raftctl.log.places import NODE, log_source
 lazy from raftctl.offline.data_dir import open_log
+lazy from raftctl.offline.log_statistics import Rate, Statistics, Tally, rates
 
 INFO_COLUMNS: Final = (
     Column("NAME", of="node"),

@@ -6,8 +6,6 @@ from msgspec import structs, to_builtins
 
 from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
-from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
-from raftctl.launcher.processes import locked_by
 from raftctl.offline.data_dir import members_record, of_later_version, storage_errors, warn_if_cached, with_progress
 from raftctl.output.report import Column, Report
 from raftctl.output.text import escape_text, format_bytes, shown_time
@@ -15,6 +13,8 @@ from raftnode.cli_common.errors import ConditionFalse
 from raftnode.command_line.command import Opt
 from raftnode.storage.inspect import DataDirReader
 from raftnode.wire.counted import counted
+lazy from raftctl.diagnosis.healing import KEEP_RUNNING, advise_healing
+lazy from raftctl.launcher.processes import locked_by
 
 IDENTITY_FIELDS: Final = ("cluster_id", "cluster_name", "node_id", "node_name", "instance_id")
 

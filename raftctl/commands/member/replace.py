@@ -18,7 +18,6 @@ from raftctl.cluster.view import (
     only_member,
     with_addresses,
 )
-from raftctl.events.removals import read_removals, removed_nodes
 from raftctl.local.contexts import check_member_address
 from raftctl.members.catch_up import (
     access_explained,
@@ -45,6 +44,7 @@ from raftnode.cli_common.advice import advise, keep_option, raftctl
 from raftnode.cli_common.errors import NoLeaderError, UsageError
 from raftnode.command_line.command import Arg, Opt
 from raftnode.wire.client import MemberAction, MemberOperation
+lazy from raftctl.events.removals import read_removals, removed_nodes
 
 
 @command("member replace", connects=True, timeout=60.0)

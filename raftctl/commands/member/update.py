@@ -21,15 +21,15 @@ from raftctl.members.operations import (
     unknown_reach,
     wait_for_move,
 )
-from raftctl.offline.data_dir import members_record, storage_errors
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text
 from raftnode.cli_common.errors import RefusedError
 from raftnode.command_line.command import Opt
-from raftnode.storage.address_overrides import AddressOverride, current_address, read_overrides, save_overrides
-from raftnode.storage.data_dir import DataDir
-from raftnode.storage.inspect import DataDirReader
 from raftnode.wire.address import same_address
+lazy from raftctl.offline.data_dir import members_record, storage_errors
+lazy from raftnode.storage.address_overrides import AddressOverride, current_address, read_overrides, save_overrides
+lazy from raftnode.storage.data_dir import DataDir
+lazy from raftnode.storage.inspect import DataDirReader
 
 
 class _StoredMember(NamedTuple):

@@ -10,9 +10,9 @@ from raftctl.cli.command import command
 from raftctl.cli.context import CommandContext
 from raftctl.cli.reconnect import repeat
 from raftctl.cluster.top_report import Sampler, top_report
-from raftctl.commands.monitor.live_screen import draw_live
 from raftctl.output.text import positive_duration
 from raftnode.command_line.command import Opt
+lazy from raftctl.commands.monitor.live_screen import draw_live
 
 
 @command("top", connects=True, timeout=2.0)

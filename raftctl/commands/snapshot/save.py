@@ -19,8 +19,7 @@ from raftctl.cluster.fetch import ROUND_S, fetch_view
 from raftctl.cluster.revocations import survey
 from raftctl.cluster.view import Member, View, find_one_member
 from raftctl.local.atomic_write import check_target, destination, is_special, is_standard_output, refuse_terminal
-from raftctl.log.moment import AT, require_one
-from raftctl.log.rebuilt_snapshot import ALL, COMMITTED, save_offline, save_past
+from raftctl.log.moment import ALL, AT, COMMITTED, require_one
 from raftctl.offline.revocations import Gathered
 from raftctl.output.report import Report
 from raftctl.output.text import escape_text, format_bytes
@@ -44,7 +43,6 @@ from raftctl.snapshots.nodes import (
     view_with_time_left,
 )
 from raftctl.snapshots.revocations import from_member, warn_of_gaps
-from raftctl.snapshots.rotation import Backups, Rotation
 from raftctl.store.revisions import REVISION
 from raftnode.cli_common.advice import advise, join
 from raftnode.cli_common.errors import (
@@ -66,6 +64,8 @@ from raftnode.wire.client import (
     SnapshotInfo,
     SnapshotPiece,
 )
+lazy from raftctl.log.rebuilt_snapshot import save_offline, save_past
+lazy from raftctl.snapshots.rotation import Backups
 
 CONFIRM_S: Final = 5.0
 NO_ENTRY: Final = 2**62
@@ -324,9 +324,7 @@ def _check_file(ctx: CommandContext, file: str, *, is_offline: bool, force: bool
 def _finish(ctx: CommandContext, saved: _Saved, backups: Backups | None) -> None:
     """Remove old backups, and print the result. Raises CommandError after that if one could not be removed."""
     file, name, (snapshot, gathered, size_bytes, sha256), is_complete, missing, warning = saved
-    (removed, exception), failure = (
-        (Rotation([]), None) if backups is None else backups.remove_old(file, snapshot.index)
-    )
+    (removed, exception), failure = (([], ""), None) if backups is None else backups.remove_old(file, snapshot.index)
     emit = ctx.output.emit_beside if is_standard_output(file) else ctx.output.emit
     record, line = ctx.changed(
         True,
@@ -521,7 +519,7 @@ def _would_save(
     # A new snapshot has at least what the member has applied, and that of a leader has all acknowledged writes.
     applied = 0 if member.status is None else member.status.applied_index
     applied = NO_ENTRY if member.role == "leader" else applied
-    old, exception = Rotation([]) if backups is None else backups.rotation(file, index or applied)
+    old, exception = ([], "") if backups is None else backups.rotation(file, index or applied)
     what = f"its snapshot of entry {index}" if existing else "a new snapshot"
     would = f"would save {escape_text(file)}: {what}, from {escape_text(name)}"
     record, line = ctx.changed(True, would=would + "".join(f"\nwould remove {escape_text(path)}" for path in old))

@@ -20,7 +20,6 @@ from raftctl.commands.tls.issued import (
     issue,
     say_whose,
 )
-from raftctl.commands.tls.narrowing import narrow, say_what_still_works, wider_certificates
 from raftctl.commands.tls.rights import PREFIX, READ, ROLE, WRITE, RightOptions, client_identity, with_present_rights
 from raftctl.deploy.tls_install import INSTALL, USER, install, installing
 from raftctl.deploy.tls_places import find_places, learn_revocations, own_cluster_file
@@ -38,6 +37,7 @@ from raftnode.wire.address import parse_node_name
 from raftnode.wire.gateway import GATEWAY_SUFFIX, gateway_identity
 from raftnode.wire.identity import NODE, Identity
 from raftnode.wire.tls import Certificate
+lazy from raftctl.commands.tls.narrowing import narrow, say_what_still_works, wider_certificates
 lazy from raftctl.pki.directory import Pki
 
 

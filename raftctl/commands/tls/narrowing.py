@@ -11,8 +11,6 @@ from typing import Any
 from raftctl.cli.context import CommandContext
 from raftctl.commands.tls.issued import Issued, check_holder, holders_report, say_whose, write_certificates
 from raftctl.commands.tls.revoke_subject import Evidence, Subject
-from raftctl.commands.tls.revoke_target import Home, Link, choose_target, find_home, prefer_admin
-from raftctl.commands.tls.revoking import revoke_everywhere, revoke_offline
 from raftctl.deploy.state import CLUSTER_FILE
 from raftctl.output.rights import grants
 from raftnode.cli_common.advice import Advice, raftctl
@@ -21,6 +19,8 @@ from raftnode.wire.identity import CLIENT, Caller, Identity
 from raftnode.wire.revocations import by_serial
 from raftnode.wire.rights import includes
 from raftnode.wire.tls import Certificate
+lazy from raftctl.commands.tls.revoke_target import Home, Link, choose_target, find_home, prefer_admin
+lazy from raftctl.commands.tls.revoking import revoke_everywhere, revoke_offline
 lazy from raftctl.pki.directory import Pki
 
 

@@ -19,8 +19,6 @@ from raftctl.cluster.gateways import gateway_address
 from raftctl.cluster.revocations import ASK_S, IsStopped
 from raftctl.cluster.view import Member, View
 from raftctl.commands.tls.issued import find_pki
-from raftctl.deploy.forwards import Forwards
-from raftctl.deploy.ports import Port, probe_from_here
 from raftctl.deploy.state import CLUSTER_FILE, load_state
 from raftctl.deploy.tls_places import (
     FORWARDS,
@@ -47,6 +45,8 @@ from raftnode.wire.address import parse_address
 from raftnode.wire.client import GetCaller, GetStatus
 from raftnode.wire.hello import REJECT_TLS_CA
 from raftnode.wire.identity import NODE, Caller, parse_identity, revocations_of
+lazy from raftctl.deploy.forwards import Forwards
+lazy from raftctl.deploy.ports import Port, probe_from_here
 lazy from raftctl.pki.directory import Pki
 
 TO_TLS: Final = "see MOVE A RUNNING CLUSTER TO TLS in raft-operations(7)"

@@ -13,8 +13,6 @@ from raftctl.cluster.gateway_health import Gateway
 from raftctl.cluster.gateway_summary import gateways_of
 from raftctl.cluster.gateways import ASK_S
 from raftctl.cluster.view import View
-from raftctl.commands.tls.issued import certificate_record
-from raftctl.diagnosis.remedies import ask_remedies
 from raftctl.output.report import Column, Report
 from raftctl.output.rights import grants, rights_record
 from raftctl.output.text import escape_text
@@ -22,6 +20,8 @@ from raftctl.pki import open_pki
 from raftnode.command_line.command import Opt
 from raftnode.config.values import rfc3339
 from raftnode.wire.client import TlsStatus
+lazy from raftctl.commands.tls.issued import certificate_record
+lazy from raftctl.diagnosis.remedies import ask_remedies
 lazy from raftctl.pki.directory import Pki
 
 COLUMNS = (
@@ -76,7 +76,7 @@ def status(
         *reload_problems(statuses),
         *access_problems(view, gateways, known),
     ]
-    for problem in map(ask_remedies(ctx, view, problems).adapt, problems):
+    for problem in map(ask_remedies(ctx, view, problems).adapt, problems) if problems else ():
         ctx.note(problem.text)
     for problem in client_problems(statuses, now):
         if problem.subject != ctx.owner:

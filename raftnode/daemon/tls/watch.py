@@ -15,8 +15,8 @@ from raftnode.core.errors import StorageError
 from raftnode.daemon.tls.files import CERTIFICATE, TlsFiles, is_inherited
 from raftnode.daemon.tls.loader import Loader
 from raftnode.daemon.tls.security import OFF, REQUIRED, Security
-from raftnode.replica.reporting.audit import RateLimiter
 from raftnode.replica.reporting.events import EventValue
+from raftnode.replica.reporting.rate_limiter import RateLimiter
 from raftnode.wire.tls import CA_FILE, Certificate
 
 FILE_CHECK_SECONDS: Final = 5.0

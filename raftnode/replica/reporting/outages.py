@@ -12,7 +12,7 @@ from raftnode.core.quorum import VoteResult, joint_vote_result
 from raftnode.core.types import NodeId, NodeRole
 from raftnode.replica.component import Component, ReplicaContext
 from raftnode.replica.leadership.failure_detector import FailureDetector, Probe
-from raftnode.replica.reporting.audit import RateLimiter
+from raftnode.replica.reporting.rate_limiter import RateLimiter
 from raftnode.replica.stalls import StallDetector
 
 
